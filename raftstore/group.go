@@ -56,8 +56,8 @@ type groupOptions struct {
 	// quiet makes raft's errors debug lines, because the caller reports absent members itself.
 	quiet bool
 
-	// heartbeatEvery is how long after an accepted request heartbeats are skipped. With 0 all are
-	// sent, which VerifyLeader needs.
+	// heartbeatEvery is how long after an accepted request no heartbeat is sent. With 0 all are
+	// sent at once, which VerifyLeader needs.
 	heartbeatEvery time.Duration
 
 	// tune adjusts raft's configuration after the defaults. It is optional.

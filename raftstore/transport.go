@@ -172,7 +172,7 @@ func (t *transport) Close() error {
 
 // AppendEntries implements raft.Transport. It skips surplus heartbeats, and entries that sendEarly has sent already.
 func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if isHeartbeat(req) && time.Since(t.progress(id, req.Term).acceptedAt) < t.group.o.heartbeatEvery {
+	if isHeartbeat(req) && !t.awaitHeartbeat(id, req.Term) {
 		resp.Term, resp.Success = req.Term, true
 		return nil // raft sends ten heartbeats in the time that a follower waits for one, even if entries flow
 	}
@@ -186,6 +186,23 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *
 		}
 	}
 	return t.send(id, at, req, resp)
+}
+
+// awaitHeartbeat holds a heartbeat back until it is due, and reports whether it is still needed
+// then. Raft's timer for that follower rests meanwhile. The heartbeats of all groups are due at the
+// same ticks, which are as far apart as that timer's longest wait.
+func (t *transport) awaitHeartbeat(id raft.ServerID, term uint64) (needed bool) {
+	g := t.group
+	if g.o.heartbeatEvery == 0 {
+		return true
+	}
+	neededAt := func() time.Time { return t.progress(id, term).acceptedAt.Add(g.o.heartbeatEvery) }
+	wait := time.Until(sleep.TickAfter(neededAt(), g.o.Timeout/5))
+	if wait <= 0 {
+		return true
+	}
+	// A heartbeat from a leader that has stepped down meanwhile would delay the election.
+	return sleep.For(g.ctx, wait) && g.sendsTo(id, term) && time.Now().After(neededAt())
 }
 
 // send sends a request, in our cheaper encoding if it has a journal's entries, and records the follower's progress. If

@@ -1,0 +1,66 @@
+package raftstore
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+func TestIdleHeartbeatsShareTicksAndComeInTime(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(3)
+		time.Sleep(memberTimeout)
+		const timeouts = 30
+		leader, atTicks := all[0], map[time.Time]bool{}
+		for range 100 * timeouts {
+			time.Sleep(memberTimeout / 100)
+			sent := leader.transport.progress(raft.ServerID(all[1].id), leader.raft.CurrentTerm()).acceptedAt
+			if age := time.Since(sent); age > memberTimeout/2 {
+				t.Fatalf("a follower has had no request for %v", age)
+			}
+			if sent.Equal(sent.Truncate(memberTimeout / 5)) {
+				atTicks[sent] = true
+			}
+		}
+		if len(atTicks) < timeouts {
+			t.Errorf("%d requests left at a tick in %d timeouts", len(atTicks), timeouts)
+		}
+	})
+}
+
+func TestHeldHeartbeatIsDroppedWhenNoLongerNeeded(t *testing.T) {
+	for name, meanwhile := range map[string]func(leader, follower *memberHost) error{
+		"the leader closes":     func(leader, _ *memberHost) error { leader.close(); return nil },
+		"the leader steps down": func(leader, follower *memberHost) error { return leader.Transfer(leader.ctx, follower.id) },
+		"entries flow": func(leader, _ *memberHost) error {
+			for range 10 {
+				leader.append("more")
+				time.Sleep(memberTimeout / 10)
+			}
+			return nil
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateMembers(t, func(c *memberSim) {
+				all := c.formed(2)
+				leader, follower := all[0], all[1]
+				leader.append("first")
+				transport, term := leader.transport, leader.raft.CurrentTerm()
+				needed := make(chan bool, 1)
+				go func() { needed <- transport.awaitHeartbeat(raft.ServerID(follower.id), term) }()
+				synctest.Wait()
+				if len(needed) > 0 {
+					t.Fatal("a heartbeat just after an entry was not held back")
+				}
+				if err := meanwhile(leader, follower); err != nil {
+					t.Fatal(err)
+				}
+				if <-needed {
+					t.Error("the heartbeat is sent")
+				}
+			})
+		})
+	}
+}
