@@ -77,7 +77,8 @@ func (p *progress) record(sent time.Time, req *raft.AppendEntriesRequest, resp *
 	}
 }
 
-// silence returns how long ago the last answer was; 0 if the leader has not asked yet.
+// silence returns how long ago the member last answered or, if it has not in this term, how long
+// ago the leader first turned to it. It returns 0 if the leader has not done so yet.
 func (p *progress) silence() time.Duration {
 	if p.lastContact.IsZero() {
 		return 0

@@ -94,6 +94,7 @@ type Options struct {
 	// Deprecated: Outdated is ignored. Every member reads all records.
 	Outdated func(member string) bool
 
+	// Log gets reports of damage, repairs and disk trouble. It must not be nil: there is no default.
 	Log *slog.Logger
 
 	// cacheBytes, fileBytes and maxChanges let tests override the constants of those names. openFiles

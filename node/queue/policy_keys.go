@@ -98,6 +98,9 @@ func (h keyHost) FilterOut(m message.Message) bool {
 	passes, _ := h.c.policy.Filter.Passes(m.Body)
 	return !passes && h.c.filterOut(&m) // a message that passes is counted later, at its delivery
 }
+
+// MayBeInFlight reports whether a consumer may still have a stored message, because its Due may be
+// the timeout of a delivery and not a delay. at is the current time, in ns since the Unix epoch.
 func (h keyHost) MayBeInFlight(m message.Message, at int64) bool {
 	return h.c.recovery.mayBeInFlight(&m, at)
 }

@@ -153,7 +153,8 @@ type Front struct {
 	Messages []message.Message
 
 	// Remove takes the batch out of the queue. Those of its messages that are in keep go to the end
-	// of the queue instead. A Lender keeps none, so it must be a Picker.
+	// of the queue instead. A Front from Pick or from a Lender ignores keep and removes the whole
+	// batch. So a Lender must also be a Picker, whose batches hold only the messages to remove.
 	Remove func(keep []message.Message) error
 }
 

@@ -40,7 +40,9 @@ type statement struct {
 	stamp Stamp
 	kind  byte
 
-	// flag and shared are those of the entry's value; see stamped.
+	// flag and shared are copied from the entry's value (stamped). flag means paused in a
+	// registration or a pause, Intent.ByNsqd in a delete, and inherited from a departed node for
+	// kindName. shared is Channel.Shared, in an entry about a channel.
 	flag, shared bool
 }
 

@@ -15,7 +15,8 @@ type baseline struct {
 	// includes no wait in a queue.
 	shortest time.Duration
 
-	// position is the moving average of Answer.Position.
+	// position is the moving average of how many unanswered messages a consumer had at a delivery,
+	// that one included (Answer.Position). pace divides took by it to get the time per message.
 	position float32
 
 	// batched is the share of the latest messages that were finished together with others.

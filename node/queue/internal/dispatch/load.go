@@ -70,7 +70,9 @@ func (l Load) Improves(old Load) bool {
 	return l.Room > 2*old.Room || l.Free > 2*old.Free || l.wait(0) < old.wait(0)/2
 }
 
-// IsIdle reports whether all consumers with room are free, so that the load cannot improve much.
+// IsIdle reports whether there is room, and at least as many messages would start at once as there
+// are consumers with room. Such a load cannot improve much, so a source node that knows it and has
+// no messages needs no further report. It is false if only siblings have room and others are full.
 func (l Load) IsIdle() bool { return l.Room > 0 && l.Free >= l.Consumers && !l.othersFull }
 
 // Load returns the load of all consumers together. If they are many, it looks at a sample.
