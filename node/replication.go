@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/diskspace"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
 	"github.com/nsqmesh/nsqmesh/node/journal"
@@ -187,7 +188,7 @@ func (rn *Replication) open(o replicas.Opening) (replicas.Member, replicas.Repli
 					}
 					return rn.o.Mesh.DialStream(ctx, replicas.NodeOf(to), journalPurpose(to))
 				},
-				Changed: o.Changed, Room: o.Room, Log: rn.o.Log,
+				Changed: o.Changed, Room: diskspace.ForFollower(rn.o.Disk, o.Room), Log: rn.o.Log,
 			})
 			if err != nil {
 				return nil, errors.Join(err, listener.Close())

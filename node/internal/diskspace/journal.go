@@ -17,6 +17,16 @@ func (k *Keeper) ForJournal(replicas Replicas) journal.Space {
 	return &journalSpace{k, replicas}
 }
 
+// smallWrite is the most bytes that a follower stores on the word of HasRoom. It is far less than the
+// half of the reserve that a follower may use.
+const smallWrite = 64 << 10
+
+// ForFollower wraps mayStore, which measures the disk to decide whether a follower takes more bytes
+// from its leader. Small writes skip that system call while the disk has its reserve.
+func ForFollower(k *Keeper, mayStore func(bytes int64) bool) func(bytes int64) bool {
+	return func(bytes int64) bool { return (bytes <= smallWrite && k.HasRoom()) || mayStore(bytes) }
+}
+
 type journalSpace struct {
 	*Keeper
 	replicas Replicas

@@ -135,3 +135,21 @@ func TestTopicsOfAPatternShareTheirBudget(t *testing.T) {
 		}
 	})
 }
+
+func TestFollowerMeasuresOnlyForLargeWritesOrOnAShortDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		free, measured := int64(50<<30), 0
+		k := New(func() (int64, int64) { measured++; return free, 100 << 30 }, nil)
+		mayStore := ForFollower(k, func(int64) bool { return false })
+		if !mayStore(500) || !mayStore(smallWrite) || measured != 1 {
+			t.Errorf("want two small writes accepted after one measurement, got %d measurements", measured)
+		}
+		if mayStore(smallWrite + 1) {
+			t.Error("a large write was accepted without asking")
+		}
+		free = 1023 * mb
+		if time.Sleep(100 * time.Millisecond); mayStore(500) {
+			t.Error("a write to a short disk was accepted without asking")
+		}
+	})
+}
