@@ -54,6 +54,7 @@ type Channel struct {
 	processes *processes
 
 	dispatcher dispatch.Dispatcher
+	checkTimer *checkTimer // nil until the dispatcher first asks for a check
 
 	// backlogSince is the monotonic time since which messages have been waiting without a break. It
 	// has the value never while none waits or the channel is paused.
@@ -372,8 +373,9 @@ func (c *Channel) end() bool {
 	}
 	c.exiting, c.ended = true, true
 	c.throttle.close()
-	if c.contents.timer.timer != nil {
-		c.contents.timer.timer.Stop()
+	c.contents.timer.stop()
+	if c.checkTimer != nil {
+		c.checkTimer.stop()
 	}
 	consumers := slices.Clone(c.consumers)
 	c.answerAllRelayed(Requeued)

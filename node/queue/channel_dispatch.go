@@ -109,8 +109,11 @@ func (c *Channel) grantMessages(now int64) (s dispatch.Supply) {
 			s.Relayed, s.Reserved = c.inlet.arrived.Len(), c.inlet.reserve(now)
 		}
 	}
+	if t := c.checkTimer; t != nil && t.at == never { // a check that was put off may be due by now
+		c.dispatcher.Check(time.Duration(now))
+	}
 	c.dispatcher.Dispatch(s, time.Duration(now))
-	q.timer.set(now, int64(c.dispatcher.CheckAt()))
+	c.scheduleCheck(now)
 	return s
 }
 

@@ -6,9 +6,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// channelTimer is the only timer of a channel. It is created when the first message is in flight or
-// deferred, and is set for the earliest time at which one may be due. A message that is finished in
-// time does not move it: it fires once with nothing to do, and is set again.
+// channelTimer is a timer of a channel. It is created at its first use, and is set for the earliest
+// time at which something may be due. A message that is finished in time does not move it: it fires
+// once with nothing to do, and is set again.
 type channelTimer struct {
 	// fire is Channel.onTimer.
 	fire func()
@@ -55,7 +55,45 @@ func (t *channelTimer) set(now, at int64) {
 	}
 }
 
-// onTimer runs when the timer fires: it appends messages that timed out or became due to the queue.
+func (t *channelTimer) stop() {
+	if t.timer != nil {
+		t.timer.Stop()
+	}
+}
+
+// checkTimer is the timer for the dispatcher's checks. Each grant sets it, in case the consumer does
+// not fetch. It is apart from the timer of the messages so that it can be stopped after the fetch, or
+// every lone message would wake the process once more.
+type checkTimer struct {
+	channelTimer
+
+	// stoppedFor is the time of the check for which the timer was last stopped. It is stopped only once
+	// for each, so that a busy channel does not set and stop it for every message.
+	stoppedFor int64
+}
+
+// scheduleCheck sets the timer for the dispatcher's next check, or stops it while that check would
+// have nothing to do. c.mu is held.
+func (c *Channel) scheduleCheck(now int64) {
+	at := int64(c.dispatcher.CheckAt())
+	if at == never {
+		return
+	}
+	if c.checkTimer == nil {
+		c.checkTimer = &checkTimer{channelTimer: channelTimer{at: never, fire: c.contents.timer.fire}}
+	}
+	t := c.checkTimer
+	isAtRest := c.backlogSince == never && c.inlet == nil && c.dispatcher.HasNothingToCheck()
+	if !isAtRest {
+		t.set(now, at)
+	} else if t.stoppedFor != at {
+		t.at, t.stoppedFor = never, at
+		t.stop()
+	}
+}
+
+// onTimer runs when either timer fires. It lets the dispatcher check its grants, and appends messages
+// that timed out or became due to the queue.
 func (c *Channel) onTimer() {
 	q := &c.contents
 	c.mu.Lock()
@@ -64,6 +102,9 @@ func (c *Channel) onTimer() {
 		return
 	}
 	q.timer.at, c.intake.waits = never, false
+	if c.checkTimer != nil {
+		c.checkTimer.at = never
+	}
 	_, now := q.clock()
 	c.dispatcher.Check(time.Duration(now))
 	var requeue []message.Message

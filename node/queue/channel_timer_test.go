@@ -164,6 +164,45 @@ func TestIdleChannelFreesMemoryAndTimer(t *testing.T) {
 	})
 }
 
+func TestFetchedMessageLeavesNoTimerToFire(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, fired := testChannel(t, testOptions(t)), 0
+		c.contents.timer.fire = func() { fired++; c.onTimer() }
+		a, _ := subscribe(t, c, 10, Terms{})
+		b, _ := subscribe(t, c, 10, Terms{})
+		for i := range message.ID(10) {
+			put(t, c, numbered(i+1, 1))
+			a.Finish(message.IDs(take(a)), noFailure(t))
+			b.Finish(message.IDs(take(b)), noFailure(t))
+			time.Sleep(100 * time.Millisecond)
+		}
+		if synctest.Wait(); fired > 0 || c.Depth() > 0 {
+			t.Errorf("timers fired %d times and %d messages are left, want none", fired, c.Depth())
+		}
+	})
+}
+
+// The next grant may come before or after the time of the check that was put off.
+func TestStuckConsumerIsPassedOverAfterACheckWasPutOff(t *testing.T) {
+	for _, pause := range []time.Duration{10 * time.Millisecond, time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			c := testChannel(t, testOptions(t))
+			working, _ := subscribe(t, c, 10, Terms{})
+			subscribe(t, c, 10, Terms{})
+			burst(t, c, working, 1)
+			time.Sleep(pause)
+			put(t, c, numbered(2, 1))
+			if got := take(working); len(got) > 0 || c.Depth() != 1 {
+				t.Fatal("the second message was not granted to the second consumer")
+			}
+			time.Sleep(100 * time.Millisecond)
+			if synctest.Wait(); len(take(working)) != 1 {
+				t.Errorf("after a pause of %v the stuck consumer keeps its grant", pause)
+			}
+		})
+	}
+}
+
 // burst publishes and finishes n messages.
 func burst(t *testing.T, c *Channel, s *Subscription, n int) {
 	t.Helper()

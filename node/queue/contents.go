@@ -152,6 +152,10 @@ type contents struct {
 	// again.
 	released bool
 
+	// asked is the number of messages that a store was asked for, and that footprint.reading stands
+	// for.
+	asked int32
+
 	// clockDiff is the wall clock minus the monotonic clock, as clock last saw them.
 	clockDiff int64
 

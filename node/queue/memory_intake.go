@@ -38,10 +38,6 @@ type intake struct {
 	// the first.
 	bodySize int32
 
-	// asked is the number of messages that a store was asked for, and that footprint.reading stands
-	// for.
-	asked int32
-
 	// The times below are on the channel's monotonic clock.
 
 	// noReadsUntil ends the pause that a slowed channel makes after each read.
@@ -256,7 +252,7 @@ func (in *intake) reserveRead(n int, now int64) int {
 		n = in.limitRead(n, now)
 		in.waits = in.waits && n == 0
 	}
-	in.asked, q.footprint.reading = int32(n), min(int64(n)*in.cost(), storeBatch+in.cost())
+	q.asked, q.footprint.reading = int32(n), min(int64(n)*in.cost(), storeBatch+in.cost())
 	if n > 0 {
 		q.charge() // at once: any allocation may stall this goroutine, while others find the same room
 	}
@@ -275,8 +271,8 @@ func (in *intake) limitRead(n int, now int64) int {
 		return 0
 	case !q.isMemoryShort():
 		return n
-	case in.asked > 0: // the read may be under way
-		return min(n, int(in.asked))
+	case q.asked > 0: // the read may be under way
+		return min(n, int(q.asked))
 	case in.isSlowed():
 		n = min(n, slowBatch)
 	}
@@ -294,7 +290,7 @@ func (in *intake) limitRead(n int, now int64) int {
 func (in *intake) arrived(batch []message.Message) {
 	q := &in.channel.contents
 	in.expect(batch)
-	in.asked, q.footprint.reading = 0, 0
+	q.asked, q.footprint.reading = 0, 0
 	if !q.isMemoryShort() || len(batch) == 0 {
 		return
 	}

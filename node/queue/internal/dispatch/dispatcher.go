@@ -259,6 +259,10 @@ func (d *Dispatcher) CheckAt() time.Duration {
 	return d.checkAt
 }
 
+// HasNothingToCheck reports whether Check would find no recipient to pass over or to review. While
+// that holds and no message waits, the caller may put Check off until just before the next Dispatch.
+func (d *Dispatcher) HasNothingToCheck() bool { return d.holders.count == 0 && len(d.toReview) == 0 }
+
 // checkBy makes a Check due at the given time at the latest, but not within checkGap.
 func (d *Dispatcher) checkBy(at time.Duration) {
 	d.checkAt = min(d.CheckAt(), max(at, d.now+checkGap))
