@@ -49,9 +49,9 @@ Nsq-Timestamp (when the message was published, as in RFC 3339).
 
 A 429 or 503 with Retry-After postpones the message for that time, from 1s to
 15m, which uses up no attempt except at a stock nsqd. After 20 of these in a
-row, one message is sent every 2s until one is accepted. If a server also answers
-503 to a message that can never succeed, use --postpone-status=429, so that
-max-attempts ends its retries.
+row, one message is sent every 2s until one is accepted. If a server also
+answers 503 to a message that can never succeed, use --postpone-status=429, so
+that max-attempts ends its retries.
 
 Any other message that no server accepts is requeued, and its channel shows the
 status. The channel's max-attempts and retry-delay decide about retries. With
