@@ -43,10 +43,10 @@ type Resolver interface {
 
 // Config configures a Mesh.
 type Config struct {
-	// ID identifies this node, and is never used by another one. It has at most 64 bytes.
+	// ID identifies this node, and is never used by another one. It has 1 to 64 bytes.
 	ID string
 
-	// Name is unique among the live members. It has at most 64 bytes.
+	// Name is unique among the live members. It has 1 to 64 bytes.
 	Name string
 
 	// Cluster names the cluster. Nodes of other clusters are refused. Empty means "nsqmesh".
@@ -88,21 +88,22 @@ type Config struct {
 	// Profile sets the timeouts: "local", "lan" or "wan". Empty means "lan".
 	Profile string
 
+	// State is the data that the mesh replicates to all members. It is required.
 	State State
 
-	// OnChange is called when a member's liveness or address has changed, or it was forgotten. It
-	// must not block.
+	// OnChange is called when a member's liveness or address has changed, or it was forgotten. It must
+	// not block. It is optional.
 	OnChange func()
 
 	// OnRefused is called when another live node has this name or id, and with nil once that node is
-	// gone. It must not block.
+	// gone. It must not block. It is optional.
 	OnRefused func(why error)
 
 	// Retired reports whether this node leaves for good, so that all others forget it. It is
 	// optional.
 	Retired func() bool
 
-	Log *slog.Logger
+	Log *slog.Logger // nil logs nothing
 
 	// Imposes returns an error if this node has something that would harm the topics of a mesh, such as a policy. It then
 	// makes no first join to a mesh that is in use. InUse reports whether this node knows of a topic. Both are optional.

@@ -18,6 +18,7 @@ const maxForgotten = 10_000
 
 // forgottenMember records that a member was forgotten.
 type forgottenMember struct {
+	// at is when the member was forgotten, by this node's clock. Other nodes report it as an age.
 	at time.Time
 
 	// generation is that of the member's last run, so that a later run is not forgotten with it. It

@@ -318,7 +318,8 @@ type counters struct {
 	packetIn, packetOut, streamIn, streamOut atomic.Uint64
 	linkIn, linkOut                          atomic.Uint64
 
-	// pushesIn and badPushesIn are Stats.Hints and Stats.BadHints.
+	// pushesIn counts the changes that members have pushed to this node, and badPushesIn the malformed
+	// ones. Stats calls them hints.
 	pushesIn, badPushesIn atomic.Uint64
 
 	pushes, droppedPushes, droppedChunks          atomic.Uint64

@@ -45,10 +45,12 @@ import (
 
 // Options configures a Node.
 type Options struct {
+	// Queues and Registry are required. The queues must be loaded, and the registry must have its id.
 	Queues   *Queues
 	Registry *registry.Registry
 
-	// LiveNodes returns the number of live nodes in the mesh, not counting this one.
+	// LiveNodes returns the number of live nodes in the mesh, not counting this one. It must not be
+	// nil.
 	LiveNodes func() int
 
 	// Known returns the channels that stock nsqlookupds know for a topic. It may be nil.
@@ -78,8 +80,8 @@ type Options struct {
 	// Relay turns the relay on, unless it or Mesh is nil.
 	Relay *RelayOptions
 
-	// Replicas makes a node in a mesh keep replicas of journals. New then fills in Replicated,
-	// Copies and OwnJournal.
+	// Replicas makes a node in a mesh keep replicas of journals. New then fills in Replicated, Copies
+	// and OwnJournal. If it is nil, the node keeps none.
 	Replicas *ReplicaOptions
 
 	// Replicated counts the replicated journals with messages that still need this node's replica.
@@ -90,7 +92,8 @@ type Options struct {
 	// be nil.
 	Copies func(topic string) []Copy
 
-	// OwnJournal returns the journal with a number of replicas that a node owns, created if necessary.
+	// OwnJournal returns the id of the journal that a node owns with that number of replicas, and
+	// creates it if necessary. It is nil on a node that keeps no replicas.
 	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
 
 	// Users gets the users of the mesh, if ProtectedLinks says that a key or certificates protect the links. It is nil without a users file.
@@ -107,7 +110,7 @@ type Options struct {
 	// bytes. 0 is no limit.
 	MaxMsgSize int64
 
-	Log *slog.Logger
+	Log *slog.Logger // must not be nil
 
 	// Mesh has replaced these. Neighbours is ignored, and so is a Streams that is no whole Mesh.
 	Streams    Streams

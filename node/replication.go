@@ -24,10 +24,10 @@ import (
 
 // ReplicaOptions configures the replicas of journals on a node.
 type ReplicaOptions struct {
-	// Grace is how long a node may be down before its replicas are replaced.
+	// Grace is how long a node may be down before its replicas are replaced. It has no default.
 	Grace time.Duration
 
-	// Timeout is Raft's heartbeat timeout.
+	// Timeout is how long a journal's leader may be silent before it is replaced. It must be positive.
 	Timeout time.Duration
 }
 

@@ -207,7 +207,7 @@ func (g *group) adopt(d *dataStream, req raft.InstallSnapshotRequest, offered io
 type spaceCheckReader struct {
 	io.Reader
 
-	// room is MemberOptions.Room, and may be nil.
+	// room reports whether the disk can take that many more bytes. Nil means yes.
 	room func(bytes int64) bool
 }
 

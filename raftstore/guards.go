@@ -21,9 +21,7 @@ import (
 // (setCurrentTerm, processLogs) on a goroutine of its own, where we cannot recover. Given none, it would go on to answer for
 // what is not stored. And a call that blocks would hang Shutdown, which waits for that goroutine.
 type guardedDisk struct {
-	// raft points to group.started, which holds nil until raft has started.
 	raft.LogStore
-
 	raft.StableStore
 	snaps raft.SnapshotStore
 
@@ -33,7 +31,7 @@ type guardedDisk struct {
 	// sendEarly sends a leader's entry to the followers while it is written here (timing.go).
 	sendEarly func(*raft.Raft, *raft.Log)
 
-	// room is MemberOptions.Room, and may be nil.
+	// room reports whether this member should store some more bytes from its leader. Nil means yes.
 	room func(bytes int64) bool
 
 	// writeBegan is when the current write to the log began, or nil if there is none. group.hung
@@ -61,7 +59,8 @@ type guardedDisk struct {
 	// closing is set when the group begins to close. It ends the retries of StoreLogs.
 	closing atomic.Bool
 
-	raft *atomic.Pointer[raft.Raft] // nil until it has started
+	// raft points to group.started, which holds nil until raft has started.
+	raft *atomic.Pointer[raft.Raft]
 
 	// mu guards closed. It is held while a term is written, so that close waits for that write.
 	mu sleep.Mutex

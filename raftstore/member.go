@@ -37,7 +37,7 @@ type LogMachine interface {
 	Whole(index uint64) (size int64, whole io.ReadCloser, err error)
 }
 
-// MemberOptions configure a Member.
+// MemberOptions configure a Member. All but Room are required, and none has a default.
 type MemberOptions struct {
 	// Files holds the log, the votes and the snapshots, which are kept or lost together. The caller
 	// closes it.

@@ -15,10 +15,13 @@ import (
 
 // Recovered describes the group that a recovery made.
 type Recovered struct {
-	Server     string
+	Server string
+
+	// Cluster and Generation are the group's random id, and a number that rises with each recovery.
 	Cluster    string
 	Generation uint64
-	Index      uint64
+
+	Index uint64
 }
 
 // ErrNothingToRecover means that a directory holds no state of a group.

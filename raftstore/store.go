@@ -45,15 +45,16 @@ type Options struct {
 
 	Disk files.System // nil is the real one
 
-	// Spares is the number of candidates that keep a replica without a vote.
+	// Spares is the number of candidates that keep a replica without a vote. It may be 0.
 	Spares int
 
-	// Grace is how long a voter may be away before a spare replaces it.
+	// Grace is how long a voter may be away before a spare replaces it. It has no default.
 	Grace time.Duration
 
-	// Timeout is how long a leader may be silent before it is replaced.
+	// Timeout is how long a leader may be silent before it is replaced. It must be positive.
 	Timeout time.Duration
 
+	// Machine, Network and Peers are required.
 	Machine Machine
 	Network Transport
 	Peers   Membership

@@ -37,9 +37,15 @@ type Options struct {
 	// OnState is called when the node enters a state, from any goroutine. The node waits for it. It may be nil.
 	OnState func(State)
 
-	// Stop and drain
-	StopGrace    time.Duration
-	DrainWait    time.Duration
+	// StopGrace is how long a stop waits for consumers to finish their messages in flight. 0 does not
+	// wait.
+	StopGrace time.Duration
+
+	// DrainWait is how long a drain waits for consumers before the remaining messages go to other
+	// nodes.
+	DrainWait time.Duration
+
+	// DrainTimeout is the longest time that a drain may take. It must be positive.
 	DrainTimeout time.Duration
 
 	// Identity
@@ -49,11 +55,11 @@ type Options struct {
 	NodeID      int64
 	NodeIDGiven bool
 
-	NodeName          string
-	DataPath          string
+	NodeName          string // empty derives one from the node's id
+	DataPath          string // empty is the current directory
 	BroadcastAddress  string // empty is the host name
-	BroadcastTCPPort  int
-	BroadcastHTTPPort int
+	BroadcastTCPPort  int    // 0 is the listening port
+	BroadcastHTTPPort int    // 0 is the listening port
 
 	// ExternalAddresses are of the form host:port. A lookup that arrives by such a host gets that TCP
 	// address.
@@ -80,8 +86,8 @@ type Options struct {
 	// Admin pages
 	AdminBasePath    string
 	AdminReadOnly    bool
-	AdminAlertDepth  int64
-	AdminAlertBehind time.Duration
+	AdminAlertDepth  int64         // in messages; 0 is off
+	AdminAlertBehind time.Duration // 0 is off
 	AdminTLSCert     string
 	AdminTLSKey      string
 	AuthFile         string
@@ -154,14 +160,14 @@ type Options struct {
 	NamedNsqd bool
 
 	// Queues
-	MemQueueSize    int64
-	MemQueueBytes   int64
+	MemQueueSize    int64 // in messages
+	MemQueueBytes   int64 // 0 is no limit
 	MaxBytesPerFile int64
 	SyncEvery       int64
 	SyncTimeout     time.Duration
 
-	MaxTopics        int
-	MaxTopicChannels int
+	MaxTopics        int // 0 is no limit
+	MaxTopicChannels int // 0 is no limit
 
 	// TLS for clients and HTTPS
 	TLSCert             string

@@ -31,7 +31,7 @@ type block struct {
 
 // dueCount says how many messages of a block are not due yet, at any time in [from, to).
 type dueCount struct {
-	from, to int64
+	from, to int64 // ns since the Unix epoch
 	n        int
 }
 

@@ -282,7 +282,8 @@ func (c *Cursor) returned() pendingSet {
 	return all
 }
 
-// delivered is like returned, and includes the messages that the channel holds.
+// delivered returns all unfinished messages behind the cursor's position: those that the channel
+// holds, and those that await another delivery. Topic.mu is held.
 func (c *Cursor) delivered() pendingSet {
 	all := c.returned()
 	all.add(c.lent.appendTo(nil))

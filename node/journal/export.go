@@ -143,7 +143,10 @@ type CursorOutline struct {
 
 // UnfinishedAt is a message that a cursor has delivered.
 type UnfinishedAt struct {
-	Number   uint64
+	Number uint64
+
+	// Due is when the message may be delivered again, in nanoseconds since the Unix epoch. If it and
+	// Attempts are 0, the message has those that it was published with.
 	Due      int64
 	Attempts uint16
 }

@@ -73,7 +73,7 @@ func (k *maintainer) heldFiles() fileSet {
 // Last returns the number of the newest message.
 func (t *HeldTopic) Last() uint64 { return t.state.last }
 
-// CompactPlaces is like Topic.CompactPlaces.
+// CompactPlaces returns the positions that the topic and its cursors have in the held snapshot.
 func (t *HeldTopic) CompactPlaces() Places { return t.places() }
 
 // places returns which messages the topic retains, and which each channel has yet to finish, for a backup.

@@ -66,7 +66,9 @@ const MaxBatch = 60 << 20
 
 // Options configure a Journal.
 type Options struct {
-	Dir   string
+	// Dir is the directory of the journal's files. It is required.
+	Dir string
+
 	Disk  files.System   // nil is the real one
 	Clock *message.Clock // nil is the machine's
 
@@ -77,7 +79,8 @@ type Options struct {
 	// MemoryLimit is that of the whole node, in bytes, and makes the journal's cache smaller. 0 is no limit.
 	MemoryLimit int64
 
-	// Space manages the free space of the disk. With one, the journal also has a spare file.
+	// Space manages the free space of the disk, and may be nil. With one, the journal also reserves
+	// space in a spare file.
 	Space Space
 
 	// Without Space, Room reports whether the disk has room for more messages, and Shortage returns the bytes for which retained messages
@@ -87,8 +90,9 @@ type Options struct {
 
 	// Overruled holds the disputes that a majority of the replicas has raised. From each to the end of its term, only publishes count.
 	Overruled []Dispute
-	// Disputed is the index of the Dispute that has stopped a replica, for InspectCopy and Mend. From there on, only
-	// publishes count.
+
+	// Disputed is the index of the Dispute that has stopped a replica, for InspectCopy and Mend. From
+	// there on, only publishes count. 0 is none.
 	Disputed uint64
 
 	// Deprecated: Outdated is ignored. Every member reads all records.

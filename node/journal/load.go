@@ -18,7 +18,7 @@ type Owed struct {
 	Index int
 
 	Attempts uint16
-	Due      int64
+	Due      int64 // ns since the Unix epoch
 }
 
 // ErrWaiting refuses a load that would release earlier messages. Nothing was stored.

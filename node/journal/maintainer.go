@@ -225,7 +225,7 @@ type fileUsage struct {
 	// index is the last entry that was applied when the sweep began.
 	index uint64
 
-	// written is Replica.written at that moment.
+	// written is how many bytes of entries the replica had applied at that moment.
 	written int64
 
 	// needed estimates the bytes of needed messages in each file, by its name.

@@ -72,19 +72,23 @@ type Replica struct {
 type ReplicaOptions struct {
 	Options
 
-	// Member opens this node's member of the group on these files, which uses the replica as its state machine from then on.
+	// Member opens this node's member of the group on these files, which uses the replica as its state
+	// machine from then on. OpenReplica requires it.
 	Member func(*Replica, *wal.Store) (Member, error)
 
-	// Appeared is called for new topics (with channel "") and channels while another member leads. It must not block.
+	// Appeared is called for new topics (with channel "") and channels while another member leads. It
+	// must not block. It may be nil.
 	Appeared func(topic, channel string)
 
 	// Salvage makes the best of entries that contradict the state, for a journal without a better replica. Otherwise they are a Dispute.
 	Salvage bool
 
-	// Counters may be shared by several replicas.
+	// Counters counts damage and failed writes, and may be shared by several replicas. If it is nil,
+	// the replica has its own.
 	Counters *Counters
 
-	// Suspects remembers the sectors of the replica's files whose last read has failed.
+	// Suspects remembers the sectors of the replica's files whose last read has failed. If it is nil,
+	// they are forgotten when the replica closes.
 	Suspects *files.Suspects
 }
 

@@ -302,7 +302,8 @@ func (t *Topic) History(from uint64, yield func(number uint64, m *message.Messag
 	return t.eachKept(&kept, next, yield)
 }
 
-// eachKept is like History for the messages that kept names.
+// eachKept calls yield with the messages of kept from sequence number next on, until it returns
+// false. It returns the sequence number at which to continue.
 func (t *Topic) eachKept(kept *neededSet, next uint64, yield func(number uint64, m *message.Message) bool) (uint64, error) {
 	for {
 		first, batch, err := t.read(kept.firstFrom(next))

@@ -30,10 +30,11 @@ type compactionWait struct {
 	// a shortage.
 	began time.Time
 
-	// written is Replica.written at that time.
+	// written is how many bytes of entries the replica had applied at that time.
 	written int64
 }
 
+// bytesWritten returns the total size of the entries that were applied since the start.
 func (r *Replica) bytesWritten() int64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -35,5 +35,6 @@ func (t *Topic) SetStage(stage Stage, destination string) {
 	t.changeHeader(kindRetain, next.appendRetain(nil))
 }
 
-// Stage is like Topic.Stage.
+// Stage returns how far a move of this log to or from another journal had come in the held
+// snapshot.
 func (t *HeldTopic) Stage() Stage { return t.state.stage }

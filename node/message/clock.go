@@ -17,7 +17,8 @@ type Clock struct {
 // Now returns the time in nanoseconds since the Unix epoch.
 func (c *Clock) Now() int64 { return c.At(time.Now()) }
 
-// At is like Now for a caller that has just read time.Now.
+// At returns the clock's time in nanoseconds since the Unix epoch, for a caller that has just read
+// time.Now.
 func (c *Clock) At(now time.Time) int64 {
 	if c == nil {
 		return now.UnixNano()
@@ -25,7 +26,7 @@ func (c *Clock) At(now time.Time) int64 {
 	return now.UnixNano() + c.ahead.Load()
 }
 
-// Time is like Now. Its result has no monotonic reading.
+// Time returns the clock's current time, without a monotonic reading.
 func (c *Clock) Time() time.Time { return time.Unix(0, c.Now()) }
 
 // Set puts the clock ahead of the machine's or, with a negative duration, behind it.

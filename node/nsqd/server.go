@@ -32,7 +32,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/tcpserver"
 )
 
-// Options are the limits and defaults for connections. Most are a stock nsqd's flags of the same name.
+// Options are the limits and defaults for connections. Most are a stock nsqd's flags of the same
+// name. Start from Defaults: New fills in nothing, so a limit of 0 does not mean unlimited.
 type Options struct {
 	// Version is reported to clients in the answer to IDENTIFY.
 	Version string
@@ -53,8 +54,10 @@ type Options struct {
 	// heartbeats. They come twice as often.
 	ClientTimeout time.Duration
 
+	// MaxHeartbeatInterval is the longest time between heartbeats that a client may ask for.
 	MaxHeartbeatInterval time.Duration
 
+	// MaxRdyCount is the most messages in flight that a consumer may ask for with RDY.
 	MaxRdyCount int64
 
 	// MaxChannelConsumers only appears in the text of the error. The queue enforces the limit.
@@ -77,13 +80,14 @@ type Options struct {
 
 	Auth Authorizer // nil is off
 
+	// TopologyRegion and TopologyZone say where this node runs. They may be empty.
 	TopologyRegion string
 	TopologyZone   string
 
 	// TopologyAware prefers consumers of this node's zone, and then those of its region.
 	TopologyAware bool
 
-	Log *slog.Logger
+	Log *slog.Logger // must not be nil
 }
 
 // Defaults returns the options of a stock nsqd without flags.

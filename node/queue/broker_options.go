@@ -32,8 +32,8 @@ type Options struct {
 	// Version is written to nsqd.dat.
 	Version string
 
-	// MemQueueSize is how many messages one topic or channel keeps in memory before it uses the
-	// disk.
+	// MemQueueSize is how many messages one topic or channel keeps in memory before it uses the disk.
+	// 0 is none, not unlimited.
 	MemQueueSize int64
 
 	// MemQueueBytes limits the bodies of those messages as well. 0 is no limit.
@@ -43,10 +43,10 @@ type Options struct {
 	// budget. 0 is no limit.
 	MemoryLimit int64
 
-	// MaxBytesPerFile is the size that no file of a disk queue grows beyond.
+	// MaxBytesPerFile is the size that no file of a disk queue grows beyond. 0 is no limit.
 	MaxBytesPerFile int64
 
-	// MaxMsgSize is the largest body that may be read back from disk.
+	// MaxMsgSize is the largest body that may be read back from disk, in bytes. It must be positive.
 	MaxMsgSize int64
 
 	// A disk queue is synced after SyncEvery reads and writes, SyncTimeout after the first unsynced
@@ -55,8 +55,8 @@ type Options struct {
 	SyncEvery   int64
 	SyncTimeout time.Duration
 
-	// MsgTimeout is how long a message may be in flight to a consumer that asks for no other
-	// timeout.
+	// MsgTimeout is how long a message may be in flight to a consumer that asks for no other timeout.
+	// Like the next two, it has no default, and 0 does not turn it off.
 	MsgTimeout time.Duration
 
 	// MaxMsgTimeout is how long TOUCH may keep one delivery in flight.
@@ -92,7 +92,7 @@ type Options struct {
 	Paused func(topic, channel string) bool
 
 	// Creating is called before a permanent channel is created, or the topic if channel is empty. It
-	// may block, and its error refuses that.
+	// may block, and its error refuses that. It may be nil.
 	Creating func(topic, channel string) error
 
 	// Republish publishes dead letters and moved messages. Nil is Broker.Republish.
@@ -116,14 +116,15 @@ type Options struct {
 	NotStored func(topic string, err error)
 
 	// OnOverflow is called with true when a queue begins to use its files, and with false when it
-	// ends. It must not block.
+	// ends. It must not block. It may be nil.
 	OnOverflow func(begins bool)
 
-	// Policy returns the effective policy of a topic, nil for none. It is called when a topic is
-	// made and by Enforce, and must not block.
+	// Policy returns the effective policy of a topic, nil for none. It is called when a topic is made
+	// and by Enforce, and must not block. If Policy is nil, no topic has one.
 	Policy func(topic string) *policy.Limits
 
-	// ChannelPolicy is like Policy for a channel. It returns nil for one that has the policy of its topic.
+	// ChannelPolicy returns the effective policy of a channel, or nil if it has that of its topic. It
+	// must not block, and may be nil.
 	ChannelPolicy func(topic, channel string) *policy.Limits
 
 	// Limits returns what leases this node its part of max-rate and max-in-flight. It is called with
@@ -137,7 +138,7 @@ type Options struct {
 	// block. Nil is never.
 	Relayed func(topic string) bool
 
-	Log *slog.Logger
+	Log *slog.Logger // nil logs nothing
 
 	// stopping is set by Broker.Save. Like the fields below, it is state that all queues of a broker
 	// share.

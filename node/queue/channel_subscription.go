@@ -65,10 +65,14 @@ type Subscription struct {
 	// worker names the consumer in errors and dead letters.
 	worker string
 
-	process    *processState // nil without Terms.Process
-	sampleRate int16         // percent, as in Terms
-	zone       zone
-	noRelay    bool
+	process *processState // nil without Terms.Process
+
+	// sampleRate makes the consumer get sampleRate+1 percent of its messages, and drops the others. 0
+	// keeps all.
+	sampleRate int16
+
+	zone    zone
+	noRelay bool
 
 	// forDeadLetters marks the stand-in that holds dead letters in flight until they are published.
 	// It has no consumer, and its messages never time out.

@@ -10,7 +10,7 @@ import (
 // time at which something may be due. A message that is finished in time does not move it: it fires
 // once with nothing to do, and is set again.
 type channelTimer struct {
-	// fire is Channel.onTimer.
+	// fire queues the messages that have timed out or become due. It is Channel.onTimer.
 	fire func()
 
 	timer *time.Timer
@@ -37,7 +37,8 @@ const (
 	shortIdleTime = 20 * time.Millisecond
 )
 
-// set sets the timer for at, unless it already fires earlier.
+// set sets the timer for at, unless it already fires earlier. Both times are nanoseconds on the
+// channel's monotonic clock.
 func (t *channelTimer) set(now, at int64) {
 	if at >= t.at { // before rounding too, which would overflow for never
 		return

@@ -198,7 +198,7 @@ func (q *contents) dropOldest(n int) int {
 type identity struct {
 	id message.ID
 
-	// published is the message's timestamp.
+	// published is the message's timestamp, in nanoseconds since the Unix epoch.
 	published int64
 }
 

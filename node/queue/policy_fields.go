@@ -104,6 +104,7 @@ func (in *incidents) add(n int) {
 	}
 }
 
+// read returns the number of incidents so far, and whether one came within incidentLasts.
 func (in *incidents) read() (count int64, lately bool) {
 	last := in.last.Load()
 	return in.count.Load(), last != nil && time.Since(*last) < incidentLasts

@@ -87,7 +87,8 @@ func (d *diskQueue) countDeferred(wants filter) (n int, err error) {
 	return n + d.Delays().Select(wants, math.MaxInt).Len(), err
 }
 
-// pickDelays is like Picker.Pick for up to limit messages beside the queue.
+// pickDelays selects up to limit wanted messages among the deferred ones that are stored apart
+// from the queue. The returned function reads the next n of them, which stay until Front.Remove.
 func (d *diskQueue) pickDelays(wants filter, limit int) func(int) (Front, error) {
 	picked := d.Delays().Select(wants.Passes, limit)
 	return func(n int) (Front, error) {

@@ -58,7 +58,7 @@ type Options struct {
 	// Hold keeps this node's own document from the other nodes until Advertise.
 	Hold bool
 
-	Log *slog.Logger
+	Log *slog.Logger // nil logs nothing
 }
 
 // Membership gives the registry access to the other nodes. Only Broadcast is called without the registry's lock, so the other methods

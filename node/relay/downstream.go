@@ -78,7 +78,8 @@ type session struct {
 	relay *Relay
 	node  string
 
-	// distance is that of Options.Peers when the session began. An unknown node counts as farthest.
+	// distance is how far away the node was when the session began: 0 in the same zone, 1 in the same
+	// region, and 2 if it was elsewhere or unknown.
 	distance int
 
 	// upstream is the id from the node's hello. A hello with the same id resumes the session, and any

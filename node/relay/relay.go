@@ -73,22 +73,24 @@ import (
 // Purpose names the streams of this protocol between nodes.
 const Purpose = "relay"
 
-// Options configure a Relay.
+// Options configure a Relay. Each field is required, unless it says what nil or 0 means or is
+// deprecated.
 type Options struct {
 	Broker *queue.Broker
 
 	// Node is the id of this node.
 	Node string
 
-	// Board carries the notes for wide topics. With nil, a channel subscribes at all source nodes,
-	// however many.
+	// Board carries the nodes' announcements for wide topics, which are on too many nodes to subscribe
+	// at each. With nil, a channel subscribes at all source nodes, however many.
 	Board Board
 
 	// Owners returns the other live nodes that have a topic.
 	Owners func(topic string) []string
 	// Peers returns the distance to each other node that relays: 0 for the same zone, 1 for the same region, otherwise 2.
 	Peers func() map[string]int
-	// Changed receives when the results of Owners, Peers or Allowed may have changed.
+
+	// Changed receives when the results of Owners, Peers or Allowed may have changed. Nil is never.
 	Changed <-chan struct{}
 	// Changes returns which of them have, since its last call. With nil, each signal stands for all.
 	Changes func() Changes
@@ -111,8 +113,11 @@ type Options struct {
 	// Peer returns the id of the node at the other end of an accepted stream.
 	Peer func(c net.Conn) string
 
+	// MaxMsgSize is the largest message body in bytes, from which the limit on frames follows. Any
+	// value below 32 MiB, including 0, counts as 32 MiB.
 	MaxMsgSize int64
-	Log        *slog.Logger
+
+	Log *slog.Logger // must not be nil
 }
 
 // Changes says what may have changed in the mesh.

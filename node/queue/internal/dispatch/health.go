@@ -109,7 +109,9 @@ func (h *health) allowed(now time.Duration) int {
 // handled, so that another recipient's failures are its own fault.
 type success struct {
 	recipient *Recipient
-	at        time.Duration
+
+	// at is when the FIN came, as the time since the start of the channel.
+	at time.Duration
 }
 
 // successLife is the longest time for which a success shows that messages can be handled. If it is
