@@ -120,8 +120,9 @@ type Store struct {
 	// promiseMu guards promisedAt and the promise file.
 	promiseMu sleep.Mutex
 
-	// promisedAt is when the last promise was given. One from an earlier run counts from the start of
-	// this one.
+	// promisedAt is when this node last promised to form the catalog group with one set of servers.
+	// It refuses other sets for promiseLife from then. A promise from an earlier run counts from the
+	// start of this one.
 	promisedAt time.Time
 
 	// mu guards the fields below.

@@ -328,7 +328,8 @@ func (t *Topic) delivered() (all pendingSet) {
 	return all
 }
 
-// Retained returns about how many messages are kept although every channel has finished them.
+// Retained returns about how many messages are kept for replay although every channel has read
+// them. That includes those that a channel has read and not yet finished.
 func (t *Topic) Retained() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

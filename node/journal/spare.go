@@ -32,7 +32,8 @@ type spare struct {
 	files.System
 	path string
 
-	// piece is sparePiece, scaled for a simulated disk.
+	// piece is how many bytes the spare file gives up beyond the size of a write that found the disk
+	// full. It is sparePiece, scaled for a simulated disk.
 	piece int64
 
 	// used is set from when a write takes space from the file until that is refilled. Publishes are

@@ -324,7 +324,8 @@ func (t *Topic) Channels() []string {
 // Journal returns the journal that the topic belongs to.
 func (t *Topic) Journal() *Journal { return t.journal }
 
-// Replicated reports whether other nodes have replicas of the topic's journal.
+// Replicated reports whether the topic's journal commits through raft, unlike a local journal. The
+// result never changes, and does not say how many other replicas exist at the moment.
 func (t *Topic) Replicated() bool { return t.journal.replica.replicated }
 
 // Flush returns when the log has all changes of the topic and its cursors.

@@ -161,7 +161,8 @@ type counts struct {
 	// just come from the disk queue.
 	deliveries [zones]uint64
 
-	// unfiltered counts the messages that passed the filter because they lack its field.
+	// unfiltered counts the messages that passed the filter because its field is missing or cannot
+	// be compared. Only a message's first attempt counts.
 	unfiltered uint64
 
 	// handedOver counts the messages that left with a journal, minus those that came with one. It

@@ -103,8 +103,9 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 	})
 }
 
-// Touch restarts the timeout of messages in flight, up to MaxMsgTimeout after their delivery, or
-// after their restart.
+// Touch restarts the timeout of messages in flight, up to MaxMsgTimeout after their delivery. If
+// restartIfWaiting has excused a message's wait inside the worker, that limit counts from the end
+// of the wait. Touch calls failed, with c.mu held, for each id that is not in flight for s.
 func (s *Subscription) Touch(ids []message.ID, failed func(i int, err error)) {
 	c := s.channel
 	c.mu.Lock()

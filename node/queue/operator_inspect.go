@@ -104,8 +104,8 @@ func (q *contents) peekInFlight(n int) []Peeked {
 	return soonest(some, n)
 }
 
-// Peek returns copies of up to n messages in the topic queue, and how many there are and how many of
-// them on disk.
+// Peek returns copies of up to n messages in the topic queue, and the total number that wait there.
+// onDisk counts those that are neither in memory nor among the copies.
 func (t *Topic) Peek(n int) (some []Peeked, total, onDisk int64) {
 	total = t.depth()
 	some, onDisk = t.queue.peekWaiting(n, total)

@@ -101,7 +101,8 @@ type rescheduling struct {
 	ran bool
 }
 
-// store writes the batch in place of the old message, and records whether that has run.
+// store writes the batch in place of the old message, and records in s.ran whether a consumer got
+// the old message first. It returns ErrNoReplace if sink cannot replace messages.
 func (s *rescheduling) store(t *Topic, r *route, sink Stream, batch []message.Message) (err error) {
 	home, isDurable := sink.(rescheduler)
 	if !isDurable {

@@ -138,6 +138,8 @@ type Registry struct {
 	// newPolicies collects the changed patterns for the next call of ChangedPolicies.
 	newPolicies map[string]bool
 
+	// homes holds the encoded home of each topic that has had one: the node or replicated journal
+	// that stores it. The registry spreads these texts and does not interpret them.
 	homes homeTexts
 
 	// ownDeletes lists the deletes in this node's document, in the order in which forgetDeletes

@@ -112,7 +112,8 @@ func (d *Dispatcher) Set(r *Recipient, ready, unanswered int) {
 	d.update(r)
 }
 
-// update derives a recipient's room, and fits its grant and its place to that.
+// update recomputes how many more messages a recipient can take, and lowers its grant to at most
+// that. It puts a consumer with ungranted room into its zone's idle or busy list, others into none.
 func (d *Dispatcher) update(r *Recipient) {
 	room := r.ready - r.unanswered
 	switch {
