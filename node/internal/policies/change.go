@@ -20,8 +20,14 @@ type Changer struct {
 	peers    *peers.Peers
 	policies *Store
 	homes    *homes.Homes
-	history  *HistorySize
-	mu       sleep.Mutex // held while a change is judged and stored; above Store.mu
+
+	// history counts the retained messages that a new retain-bytes would remove from replicated
+	// journals.
+	history *HistorySize
+
+	// mu is held while a change is checked and stored, so that each builds on the one before. It is
+	// taken before Store.mu.
+	mu sleep.Mutex
 }
 
 // NewChanger returns a Changer. It registers the calls by which other nodes preview a policy on this node's messages.
@@ -71,7 +77,8 @@ const (
 	storing            // which first syncs with the linked nodes, and creates the journal of a home that the change names
 )
 
-// judge validates a change and reports its effects, without storing it.
+// judge validates a change and reports its effects, without storing it. If why is storing, it also
+// catches up with other nodes first, and may create the journal of a home that the change names.
 func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (report api.PolicyChange, err error) {
 	if err := c.Check(); err != nil {
 		return report, err

@@ -22,7 +22,8 @@ type Definitions struct {
 	changer *Changer
 }
 
-// Definitions returns what exports the mesh's policies, topics and channels, and compares them with a file to apply.
+// Definitions returns the API for exporting the mesh's policies, topics and channels, and for
+// comparing them with a file to apply.
 func (pc *Changer) Definitions() Definitions { return Definitions{pc.o, pc.peers, pc} }
 
 // Export returns the policies, topics and channels of the mesh. Its error is ErrNoQuorum.
@@ -128,6 +129,8 @@ func (d Definitions) Compare(ctx context.Context, w api.Wanted) (api.Comparison,
 	return c, nil
 }
 
+// checkNames returns a problem for each topic or channel name of a definition that is invalid or
+// ephemeral. topics maps each topic to its channels.
 func checkNames(topics map[string][]string) (problems []api.Problem) {
 	check := func(q api.QueueName, name string) {
 		if !names.ValidTopic(name) {

@@ -87,7 +87,8 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 	return c
 }
 
-// checkEachSetting checks one setting at a time, so that each problem names its setting.
+// checkEachSetting returns a problem for each setting of a change for which the mesh's nodes are too
+// old or too few.
 func (pc *Changer) checkEachSetting(c policy.Change) (problems []api.Problem) {
 	for _, name := range slices.Sorted(maps.Keys(c.Set)) {
 		one := policy.Change{Pattern: c.Pattern, Set: policy.Policy{name: c.Set[name]}}

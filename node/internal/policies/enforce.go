@@ -27,8 +27,8 @@ func (p *Store) Changes(settings ...string) <-chan struct{} {
 	return r.wake
 }
 
-// Watch returns the topics that each change of the policies concerns, from now on. They need not
-// exist, and a change may concern none.
+// Watch returns a set that collects, from now on, the topics that changes of policies may affect.
+// Those topics need not exist, and a change may add none.
 func (p *Store) Watch() *dirty.Topics {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -37,7 +37,8 @@ func (p *Store) Watch() *dirty.Topics {
 	return w
 }
 
-// Apply puts the policies that have changed in the registry into force, and at first all others.
+// Apply puts the policies that have changed in the registry into force. The first call also applies
+// those of the config file.
 func (p *Store) Apply() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -55,8 +56,8 @@ func (p *Store) SetFile(rules []policy.Rule) {
 	}
 }
 
-// enforce puts the changes in the registry into force, and a new config file, which concerns all
-// topics. The caller holds p.mu.
+// enforce puts the policies that have changed in the registry into force. With newFile it also
+// applies p.file, and treats all topics as affected. The caller holds p.mu.
 func (p *Store) enforce(newFile bool) {
 	texts, counters := p.o.Registry.ChangedPolicies()
 	if len(texts) == 0 && !newFile {
@@ -88,7 +89,8 @@ func (p *Store) enforce(newFile bool) {
 	p.announce(before, after, patterns, newFile)
 }
 
-// announce makes the topics and loops follow a change of some patterns' policies. The caller holds p.mu.
+// announce applies the changed policies of some patterns to the local topics, and notifies the
+// callers of Watch and Changes. With newFile it wakes all of the latter. The caller holds p.mu.
 func (p *Store) announce(before, after *snapshot, patterns []string, newFile bool) {
 	topics := p.concerned(before.Index, after.Index, patterns)
 	queue.EnforceAll(p.localTopics(topics))
@@ -105,8 +107,9 @@ func (p *Store) announce(before, after *snapshot, patterns []string, newFile boo
 	}
 }
 
-// decode logs and returns those policies of the mesh that are not applied yet. One that is removed
-// or cannot be read is nil. The caller holds p.mu.
+// decode parses and logs the mesh policies whose texts differ from p.applied, and records the new
+// texts there. Both maps are by pattern. A removed or unreadable policy is nil in the result. The
+// caller holds p.mu.
 func (p *Store) decode(texts map[string]string) map[string]policy.Policy {
 	changed := map[string]policy.Policy{}
 	for pattern, text := range texts {

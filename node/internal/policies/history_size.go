@@ -23,7 +23,10 @@ type HistorySize struct {
 	registry *registry.Registry
 	peers    *peers.Peers
 	policies *Store
-	leads    func(journal string) bool
+
+	// leads reports whether this node leads a journal. A preview counts only those journals, so that
+	// no message is counted once for each replica.
+	leads func(journal string) bool
 }
 
 // NewHistorySize returns the enforcer of retain-bytes for replicated topics. It registers the call by which other nodes

@@ -218,7 +218,8 @@ func describeLoss(topics []string, messages int64, effect string) string {
 	return fmt.Sprintf("%s: %d %s %s", SomeOf(topics), messages, noun, effect)
 }
 
-// SomeOf lists the first few topics.
+// SomeOf joins the first few topics with commas for a message, and ends in "and N more" if it leaves
+// some out.
 func SomeOf(topics []string) string {
 	text := strings.Join(topics[:min(len(topics), namedTopics)], ", ")
 	if more := len(topics) - namedTopics; more > 0 {

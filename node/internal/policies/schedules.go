@@ -13,13 +13,18 @@ import (
 
 // schedules holds the values of the setting schedule by topic. One that is off is "".
 type schedules struct {
-	mu     sync.RWMutex
+	mu sync.RWMutex
+
+	// ofFile holds the schedules of this node's config file, by topic.
 	ofFile map[string]string
-	ofMesh map[string]string // in the form of timetable.WithStart; they override those of the file
+
+	// ofMesh holds the schedules of the mesh's policies by topic, each with the time at which it was
+	// set (timetable.WithStart). An entry overrides ofFile, even if it is empty.
+	ofMesh map[string]string
 }
 
-// Schedule returns the schedule in force for a topic, or "". One of the mesh is in the form of
-// timetable.WithStart.
+// Schedule returns the schedule in force for a topic, or "". A schedule from a mesh policy ends in
+// the time at which it was set, which timetable.CutStart splits off.
 func (p *Store) Schedule(topic string) string {
 	s := p.schedules
 	s.mu.RLock()
@@ -66,7 +71,8 @@ func (s *schedules) setFile(rules []policy.Rule) {
 	}
 }
 
-// withoutStart returns a stored policy of the mesh as its user has set it.
+// withoutStart returns a stored mesh policy as its user wrote it, without the start time that
+// Store.encode appends to a schedule. It does not modify p.
 func withoutStart(p policy.Policy) policy.Policy {
 	if stored, has := p[policy.ScheduleSetting]; has {
 		p = maps.Clone(p)
@@ -78,7 +84,9 @@ func withoutStart(p policy.Policy) policy.Policy {
 // hasSchedule reports whether a rule sets a schedule that this release follows.
 func hasSchedule(rule policy.Rule) bool { return policy.Rules{rule}.For(rule.Pattern).Schedule != "" }
 
-// encode returns the text that the mesh stores for a pattern's new policy. A schedule that stays keeps its start.
+// encode returns the text that the mesh stores for a pattern's new policy, or "" for an empty one.
+// It appends to a schedule the time from which it runs: now, or the old time if the schedule is
+// unchanged.
 func (p *Store) encode(pattern string, settings policy.Policy) string {
 	if len(settings) == 0 {
 		return ""

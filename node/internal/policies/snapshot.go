@@ -10,13 +10,24 @@ import (
 type snapshot struct {
 	*policy.Index
 
-	// These count rules, so that no change has to search all of them again.
-	ofMesh   int
-	homed    int         // see policy.Rules.Homed
-	byAge    int         // that judge messages by their age
-	keeping  int         // see policy.Keeping
-	bySize   int         // with retain-bytes
-	replicas map[int]int // by the number above 1 that they ask for
+	// ofMesh counts the rules that come from the mesh. It and the counts below are adjusted at each
+	// change, which saves searching all rules.
+	ofMesh int
+
+	// homed counts the rules that set home, or a setting that needs a home.
+	homed int
+
+	// byAge counts the rules with retain, message-ttl or dedupe, which depend on the age of messages.
+	byAge int
+
+	// keeping counts the rules that keep messages or their ids, as retain, dedupe and dead-letter do.
+	keeping int
+
+	// bySize counts the rules with retain-bytes.
+	bySize int
+
+	// replicas counts, for each number of replicas above 1, the rules that ask for it.
+	replicas map[int]int
 }
 
 // newSnapshot returns the snapshot of a node that has only the policies of its config file.
@@ -28,7 +39,8 @@ func newSnapshot(file []policy.Rule) *snapshot {
 	return s
 }
 
-// with returns a snapshot with other policies of the mesh for some patterns. An empty one is removed.
+// with returns a copy of s in which changed replaces the mesh policies of its patterns. An empty
+// policy removes that of its pattern.
 func (s *snapshot) with(changed map[string]policy.Policy) *snapshot {
 	next := *s
 	next.Index, next.replicas = s.WithAll(changed), maps.Clone(s.replicas)
@@ -44,7 +56,7 @@ func meshRule(pattern string, p policy.Policy) policy.Rule {
 	return policy.Rule{Pattern: pattern, Policy: p, Source: policy.Mesh}
 }
 
-// count adds n to each count that a rule belongs to.
+// count updates the snapshot's counts of rules for one that is added (n is 1) or removed (n is -1).
 func (s *snapshot) count(rule policy.Rule, n int) {
 	add := func(count *int, belongs bool) {
 		if belongs {

@@ -22,30 +22,56 @@ import (
 
 // Options has the parts of a node that policies need. node.Options describes them.
 type Options struct {
-	Broker     *queue.Broker
-	Journals   *durable.Journals
-	Registry   *registry.Registry
-	Catalog    peers.Catalog
-	Copies     func(topic string) []peers.Copy
+	Broker   *queue.Broker
+	Journals *durable.Journals
+	Registry *registry.Registry
+	Catalog  peers.Catalog
+
+	// Copies returns this node's replicas of the journals that may hold messages of a topic.
+	Copies func(topic string) []peers.Copy
+
+	// OwnJournal returns the id of the journal that a node owns with that number of replicas, and
+	// creates it if necessary.
 	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
-	Now        func() time.Time // by the clocks of most nodes
-	Log        *slog.Logger
+
+	// Now returns the time on which the clocks of most nodes agree. New schedules start from it.
+	Now func() time.Time
+
+	Log *slog.Logger
 
 	MaxTopics, MaxTopicChannels int
 }
 
 // Store holds the policies of this node's config file and those of the mesh.
 type Store struct {
-	o         *Options
-	now       atomic.Pointer[snapshot]
-	versions  *versions
+	o *Options
+
+	// now holds the policies in force. It is replaced with mu held, and read without a lock.
+	now atomic.Pointer[snapshot]
+
+	// versions records when the mesh policy of each pattern last changed, in logical time.
+	versions *versions
+
 	schedules *schedules
 
-	mu       sleep.Mutex // held while policies are applied; guards what follows
-	started  bool        // they have been applied once
-	file     []policy.Rule
-	applied  map[string]string // the texts of those of the mesh, by pattern
-	readers  []reader
+	// mu is held while policies are put into force, and guards the fields below.
+	mu sleep.Mutex
+
+	// started is set once policies have been put into force. Until then, Apply also applies file.
+	started bool
+
+	// file holds the policies of this node's config file.
+	file []policy.Rule
+
+	// applied holds the encoded mesh policies in force by pattern, so that an unchanged text is not
+	// logged and decoded again.
+	applied map[string]string
+
+	// readers has an item for each call of Changes, to be woken when its settings change.
+	readers []reader
+
+	// watchers holds the sets that Watch has returned. Each change adds the affected topics to all of
+	// them.
 	watchers []*dirty.Topics
 }
 
@@ -77,7 +103,8 @@ func (p *Store) Replicas() []int { return slices.Sorted(maps.Keys(p.now.Load().r
 // Homed reports whether any policy may give a topic a home.
 func (p *Store) Homed() bool { return p.now.Load().homed > 0 }
 
-// store gives all nodes the encoded policy of a pattern. An empty text removes it.
+// store commits the encoded policy of a pattern by Raft, or gossips it if there is no catalog group.
+// An empty text removes the policy. On success the change is in force and on disk on this node.
 func (p *Store) store(ctx context.Context, pattern, text string) error {
 	tooLong := fmt.Errorf("%w: %s is too long", policy.ErrInvalid, pattern)
 	if c := p.o.Catalog; c != nil && c.Active() {
@@ -105,7 +132,8 @@ const (
 	unlimitedPatterns = 9
 )
 
-// checkRoom returns an error if a mesh that speaks a protocol cannot take policies for further patterns.
+// checkRoom returns an error if policies for the added patterns would exceed maxPolicies. protocol
+// is the version that all nodes speak; below unlimitedPatterns, removed policies count too.
 func (p *Store) checkRoom(protocol int, added ...string) error {
 	if inForce := p.now.Load().ofMesh; len(added) > 0 && inForce+len(added) > maxPolicies {
 		return fmt.Errorf("%w: a mesh may have %d policies, and this one would have %d: delete some first",
@@ -150,12 +178,15 @@ func checkPatternLimit(rules policy.Rules, topic string, others []string) error 
 	return fmt.Errorf("%w topics: the policy for %s allows %d (%s)", queue.ErrTooMany, pattern, limit, policy.MaxTopics)
 }
 
-// JudgesByAge reports whether any policy judges messages by their age.
+// JudgesByAge reports whether any policy has retain, message-ttl or dedupe, which go by the age of
+// messages and so depend on the clock.
 func (p *Store) JudgesByAge() bool { return p.now.Load().byAge > 0 }
 
-// KeepsMessages reports whether any policy has a setting of policy.Keeping.
+// KeepsMessages reports whether any policy keeps messages or their ids, as retain, dedupe and
+// dead-letter do.
 func (p *Store) KeepsMessages() bool { return p.now.Load().keeping > 0 }
 
+// checkTopicCount returns an error if a mesh with that many topics may not get another.
 func (o *Options) checkTopicCount(topics int) error {
 	if o.MaxTopics > 0 && topics >= o.MaxTopics {
 		return fmt.Errorf("%w topics: this node registers no more once the mesh has %d (max-topics)", queue.ErrTooMany, o.MaxTopics)
@@ -163,6 +194,7 @@ func (o *Options) checkTopicCount(topics int) error {
 	return nil
 }
 
+// checkChannelCount returns an error if a topic with that many channels may not get another.
 func (o *Options) checkChannelCount(channels int) error {
 	if o.MaxTopicChannels > 0 && channels >= o.MaxTopicChannels {
 		return fmt.Errorf("%w channels: this node registers no more once a topic has %d (max-topic-channels)", queue.ErrTooMany, o.MaxTopicChannels)
@@ -184,5 +216,6 @@ func (p *Store) CheckNewName(topic, channel string) error {
 	return p.CheckTopicLimit(topic)
 }
 
-// Version returns a number that rises with each change of a policy that matches a topic.
+// Version returns a number that rises with each change of a mesh policy that matches a topic.
+// Policies for channels and those of the config file do not count.
 func (p *Store) Version(topic string) uint64 { return p.versions.sum(topic) }

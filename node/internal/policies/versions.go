@@ -11,10 +11,18 @@ import (
 // removal. Those pile up forever, so it files a pattern under the texts before its first star and
 // after its last, which a topic can look up.
 type versions struct {
-	mu       sync.RWMutex
-	counters map[string]uint64 // by pattern
-	prefixes map[string]bool   // of the keys of starred
-	starred  map[ends][]string // patterns
+	mu sync.RWMutex
+
+	// counters holds the logical time at which each pattern's policy was last set or removed.
+	counters map[string]uint64
+
+	// prefixes holds the prefix of each key of starred, so that sum can skip the other prefixes of a
+	// topic.
+	prefixes map[string]bool
+
+	// starred lists the patterns that have a star, by their text before the first star and after the
+	// last.
+	starred map[ends][]string
 }
 
 type ends struct{ prefix, suffix string }
@@ -23,6 +31,8 @@ func newVersions() *versions {
 	return &versions{counters: map[string]uint64{}, prefixes: map[string]bool{}, starred: map[ends][]string{}}
 }
 
+// set records the logical time of a pattern's latest change, and indexes the pattern if it is new
+// and has a star.
 func (v *versions) set(pattern string, counter uint64) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
@@ -34,7 +44,8 @@ func (v *versions) set(pattern string, counter uint64) {
 	}
 }
 
-// sum adds the counters of the patterns that match a topic.
+// sum adds up the logical times of the latest changes of all patterns that match a topic. The result
+// rises whenever one of their policies changes.
 func (v *versions) sum(topic string) uint64 {
 	v.mu.RLock()
 	defer v.mu.RUnlock()
