@@ -58,7 +58,8 @@ func (c *conn) authenticate(parameter []byte) error {
 	return nil
 }
 
-// authorize asks for the client's permissions. It sends pending answers first.
+// authorize fetches the client's identity and permissions from the Authorizer, and stores them in
+// c.auth. That may take long, so it sends pending answers first.
 func (c *conn) authorize() error {
 	if err := c.flush(); err != nil {
 		return err
@@ -96,8 +97,8 @@ func (c *conn) refuseStranger(f *failure) error {
 	return f
 }
 
-// check returns the failure for a command that a client may not give. For the clients of an authorization server, its text is exactly
-// that of a stock nsqd.
+// check returns E_UNAUTHORIZED if p lacks the right that a command needs, and otherwise nil. For the
+// clients of an authorization server, the error's text is exactly that of a stock nsqd.
 func (c *conn) check(verb string, p *access.Principal, n access.Need) error {
 	err := c.server.o.Auth.Check(access.TCP, c.raw.RemoteAddr().String(), p, n)
 	if err == nil {
@@ -118,7 +119,8 @@ func (c *conn) maySubscribe(topic, channel string) error {
 	return c.check("SUB", p, access.Need{Rights: access.Consume, Topic: topic, Channel: channel})
 }
 
-// mayPublish checks the permission to publish. It caches the result for each topic, because the check matches patterns.
+// mayPublish returns an error unless the client may publish to the topic c.to. A success is cached
+// until the client's permissions are fetched again, because the check matches patterns.
 func (c *conn) mayPublish(verb string) error {
 	to := c.to
 	p, err := c.principal(verb)

@@ -102,14 +102,15 @@ func (w *work) endCommand(b *batch, k kind) {
 	w.kind = k
 }
 
-// mayGatherMore reports whether another topic or kind of publish may join the gathered ones, to share their durable
-// write. A client that stops at the first error would repeat the publishes that were stored behind a failed one.
+// mayGatherMore reports whether a publish of another topic or kind may join the pending ones, to
+// share their durable write. It is false for a client that stops reading at the first error, which
+// would repeat the publishes that were stored behind a failed one.
 func (c *conn) mayGatherMore() bool {
 	return c.work.isDurable() && c.work.inUse < maxBatches && c.negotiated.sharesWrites
 }
 
-// isDurable reports whether the gathered publishes wait for a disk or for another node. The first one decides, because
-// other topics may only join a durable one.
+// isDurable reports whether publishes are pending whose topic needs a journal, on this node or
+// another. The first publish decides, because other topics may only join a durable one.
 func (w *work) isDurable() bool {
 	return len(w.commands) > 0 && w.commands[0].batch.to.topic.Safety() > 0
 }

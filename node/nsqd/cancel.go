@@ -30,7 +30,8 @@ type cancellation struct {
 	err       error
 }
 
-// gatherCancel reads a CANCEL.
+// gatherCancel reads and checks a CANCEL, and queues it to run together with those that follow. Once
+// maxCancels are queued, it executes and answers them.
 func (c *conn) gatherCancel(topic string) error {
 	if !names.ValidTopic(topic) {
 		return invalidTopic("CANCEL", topic)
@@ -99,6 +100,8 @@ func (c *conn) cancelJob(topic, id string) (message.Cancellation, error) {
 	return c.server.canceller.Cancel(ctx, topic, id)
 }
 
+// cancelFailure returns the client's error for a failed CANCEL: E_INVALID if a retry cannot help,
+// and otherwise E_CANCEL_FAILED.
 func cancelFailure(err error) *failure {
 	if errors.Is(err, queue.ErrNoReplace) || errors.Is(err, queue.ErrNoField) || errors.Is(err, queue.ErrNoAutoCreate) {
 		return fail(invalid, "CANCEL %v", err)

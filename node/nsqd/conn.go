@@ -52,9 +52,12 @@ type conn struct {
 	// to is the topic of the current or last publish, which saves a lookup if the next has the same.
 	to *destination
 
+	// negotiated holds the settings agreed in IDENTIFY, and the server's defaults before that.
 	negotiated connSettings
 
-	// epoch is what the client has last sent with EPOCH. Its publishes and cancels belong to it.
+	// epoch is the producer id and number from the client's last EPOCH, or zero. Publishes and
+	// cancels carry it, so that a topic with replace can refuse them once the producer has begun a
+	// later epoch.
 	epoch fence.Epoch
 
 	// inCommand is set while a command is being read or handled, so that a wait for its body does not
@@ -264,7 +267,8 @@ func (c *conn) handleCommand(line []byte) error {
 	return fail(invalid, "invalid command %s", verb)
 }
 
-// cutWord is bytes.Cut at a space, whose search for a separator of any length was a tenth of the instructions for a PUB.
+// cutWord splits line at its first space; rest is nil if there is none. It replaces bytes.Cut, whose
+// search for a separator of any length was a tenth of the instructions for a PUB.
 func cutWord(line []byte) (word, rest []byte) {
 	for i, b := range line {
 		if b == ' ' {
@@ -283,7 +287,8 @@ type work struct {
 	// answers holds the encoded frames that the next flush sends, in the order of their commands.
 	answers []byte
 
-	// lingering is this connection's share of Server.lingering, in bytes.
+	// lingering counts the bytes of input whose commands have been put off to share a write with
+	// later ones. It is this connection's part of Server.lingering.
 	lingering int
 
 	// commands lists the gathered publishes in the order in which they must be answered.
@@ -374,7 +379,8 @@ func (c *conn) flush() error {
 	return err
 }
 
-// executeGathered executes the gathered commands and keeps their answers.
+// executeGathered executes the commands that were read and put off to run as a batch. It queues
+// their answers in work.answers, for flush to send.
 func (c *conn) executeGathered() (err error) {
 	w := c.work
 	if w == nil || w.kind == other {

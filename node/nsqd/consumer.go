@@ -26,42 +26,47 @@ type consumer struct {
 	sub *queue.Subscription // nil before SUB
 	out *writer
 
-	// pool is the server's pool of goroutines, from which the second goroutine comes.
+	// pool is the server's pool of goroutines, on which Wake starts run to deliver messages.
 	pool *stack.Pool
 
 	// socket lets hasLeft see that the client has closed. It is nil unless the connection is a
 	// socket.
 	socket *waiter
 
-	// refuse is conn.refuseResponse. It is bound once, because a method value is an allocation.
+	// refuse queues the error frame for the ith FIN, REQ or TOUCH of a batch. It is
+	// conn.refuseResponse, bound once because a method value is an allocation.
 	refuse func(i int, err error)
 
 	// reportRetries is set at SUB if the client wants to be told the channel's retry settings.
 	reportRetries bool
 
-	// retries is what the client was last told of those settings. The lock of out guards it.
+	// retries holds the channel's retry settings as they were last announced to the client. The lock
+	// of out guards it.
 	retries queue.Retries
 
 	// responding is set while the connection's goroutine executes FINs, REQs or TOUCHes. Wake then
 	// sets wakePending, and whoever clears that again must see to the delivery.
 	responding, wakePending atomic.Bool
 
-	// lastRun is when the second goroutine last began. Only that goroutine uses it.
+	// lastRun is when the delivery goroutine (run) last began, by which hasLeft recognises an idle
+	// client. Only that goroutine uses it.
 	lastRun time.Time
 
 	// mu guards the fields below.
 	mu sync.Mutex
 
-	// running is set while the second goroutine exists, so that Wake starts no other.
+	// running is set while the delivery goroutine (run) exists, so that Wake starts no other. It
+	// stays set if that goroutine has found the client gone.
 	running bool
 
-	// woken is set if Wake was called since that goroutine last began to take messages.
+	// woken is set if Wake was called since run last began to take messages, so that run looks again
+	// before it ends.
 	woken bool
 
 	// ended is set when the connection ends. Wake then starts no more deliveries.
 	ended bool
 
-	// delivering lets Serve wait for the second goroutine to return.
+	// delivering lets Serve wait for the delivery goroutine (run) to return.
 	delivering sync.WaitGroup
 }
 
@@ -231,7 +236,8 @@ func (s *consumer) deliverBatch(d *deliveryBuffer) (delivered bool) {
 
 const idLength = 16
 
-// gatherResponse checks a FIN, REQ or TOUCH and gathers it.
+// gatherResponse checks a FIN, REQ or TOUCH, and queues it for applyResponses. text is the message
+// id. delay, in milliseconds, and rest are the further words of a REQ.
 func (c *conn) gatherResponse(k kind, text, delay, rest []byte) error {
 	verb := kinds[k].verb
 	if c.state.Load() == stateInit {

@@ -9,8 +9,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// CheckTTL returns an error if a message with this delay would expire before it is due. longestTTL is the result of
-// policy.Rules.DeliveryTTL.
+// CheckTTL returns an error if a message with this delay would expire before it is due. longestTTL
+// is the longest message-ttl of the topic's channels (policy.Rules.DeliveryTTL), or 0 for no limit.
 func CheckTTL(delay, longestTTL time.Duration) error {
 	if longestTTL == 0 || delay < longestTTL {
 		return nil
@@ -32,7 +32,8 @@ type delayLimits struct {
 	longestTTL time.Duration
 }
 
-// delayLimits returns the present limits of the topic that the connection publishes to. They are zero without policies.
+// delayLimits returns the longest DPUB delay and message-ttl of the topic c.to, which it caches
+// until the policies change. Both are zero if the node has no policies.
 func (c *conn) delayLimits() delayLimits {
 	to, rules := c.to, c.server.broker.Policies()
 	if len(rules) == 0 {

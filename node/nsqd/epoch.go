@@ -18,7 +18,8 @@ type fencer interface {
 	CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error)
 }
 
-// setEpoch handles EPOCH. No command is gathered.
+// setEpoch handles EPOCH, which names the producer and epoch of the publishes and cancels that
+// follow. The caller has executed all earlier commands, so those keep the old epoch.
 func (c *conn) setEpoch(producer, number []byte) error {
 	id, err := strconv.ParseUint(string(producer), 16, 64)
 	if err != nil || id == 0 {

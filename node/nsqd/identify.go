@@ -71,7 +71,8 @@ type connSettings struct {
 	outputBufferTimeout time.Duration
 	outputBufferSize    int64
 
-	// terms are passed to the channel at SUB.
+	// terms holds the consumer's message timeout, sample rate, locality and names, for the channel at
+	// SUB.
 	terms queue.Terms
 
 	// sourceTopic is the topic from which the client copies its messages, or "". Copies from a

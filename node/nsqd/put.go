@@ -112,7 +112,9 @@ func (c *conn) putTogether(all []*batch) {
 	c.work.puts.Wait()
 }
 
-// startBatch adds the planned commands of a batch to the next write of their journal or to their home, and reports whether it could.
+// startBatch begins to store a batch's planned commands without a goroutine of their own, in a
+// journal write or a call to the topic's home that other batches share. If it returns false, the
+// caller must use putBatch.
 func (c *conn) startBatch(b *batch) bool {
 	start := c.server.StartPublish
 	return start != nil && start(&c.work.puts, b.to.topic, b.between(b.stored, b.planned), func(err error) {
@@ -130,7 +132,9 @@ func (c *conn) putBatch(b *batch) {
 	c.retryBatch(b)
 }
 
-// retryBatch stores what it can of a batch whose first attempt has ended with b.err. It does nothing if that is nil.
+// retryBatch tries a failed batch again, and updates b.err. If the topic was deleted, it uses a new
+// topic of that name. After a refusal, as by max-depth, it stores the commands before the first
+// refused one. Other errors stand.
 func (c *conn) retryBatch(b *batch) {
 	if errors.Is(b.err, queue.ErrExiting) {
 		b.err = c.putInNewTopic(b, b.err)

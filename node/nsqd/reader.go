@@ -59,7 +59,8 @@ type reader struct {
 	// received counts the bytes from conn since publishes were last stored, for the group commit.
 	received int
 
-	// filled counts the bytes from src since the last beforeRefill, for the limits on lingering.
+	// filled counts the bytes from src since the last beforeRefill, which limits how much input may
+	// wait for a shared write.
 	filled int
 
 	buf *buffer // nil while the connection is idle
@@ -70,8 +71,8 @@ type reader struct {
 	// pace decides whether the next read waits for many commands at once.
 	pace coalescer
 
-	// coalescing is set while the socket has the short deadline and the low-water mark of such a
-	// wait.
+	// coalescing is set while the socket has a short deadline and a raised low-water mark
+	// (SO_RCVLOWAT), to wait for many commands at once.
 	coalescing bool
 
 	// deadline is the connection's real read deadline, which stopCoalescing restores. Zero is none.
@@ -181,7 +182,8 @@ func (r *reader) readLong(n int) ([]byte, error) {
 	return b, nil
 }
 
-// fill waits for more input.
+// fill waits for more input and appends it to r.unread. Slices that line and next have returned from
+// the read buffer become invalid.
 func (r *reader) fill() error {
 	if err := r.prepareRefill(); err != nil {
 		return err
@@ -205,8 +207,8 @@ func (r *reader) prepareRefill() error {
 // sharesBuffer reports whether the reader can wait without a buffer.
 func (r *reader) sharesBuffer() bool { return r.socket != nil && !r.layered }
 
-// wait returns the buffer to the pool and waits for input. If the coalescer advises it, it first waits briefly for many
-// bytes at once.
+// wait returns the read buffer to the pool, waits for input, and reads it into another pooled
+// buffer. If the coalescer advises it, it first waits briefly for many bytes at once.
 func (r *reader) wait() (err error) {
 	if err := r.prepareRead(); err != nil {
 		return err
@@ -242,7 +244,8 @@ func (r *reader) wait() (err error) {
 	return err
 }
 
-// await waits until some bytes have arrived, and returns how many have. It reads none.
+// await waits until the socket holds the given number of bytes, or for limit at most, and returns
+// how many it holds. It reads none.
 func (r *reader) await(bytes int, limit time.Duration) int {
 	r.coalescing = true
 	r.conn.SetReadDeadline(time.Now().Add(limit))
@@ -254,8 +257,9 @@ func (r *reader) await(bytes int, limit time.Duration) int {
 // canCoalesce reports whether the kernel can delay a read until many commands have arrived.
 func (r *reader) canCoalesce() bool { return r.sharesBuffer() && r.socket.coalesces }
 
-// stopCoalescing must be called before any read that should not wait for many commands. Between two coalescing reads the settings stay, so
-// that commands which arrive while earlier ones are executed cause no wake-up.
+// stopCoalescing restores the socket's real deadline and makes any input end a wait. It must precede
+// each read that should not wait for many commands. It is not called between two reads that do, so
+// that commands which arrive meanwhile cause no wake-up.
 func (r *reader) stopCoalescing() {
 	if r.coalescing {
 		r.coalescing = false
@@ -288,8 +292,9 @@ func (r *reader) prepareRead() error {
 	return nil
 }
 
-// excusesSilence reports whether a read has timed out, but the client may only be busy with the messages of its other connections.
-// If so, the client gets another heartbeat interval. Messages that were sent after its timeout excuse nothing, so that ends.
+// excusesSilence reports whether a read has timed out although the consumer may only be busy with
+// the messages of its other connections. If so, it extends the deadline by a heartbeat interval.
+// Only messages delivered before the original timeout count, so the extensions come to an end.
 func (r *reader) excusesSilence(err error) bool {
 	sub := r.owner.consumer.sub
 	if sub == nil || r.timeout <= 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -378,8 +383,8 @@ type coalescer struct {
 	// for.
 	timedOut bool
 
-	// stalledAt is how many commands the read before the last has brought, if it timed out, or else
-	// 0.
+	// stalledAt is how many commands the read before the last has brought if it timed out, and
+	// otherwise 0. A second timeout at that count shows how many the client sends without an answer.
 	stalledAt int
 
 	// window estimates how many commands the client sends without an answer. It is the most that one

@@ -24,7 +24,9 @@ var requeueWords = map[string]queue.Outcome{
 	"error": queue.Requeued, "reject": queue.Rejected, "postpone": queue.Postponed,
 }
 
-// explain passes on what follows the delay of a REQ. Like a stock nsqd, it ignores words that it does not know.
+// explain tells the channel why a message is requeued. rest follows the delay of the REQ: "error",
+// "reject" or "postpone", and an optional text. Like a stock nsqd, it ignores words that it does not
+// know.
 func (s *consumer) explain(id message.ID, rest []byte) {
 	word, text := cutWord(rest)
 	if outcome, known := requeueWords[string(word)]; known {

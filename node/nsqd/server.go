@@ -11,7 +11,7 @@
 // An idle connection holds no buffers: they come from pools while there is something to read or to deliver.
 //
 // The writer's lock may be held while a channel is asked for messages. No other lock is held together with another one.
-// The package stores nothing, retries nothing, and knows neither HTTP nor other nodes. It never logs a message.
+// The package stores nothing, and knows neither HTTP nor other nodes. It never logs a message.
 //
 // This package is a part of the program and may change, except for the types that the API of cmd/server reaches.
 package nsqd
@@ -122,16 +122,19 @@ type Broker interface {
 
 // Server serves the connections of publishers and consumers.
 type Server struct {
-	// Refused is called for each publish that gets an error: with a reason if the protocol refuses it, else with the error of the node.
-	// It may be set before Serve.
+	// Refused is called when a publish is refused: with a reason if the protocol refuses it, and
+	// otherwise with the node's error. Publishes that only fail behind it are not reported. It may be
+	// set before Serve.
 	Refused func(topic string, reason api.Reason, err error)
 
-	// Find returns a topic if the node has it. Without it the first publish of a connection to each topic ends a shared write. It may be set
-	// before Serve.
+	// Find returns a topic if the node has it, and otherwise nil. Without Find, a connection stores
+	// its pending publishes before its first publish to each topic, in case creating that takes long.
+	// It may be set before Serve.
 	Find func(topic string) *queue.Topic
 
-	// StartPublish is to Broker.Publish what queue.PutGroup.Start is to queue.Topic.Put. Without it each topic of a shared write needs a
-	// goroutine. It may be set before Serve.
+	// StartPublish begins a publish that shares a write with other batches of g, and passes its
+	// result to done later. If it is nil or returns false, the batch goes to Broker.Publish on a
+	// goroutine of its own. It may be set before Serve.
 	StartPublish func(g *queue.PutGroup, t *queue.Topic, batch []message.Message, done func(error)) bool
 
 	// lingering counts the input of all connections that waits for a shared write, in bytes.

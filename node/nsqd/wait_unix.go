@@ -17,7 +17,8 @@ import (
 type waiter struct {
 	socket syscall.RawConn
 
-	// try is the method read. It is bound once, because a method value is an allocation.
+	// try is waiter.read, the callback for socket.Read. It is bound once, because a method value is
+	// an allocation.
 	try func(fd uintptr) bool
 
 	// coalesces is set if the kernel honours SO_RCVLOWAT for this socket.

@@ -86,8 +86,8 @@ func (w *writer) write(b []byte, flush bool) error {
 }
 
 // setHeartbeat sends a heartbeat every interval from now on, whether there is traffic or not. With 0
-// there are no heartbeats, and no deadlines either. Heartbeats are a timer and not a goroutine, so that a quiet connection does
-// not pay for a stack.
+// there are no heartbeats and no write deadlines. Heartbeats are a timer and not a goroutine, so
+// that a quiet connection does not pay for a stack.
 func (w *writer) setHeartbeat(interval time.Duration) {
 	w.Lock()
 	defer w.Unlock()
