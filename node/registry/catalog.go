@@ -187,6 +187,8 @@ func (in *reader) catalogEntry() (subject, stamped) {
 	return s, v
 }
 
+// inCatalog reports whether Raft can commit entries of this kind: creates, deletes, pauses and
+// policies.
 func (s subject) inCatalog() bool { return s.isIntent() || s.kind == kindPolicy }
 
 // Proposal encodes a create, delete or pause as a Raft command, with a new logical timestamp. Deletes and pauses name
@@ -211,6 +213,7 @@ func (r *Registry) PolicyProposal(pattern, text string) []byte {
 	return appendCatalogEntry([]byte{catalogVersion}, key(kindPolicy, pattern), stamped{stamp: r.nextStamp(), text: text})
 }
 
+// decodeProposal parses a Raft command from Proposal or PolicyProposal into its key and value.
 func decodeProposal(cmd []byte) (s subject, v stamped, err error) {
 	r := reader{b: cmd}
 	version := r.octet()

@@ -23,13 +23,15 @@ type MeshChannel struct {
 	// Created is set if the channel was created for the whole mesh, on a lookup port.
 	Created bool
 
-	// Shared is set if some node has marked the channel with Channel.Shared, and this node relays.
+	// Shared is set if this node relays, and the channel has had a consumer on some node that takes
+	// the messages of all nodes.
 	Shared bool
 
 	// Declined is set if the channel was deleted on this node alone. See SetDeclined.
 	Declined bool
 
-	// LivesOn is set if the channel is declined, another node still has it, and this node relays.
+	// LivesOn is set if the channel was deleted on this node alone, another node still has it, and
+	// this node relays.
 	LivesOn bool
 }
 

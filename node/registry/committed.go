@@ -72,6 +72,8 @@ func (a *committedIntents) insert(i Intent) {
 	a.current = slices.Insert(a.current, at, i)
 }
 
+// without returns a copy that lacks the intent i. The original stays unchanged, because snapshots
+// may share it.
 func (a committedIntents) without(i Intent) committedIntents {
 	if deletesChannel(i.Kind, i.Channel) {
 		a.deleted.remove(i.Channel)

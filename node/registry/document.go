@@ -46,11 +46,13 @@ type document struct {
 	// node's own document.
 	alive bool
 
-	// inheritedGeneration is the last generation that inheritEarly has handled, so that it acts
-	// once for each stop of the owner.
+	// inheritedGeneration is the generation in which the owner last stopped without data, as
+	// inheritEarly has seen it. It makes this node take over the owner's entries at most once for
+	// each stop.
 	inheritedGeneration uint64
 
-	// hashPart is this document's share of documents.sum, which rehash takes out again.
+	// hashPart is the hash that this document has last contributed to documents.sum. It is kept so
+	// that rehash can remove it from the sum.
 	hashPart uint64
 
 	// updatedAt is when this copy was created or last received a change. Only /debug shows it.

@@ -83,7 +83,8 @@ type request struct {
 	// documents. It is nil if none is wanted.
 	b []byte
 
-	// own is the newest version of this node's own document that the peer has shown. See refute.
+	// own is the newest version of this node's own document that the peer has shown. If it is newer
+	// than the original, refute raises this node's generation above it.
 	own digestEntry
 }
 
@@ -301,7 +302,8 @@ func (r *Registry) Missing(digest []byte) []byte {
 	return q.b
 }
 
-// Answer returns the chunks that a request asks for.
+// Answer returns the deltas and snapshots that a peer has requested with the result of its Missing,
+// as chunks for Merge. Beyond maxAnswer bytes it leaves further documents for a later request.
 func (r *Registry) Answer(want []byte) [][]byte {
 	wanted := decodeDigest(want)
 	r.mu.Lock()

@@ -120,6 +120,8 @@ func parseKey(k string) (subject, bool) {
 	return s, false
 }
 
+// validNames reports whether the topic's name is valid, and the channel's name is valid if
+// needsChannel is set and empty otherwise.
 func (s subject) validNames(needsChannel bool) bool {
 	if needsChannel {
 		return names.ValidTopic(s.topic) && names.ValidChannel(s.channel)
@@ -310,6 +312,8 @@ func decodeNode(value string) Node {
 	}
 }
 
+// encodeNsqd encodes the description of a registered stock nsqd. silent says that it has stopped
+// pinging, so that lookups hide it.
 func encodeNsqd(p Producer, silent bool) string {
 	b := appendTexts(nil, p.RemoteAddress, p.Hostname, p.BroadcastAddress, p.Version, p.TopologyZone, p.TopologyRegion)
 	b = binary.AppendVarint(binary.AppendVarint(b, int64(p.TCPPort)), int64(p.HTTPPort))
@@ -329,6 +333,7 @@ func decodeNsqd(value string) (p Producer, silent bool) {
 // maxText limits each text of a node or an nsqd, so that all of them together stay below maxValue.
 const maxText = 512
 
+// appendTexts appends each text behind its length, cut to maxText bytes.
 func appendTexts(b []byte, texts ...string) []byte {
 	for _, s := range texts {
 		b = appendText(b, s[:min(len(s), maxText)])

@@ -48,7 +48,8 @@ func (x *index) expireLater(d *document, k string, e entry) {
 	x.clock.schedule(e.expires)
 }
 
-// expire takes expired entries out of the index. It returns the keys of those in the own document, which only Registry removes.
+// expire takes the expired entries of other nodes out of the index, and schedules the next expiry.
+// It returns the keys of this node's own expired entries, for the caller to remove.
 func (x *index) expire(now instant) (own []string) {
 	for len(x.expiring) > 0 {
 		if next := x.expiring[0]; next.at > now {

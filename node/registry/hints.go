@@ -36,8 +36,8 @@ type hints struct {
 	fullAt instant
 }
 
-// hurryIfNewTopic makes the next broadcast urgent, if writing a key adds a producer to a topic's
-// lookups. r.mu is held.
+// hurryIfNewTopic lets the next broadcast go out without waiting for hintInterval, if the key k
+// registers a topic that is new on its producer and at most smallMesh nodes are alive. r.mu is held.
 func (r *Registry) hurryIfNewTopic(k string) {
 	if isTopic := k[0] == kindTopic || k[0] == kindNsqdTopic; !isTopic || r.own.has(k) {
 		return

@@ -73,6 +73,8 @@ func newID() string {
 	return hex.EncodeToString(b[:])
 }
 
+// check returns an error if an identity that was read from disk has a malformed id, or a generation
+// or node id out of range.
 func (i Identity) check() error {
 	if !validID(i.ID) || i.Generation > maxNumber || (i.NodeID != nil && (*i.NodeID < 0 || *i.NodeID >= NodeIDs)) {
 		return errors.New("an id or the generation is not valid")

@@ -115,7 +115,8 @@ func (x *index) set(d *document, s subject, e entry) {
 	}
 }
 
-// setProducer replaces the description of a source, or removes it.
+// setProducer records p as the addresses and state of a node or stock nsqd, or removes those if gone
+// is set. It marks the lookups that show the producer as stale.
 func (x *index) setProducer(from *source, p *producer, gone bool) {
 	from.producer = nil
 	if !gone {
@@ -165,7 +166,8 @@ func (x *index) source(d *document, nsqd string) *source {
 	return s
 }
 
-// dropIfUnused removes a source that has neither a description nor statements.
+// dropIfUnused removes the index's record of a node or stock nsqd that is no producer, and has no
+// entries about any topic.
 func (x *index) dropIfUnused(s *source) {
 	if s.producer == nil && len(s.topics) == 0 {
 		delete(x.sources[s.doc], s.nsqd)

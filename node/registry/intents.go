@@ -159,7 +159,8 @@ func (r *Registry) findIntent(kind IntentKind, topic, channel string) (Intent, b
 	return r.index.state(topic).intent(kind, channel)
 }
 
-// Known reports whether any node has a topic, or a channel of it, or an intent to create it.
+// Known reports whether lookups list a channel, or the topic if channel is empty. That includes a
+// name that no node has now, if it was created for the mesh or is kept from an earlier producer.
 func (r *Registry) Known(topic, channel string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -42,6 +42,7 @@ func (r *Registry) MembersChanged() {
 	r.markMembersStale()
 }
 
+// markMembersStale wakes Run to ask gossip again which nodes are alive. r.mu is held.
 func (r *Registry) markMembersStale() {
 	r.membersStale = true
 	r.clock.schedule(r.clock.now())

@@ -35,7 +35,8 @@ type RegisteredNsqd struct {
 	gone bool
 }
 
-// Identify adds a stock nsqd.
+// Identify adds a stock nsqd that has sent IDENTIFY to this node's lookup port, and returns the
+// handle for its further commands.
 func (r *Registry) Identify(p Producer) *RegisteredNsqd { return r.IdentifyMember(p, "") }
 
 // IdentifyMember is like Identify for an nsqd that is a node with the owner id member, unless that is empty. Once that
@@ -128,7 +129,8 @@ func (n *RegisteredNsqd) register(kind byte, topic, channel string) {
 	}
 }
 
-// putNew writes an entry with a new stamp, and reports whether it did: one that is there stays as it is.
+// putNew adds the key k to this node's document with a new stamp, unless the document has it
+// already. It reports whether it has added the key.
 func (r *Registry) putNew(k string) bool {
 	if r.own.has(k) {
 		return false

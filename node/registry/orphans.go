@@ -245,7 +245,8 @@ func (x *index) endedInheritance(s topicState) (keys []string) {
 	return keys
 }
 
-// Inherited returns the topics that this node keeps listed on behalf of departed nodes, and for how long it has.
+// Inherited returns the topics that this node keeps listed on behalf of departed nodes, each with
+// the time since it last took over one of the topic's names.
 func (r *Registry) Inherited() map[string]time.Duration {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -256,7 +257,7 @@ func (r *Registry) Inherited() map[string]time.Duration {
 	return ages
 }
 
-// DropInherited removes the names of a topic that this node keeps for forgotten nodes.
+// DropInherited stops listing a topic and its channels on behalf of departed nodes.
 func (r *Registry) DropInherited(topic string) {
 	r.mu.Lock()
 	defer r.commitAndUnlock()

@@ -60,6 +60,8 @@ func (r *Registry) SetTopic(name string, t Topic) {
 	r.setTopic(name, t)
 }
 
+// setTopic registers a topic of this node with exactly the channels of t, and so removes its other
+// channels. It ignores invalid names. r.mu is held.
 func (r *Registry) setTopic(name string, t Topic) {
 	if !names.ValidTopic(name) {
 		return
@@ -106,7 +108,8 @@ func (r *Registry) register(k string, v stamped) {
 	r.putStamped(k, v, noExpiry)
 }
 
-// registered returns a registration of this node, also one that is saved and not published yet.
+// registered returns the value of this node's entry with the key k. It also finds a topic or channel
+// that was loaded from disk and has not been published since.
 func (r *Registry) registered(k string) (v stamped, found bool) {
 	if v, found = r.ownValue(k); !found {
 		v, found = r.unpublished[k]
@@ -219,7 +222,8 @@ func (r *Registry) Notes(kind NoteKind) (all []Note) {
 }
 
 // PoliciesOf returns by pattern the texts of the policies that a node had received when it last
-// gossiped. For a node that is down, they may be older than Policies.
+// gossiped, or nil if its document is missing. For a node that is down, they may be older than
+// Policies.
 func (r *Registry) PoliciesOf(owner string) map[string]string {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -38,7 +38,8 @@ func (p *producer) canRelay() bool { return p.relays }
 
 func (p *producer) isRelayingSidecar() bool { return p.relays && p.sidecar }
 
-// canStandIn reports whether consumers can rely on p for the messages of sidecars.
+// canStandIn reports whether lookups may send consumers to p for a topic that is only on sidecars: p
+// is a permanent node that relays and is not draining.
 func (p *producer) canStandIn() bool { return p.relays && !p.sidecar && !p.draining }
 
 // compareProducers sorts by address. Of those with one address, nodes come first.

@@ -38,10 +38,12 @@ type views struct {
 	// Registry.mu guards it, built and delayedUntil.
 	unwoken []chan struct{}
 
-	// built counts the names and producers that were rebuilt since watchers were last woken.
+	// built counts the names and producers that were rebuilt since watchers were last woken. The
+	// higher it is, the longer notifyWatchers puts off the waking after the next.
 	built int
 
-	// delayedUntil is when the delays so far end. Watchers may be woken from freeDelay before it.
+	// delayedUntil limits how often watchers are woken. Each waking moves it ahead in proportion to
+	// the rebuilding that it took, and the next may come no sooner than freeDelay before it.
 	delayedUntil instant
 
 	// mu guards the fields below, so that Since can read them without Registry.mu.
@@ -149,6 +151,7 @@ func (x *index) buildTopic(name string, last *TopicView, changed dirty.Channels)
 	return t
 }
 
+// buildProducers collects the nodes and stock nsqds that are up, for a new view.
 func (x *index) buildProducers() *producerSet {
 	var up []*producer
 	for s := range x.allSources {
@@ -201,7 +204,8 @@ type Changes struct {
 	All bool
 }
 
-// Since returns what changed after a revision, at once. View.Changed signals further changes.
+// Since returns the current view, and what has changed since the view whose Revision was number. It
+// does not wait for changes; View.Changed signals those.
 func (r *Registry) Since(number uint64) Changes {
 	c := Changes{View: r.View()}
 	vs := &r.index.views

@@ -104,9 +104,13 @@ type Registry struct {
 	// own is this node's document. It is also in docs.
 	own *document
 
-	docs   documents
-	index  *index
-	hints  hints
+	docs  documents
+	index *index
+
+	// hints paces and builds the broadcasts that announce changes of this node's document.
+	hints hints
+
+	// nodeID holds the state for resolving conflicts over the number in this node's message ids.
 	nodeID nodeID
 
 	// counter is the Lamport clock: the highest counter of any stamp that was made or seen here.
@@ -155,14 +159,16 @@ type Registry struct {
 	// it.
 	departedUntil instant
 
-	// orphans holds the entries of forgotten nodes until this node's turn to inherit them.
+	// orphans keeps the queue names, creates, deletes and pauses of nodes that are gone for good in
+	// force, until this node's turn to copy them into its own document.
 	orphans []orphanedDocument
 
-	// knownToOthers is set once a peer has shown a copy of this node's document. See Admit.
+	// knownToOthers is set once a peer has shown a copy of this node's document. Admit lets such a
+	// returning node start even if all node ids are taken.
 	knownToOthers bool
 
-	// refuted lists when this node lately raised its generation above a peer's copy, oldest first.
-	// See hasClone.
+	// refuted lists when this node lately raised its generation above a peer's copy of its document,
+	// oldest first. Several such times suggest that another process runs under this node's id.
 	refuted []instant
 
 	store store
@@ -265,7 +271,8 @@ func (r *Registry) putStamped(k string, v stamped, life time.Duration) {
 	r.put(k, v.encode(r.own.owner), life)
 }
 
-// put writes an entry of the own document. One with the same value stays as it is, unless it expires.
+// put writes an entry of this node's document, which expires after life unless that is noExpiry.
+// With noExpiry it does nothing if the value is unchanged. r.mu is held.
 func (r *Registry) put(k, value string, life time.Duration) {
 	old, had := r.own.entries[k]
 	if had && !old.deleted && old.value == value && life == noExpiry {

@@ -76,6 +76,8 @@ func anyProducer(*producer) bool { return true }
 
 func (r Routes) self() *producer { return r.View.producers.self }
 
+// isExternal reports whether the client is outside the mesh's network, and this node has an nsqd to
+// offer it.
 func (r Routes) isExternal() bool { return r.ExternalHost != "" && r.self() != nil }
 
 // servesOutside reports whether the client is outside, and this node may relay a topic to it.
@@ -96,13 +98,16 @@ func (r Routes) external(withHTTPPort bool) *producer {
 	return p
 }
 
-// hides reports whether the external address takes the place of another producer. A draining node is about to stop
-// serving, so it hides none. It still names the address, which may be that of a load balancer.
+// hides reports whether an answer for an outside client omits p, because this node serves the client
+// in p's place. served says for which producers it can. A draining node is about to stop serving, so
+// it hides none.
 func (r Routes) hides(p *producer, served func(*producer) bool) bool {
 	return p != r.self() && !r.self().draining && served(p)
 }
 
-// throughExternal replaces this node, and the producers that it hides, by external.
+// throughExternal returns the producers to list for an outside client: external, which is this node
+// under its external address, and then the others of all that this node does not hide. A draining
+// node still lists external, which may be the address of a load balancer.
 func (r Routes) throughExternal(external *producer, all []*producer, served func(*producer) bool) []*producer {
 	list := []*producer{external}
 	for _, p := range all {
@@ -140,7 +145,8 @@ func (r Routes) MayStandIn(topic string) bool {
 	return !slices.ContainsFunc(t.listed(), (*producer).canStandIn) && r.Relayed(topic)
 }
 
-// NeedsStandIn reports whether a sidecar has the topic, and no permanent node that would relay its messages has.
+// NeedsStandIn reports whether lookups should add a permanent node to relay the topic to consumers:
+// a relaying sidecar has the topic, and no listed node is permanent, relays and is not draining.
 func (t *TopicView) NeedsStandIn() bool {
 	listed := t.listed()
 	return slices.ContainsFunc(listed, (*producer).isRelayingSidecar) &&

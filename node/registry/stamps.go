@@ -47,6 +47,8 @@ func (r *Registry) Inherit(topic string) (end func()) {
 
 // originals holds what the mesh knew of a topic when this node began to copy it.
 type originals struct {
+	// deletes holds the deletes that were known when the copying began. A copy whose original has no
+	// known stamp is dated just after them.
 	deletes deletes
 
 	// stamps holds the stamp of each channel's latest registration or create. "" is the topic.

@@ -84,7 +84,8 @@ func (s topicState) intentsFor(channels ...string) (list []Intent) {
 	return list
 }
 
-// mentioned yields the channels that have any entry other than a delete, and "" for the topic. It may repeat a name.
+// mentioned yields the channels that have any entry other than a delete, and "" if the topic itself
+// has any entry. It may repeat a name.
 func (s topicState) mentioned(yield func(channel string) bool) {
 	for _, n := range s.names {
 		if !yield(n.channel) {

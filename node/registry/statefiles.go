@@ -33,8 +33,9 @@ type stateFiles struct {
 	closed bool
 }
 
-// fileOf describes one of the files. It and its callers are no methods, because each package that can reach a Registry
-// would then compile their generic types again.
+// fileOf returns the means to load and save one of the registry's files, as a value of type T. It
+// and its callers are not methods, because each package that can reach a Registry would then compile
+// their generic types again.
 func fileOf[T any](st *stateFiles, name string, format int) files.StateFile[T] {
 	return files.StateFile[T]{Disk: st.disk, Path: st.path(name), Format: format, Newline: true, OnDamage: files.Rebuild}
 }
@@ -148,7 +149,8 @@ func (st *stateFiles) loggedPolicies() (entries []savedEntry) {
 	return entries
 }
 
-// keepRemains copies what can be read of both files before they are replaced, so that an operator can look up what is lost.
+// keepRemains copies the readable parts of the state file and its log to a ".damaged" file before
+// they are replaced, so that an operator can look up what is lost.
 func (st *stateFiles) keepRemains() {
 	var remains []byte
 	for _, name := range []string{stateFile, logFile} {
@@ -203,6 +205,7 @@ func (st *stateFiles) replace(s savedState) (err error) {
 	return err
 }
 
+// append adds one line to the open log of changes, and syncs it to disk.
 func (st *stateFiles) append(c loggedChange) error {
 	line, _ := logLineIn(st).Encode(c) // plain data cannot fail
 	n, err := st.log.WriteAt(line, int64(st.logged))

@@ -185,6 +185,9 @@ func (r *Registry) Registrations() map[string][]api.Registration {
 	return all
 }
 
+// registration describes a producer for /debug. LastUpdate is the last ping of a stock nsqd that is
+// connected to this node, and otherwise the updatedAt of the document that lists the producer. r.mu
+// is held.
 func (r *Registry) registration(from *source) api.Registration {
 	p, heard := from.producer, from.doc.updatedAt
 	if n := r.nsqds[from.nsqd]; n != nil && from.doc == r.own {

@@ -102,7 +102,8 @@ type store struct {
 	policyChanges      uint64
 	savedPolicyChanges uint64
 
-	// copyAt is when policyFile must catch up, or 0 if no write of it has been put off.
+	// copyAt is when policyFile, the second copy of the policies, must be written at the latest. It
+	// is 0 if no write has been put off.
 	copyAt instant
 
 	// deletes and savedDeletes count the deletes and removals that this node has seen, and those of
@@ -207,6 +208,8 @@ func (r *Registry) entryToSave(k string) savedEntry {
 	return s
 }
 
+// stateToSave returns the whole content of the state file: this node's persistent entries, and the
+// loaded registrations that it has not published yet. r.mu is held.
 func (r *Registry) stateToSave() savedState {
 	s := savedState{Format: stateFormat, Owner: r.opts.ID, Counter: r.counter, Created: map[string]Stamp{}}
 	for k := range r.unpublished {
@@ -220,8 +223,9 @@ func (r *Registry) stateToSave() savedState {
 	return s
 }
 
-// policiesToSave returns the content of policyFile, or nil if that is up to date or can wait. It
-// can wait only while the log has the changes that it lacks.
+// policiesToSave returns the content of policyFile, or nil if that is up to date or its write can be
+// put off. logEnds forbids putting it off, because the log that has the missing changes is about to
+// be replaced. r.mu and store.saving are held.
 func (r *Registry) policiesToSave(logEnds bool) *savedState {
 	st, now := &r.store, r.clock.now()
 	lag := st.policyChanges - st.savedPolicyChanges

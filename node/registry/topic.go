@@ -12,7 +12,8 @@ import (
 type topicIndex struct {
 	topic string
 
-	// names is sorted by channel, so the topic itself comes first. Each item has a statement.
+	// names holds all nodes' entries about the topic and each channel, except the deletes of
+	// channels. It is sorted by channel, so the topic itself comes first. No item is empty.
 	names []nameIndex
 
 	// deleted holds the deletes of each channel. They pile up, so they are kept out of names.
@@ -64,7 +65,8 @@ func (t *topicIndex) find(channel string) (int, bool) {
 	return slices.BinarySearchFunc(t.names, channel, func(n nameIndex, c string) int { return cmp.Compare(n.channel, c) })
 }
 
-// name returns all nodes' entries about a channel, or about the topic for "". There may be none.
+// name returns all nodes' entries about a channel, or about the topic for "". There may be none. The
+// deletes of a channel are not among them, but in t.deleted.
 func (t *topicIndex) name(channel string) nameIndex {
 	if i, found := t.find(channel); found {
 		return t.names[i]

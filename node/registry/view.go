@@ -145,7 +145,8 @@ type TopicView struct {
 	tombstonedNodes []string
 }
 
-// sorted returns the holders by address, each once.
+// sorted returns the live producers of the topic, tombstoned or not, sorted by address. An nsqd that
+// has registered with several nodes occurs once. The caller must not change the list.
 func (t *TopicView) sorted() []*producer {
 	return t.byAddress.get(func() []*producer { return sortAndDedupe(slices.Clone(t.holders)) })
 }
@@ -192,7 +193,7 @@ func (t *TopicView) Deliverers() (ids []string) {
 	return ids
 }
 
-// HasRegisteredNsqd reports whether a stock nsqd has the topic.
+// HasRegisteredNsqd reports whether a stock nsqd that is up has the topic.
 func (t *TopicView) HasRegisteredNsqd() bool {
 	return slices.ContainsFunc(t.sorted(), func(p *producer) bool { return !p.isNode() })
 }

@@ -54,6 +54,7 @@ type record struct {
 	entries []keyedEntry
 }
 
+// validID reports whether id has the form of a node's permanent id: 32 lower-case hex digits.
 func validID(id string) bool {
 	b, err := hex.DecodeString(id)
 	return err == nil && len(b) == 16 && hex.EncodeToString(b) == id
@@ -107,6 +108,7 @@ type reader struct {
 	bad bool
 }
 
+// number reads a uvarint. It sets r.bad and returns 0 if that is malformed or above maxNumber.
 func (r *reader) number() uint64 {
 	n, size := binary.Uvarint(r.b)
 	if size <= 0 || n > maxNumber {
@@ -134,6 +136,8 @@ func (r *reader) octet() byte {
 	return 0
 }
 
+// text reads a string that follows its length. It sets r.bad if the string is cut off or longer than
+// limit.
 func (r *reader) text(limit uint64) string {
 	n := r.number()
 	if n > limit {
@@ -171,6 +175,7 @@ func decodeChunk(chunk []byte) (records []record, skipped int, err error) {
 	return records, skipped, nil
 }
 
+// record decodes the body of a record of a known kind. It sets r.bad if the body is malformed.
 func (r *reader) record(kind byte) record {
 	rec := record{kind: kind, digestEntry: digestEntry{owner: r.owner(), generation: r.number()}}
 	if kind == recordDelta {
