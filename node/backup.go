@@ -13,7 +13,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// RenewBackup keeps the snapshots of a backup for another backup.HoldTime.
+// RenewBackup keeps the journal snapshots that HoldForBackup took under the name id for another
+// backup.HoldTime.
 func (n *Node) RenewBackup(id string) { n.o.Queues.Journals.Holds.Renew(id) }
 
 // ReleaseBackup releases the snapshots of a backup.
@@ -44,7 +45,8 @@ func (n *Node) restoreTarget() *backup.Target {
 	return target
 }
 
-// BackupPage reads about bytes of a stream that HoldForBackup has listed, from the sequence number first.
+// BackupPage reads a page of a stream that HoldForBackup has listed. The page begins at the sequence
+// number first, and bytes is its approximate size.
 func (n *Node) BackupPage(s backup.Stream, first uint64, bytes int) (backup.Page, error) {
 	return n.inspector.BackupPage(s, first, bytes)
 }
@@ -117,7 +119,8 @@ func (n *Node) prepareRestore(batch backup.Batch) (*queue.Topic, transfer.Batch,
 
 func notStored(err error) error { return fmt.Errorf("%w: %w", ErrNotStored, err) }
 
-// restoreError returns the error of a result, as an ErrNotStored if nothing was written.
+// restoreError returns the error from storing a batch of a backup, or nil. It wraps ErrNotStored if
+// the batch was refused before any write, so that a retry cannot create duplicates.
 func restoreError(r transfer.Result) error {
 	if r.Outcome == transfer.Refused || r.Outcome == transfer.TryAnother {
 		return notStored(r.Err)

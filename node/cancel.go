@@ -16,7 +16,8 @@ func (n *Node) Cancel(ctx context.Context, topic, id string) (message.Cancellati
 	return n.CancelInEpoch(ctx, fence.Epoch{}, topic, id)
 }
 
-// CancelInEpoch is like Cancel, and refuses a cancel that its producer has given up.
+// CancelInEpoch is like Cancel, but fails if the producer has begun a later epoch than e, as it does
+// when it abandons a connection. So a delayed cancel cannot remove a newer job.
 func (n *Node) CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error) {
 	if !n.broker.SyncedBefore(ctx.Done()) {
 		return message.NotFound, ctx.Err()
@@ -37,8 +38,9 @@ func (n *Node) topicForForwardedCancel(b transfer.Batch) (*queue.Topic, error) {
 	return n.topicForCancel(b.Topic)
 }
 
-// topicForCancel returns a topic with its home. It creates the topic like a publish, because this node may not have heard
-// yet of the first publish at another.
+// topicForCancel returns a topic once a home has been chosen for it, or queue.ErrNoReplace if it is
+// ephemeral or lacks the setting replace. It creates a missing topic like a publish, because this
+// node may not have heard yet of the first publish at another.
 func (n *Node) topicForCancel(name string) (*queue.Topic, error) {
 	if n.policies.For(name).Replace.IsZero() || names.Ephemeral(name) {
 		return nil, queue.ErrNoReplace

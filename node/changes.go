@@ -31,13 +31,13 @@ func (n *Node) DeleteChannel(ctx context.Context, topic, channel string) error {
 	return n.intents.Delete(ctx, registry.Intent{Topic: topic, Channel: channel, ByNsqd: true})
 }
 
-// PauseTopic pauses or resumes a topic on every node, also for nodes that get it later.
+// PauseTopic pauses or resumes a topic on every node, including nodes that get the topic later.
 func (n *Node) PauseTopic(ctx context.Context, topic string, paused bool) error {
 	return n.PauseChannel(ctx, topic, "", paused)
 }
 
-// PauseChannel pauses or resumes a channel on every node, also for nodes that get it later. Those that answer have done it when this
-// returns.
+// PauseChannel pauses or resumes a channel on every node, including nodes that get the channel
+// later. The nodes that can be reached have applied the change when it returns.
 func (n *Node) PauseChannel(ctx context.Context, topic, channel string, paused bool) error {
 	return n.intents.Pause(ctx, topic, channel, paused)
 }
@@ -69,7 +69,9 @@ func (n *Node) RunIdle(ctx context.Context) error {
 // Lookup returns the operations that the node offers in its role as an nsqlookupd.
 func (n *Node) Lookup() Lookup { return n.intents.Lookup() }
 
-// NeedsStandIn reports whether a topic or channel exists, and its lookups may add this node to its sidecars.
+// NeedsStandIn reports whether a topic or channel exists in the mesh, and lookups may list this node
+// for it as a stand-in: a permanent node that lacks the topic, but relays its messages from
+// sidecars.
 func (n *Node) NeedsStandIn(topic, channel string) bool {
 	routes := registry.Routes{View: n.registry.View(), Relayed: func(topic string) bool { return !n.policies.For(topic).NoRelay }}
 	return routes.MayStandIn(topic) && n.registry.Known(topic, channel)

@@ -56,8 +56,8 @@ func (n *Node) measureUse() (diskspace.Use, error) {
 	return use, err
 }
 
-// leaveFullDisk follows a publish that the disk has refused. The journals that this node leads may find leaders with more room,
-// and the topic another home.
+// leaveFullDisk is called after a publish was refused for lack of disk space. It schedules checks
+// that may hand the journals that this node leads, and the topic's home, to nodes with more room.
 func (n *Node) leaveFullDisk(topic string) {
 	n.Replication.Look()
 	n.homes.Review(topic)

@@ -43,6 +43,8 @@ func homeOf(p *policy.Limits) policy.Home {
 // epochBoard is the registry as a fence.Board.
 type epochBoard struct{ registry *registry.Registry }
 
+// Announce gossips the producers' epochs that this node knows, so that the next leader of a topic's
+// home also refuses the commands of earlier epochs.
 func (b epochBoard) Announce(note []byte) { b.registry.SetNote(registry.EpochNote, note) }
 
 func (b epochBoard) Version() uint64 { return b.registry.NoteVersion(registry.EpochNote) }

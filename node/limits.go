@@ -13,7 +13,8 @@ var limitsCall = peers.Call[limits.Updates, peers.None]{
 	Name: "limits", Question: peers.JSON[limits.Updates](limits.MaxBytes), Answer: peers.Nothing,
 }
 
-// newLimits joins package limits to the node's registry and mesh.
+// newLimits returns the Keeper that divides each channel's max-rate and max-in-flight among the
+// nodes, and registers the call by which it receives the updates of other nodes.
 func (n *Node) newLimits() *limits.Keeper {
 	k := limits.New(limits.Options{
 		Self: n.registry.ID(), Mesh: n.meshForLimits, Holders: n.mayDeliver,

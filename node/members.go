@@ -9,7 +9,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// Members returns the members for GET /mesh, with what gossip knows of each. One that it has not met since the start has the status unknown.
+// Members returns the members for GET /mesh, with what gossip knows of each. A member that gossip
+// has not met since this node started has the status "unknown".
 func (n *Node) Members() []api.Member {
 	members := n.peers.WithLeavers()
 	all := make([]api.Member, len(members))

@@ -129,6 +129,7 @@ type Node struct {
 	// Replication keeps this node's replicas of journals. It is never nil.
 	Replication *Replication
 
+	// LastBackup remembers when the last good backup of the mesh began, for metrics and alerts.
 	LastBackup *LastBackup
 
 	// Witnesses keeps copies of the audit log on other nodes.
@@ -179,7 +180,8 @@ type Node struct {
 
 	relaying *relaying // nil if the node does not relay
 
-	// fences refuses the publishes and cancels that their producer has given up.
+	// fences refuses the publishes and cancels from a connection that their producer has abandoned,
+	// so that they cannot undo its later commands in a topic with the setting replace.
 	fences *fence.Fences
 
 	// sender stores batches on other nodes, and receives theirs.
@@ -343,7 +345,8 @@ func (n *Node) ApplyRegistry() {
 // starting node calls it after ApplyRegistry and before any publish.
 func (n *Node) MatchChannels() { n.intents.Channels.Join() }
 
-// Channels returns the channels that a new topic of this node starts with: all that the mesh and stock nsqlookupds know.
+// Channels returns the channels that a new topic of this node starts with: the non-ephemeral ones
+// that the mesh and stock nsqlookupds know. It may wait for the network, and may repeat a name.
 func (n *Node) Channels(topic string) []string {
 	known := n.intents.Channels.OfNewTopic(topic)
 	if n.o.Known != nil {
@@ -352,7 +355,8 @@ func (n *Node) Channels(topic string) []string {
 	return slices.DeleteFunc(known, names.Ephemeral)
 }
 
-// KnownChannels returns the non-ephemeral channels of a topic on this node or in its registry, without asking other nodes.
+// KnownChannels returns the non-ephemeral channels of a topic on this node or in its registry,
+// without asking other nodes. A channel that is in both occurs twice.
 func (n *Node) KnownChannels(topic string) []string {
 	known := n.registry.Channels(topic)
 	if t := n.broker.FindTopic(topic); t != nil {

@@ -13,7 +13,8 @@ import (
 // Policies returns all policies in force on this node, the most general first.
 func (n *Node) Policies() policy.Rules { return n.policies.Rules() }
 
-// PoliciesKeepMessages reports whether any policy in force has a setting of policy.Keeping. It is quick among many.
+// PoliciesKeepMessages reports whether any policy in force keeps messages or their ids, as retain,
+// dedupe and dead-letter do. Its cost does not grow with the number of policies.
 func (n *Node) PoliciesKeepMessages() bool { return n.policies.KeepsMessages() }
 
 // PolicyChanges returns a channel that receives after each change of the policies. Changes may coalesce.
@@ -58,7 +59,8 @@ func (n *Node) mayCreate(topic string) error {
 // topic waits longer for its error.
 const newTopicWait = 500 * time.Millisecond
 
-// awaitTopic reports whether any node has a topic. It waits up to newTopicWait for the topic to appear.
+// awaitTopic reports whether the mesh's lookups know a topic. It waits up to newTopicWait for the
+// topic to appear, in case another node has just created it.
 func (n *Node) awaitTopic(topic string) bool {
 	timeout := time.After(newTopicWait)
 	for {

@@ -91,7 +91,8 @@ func (n *Node) Publish(t *queue.Topic, batch []message.Message) error {
 	return n.PublishInEpoch(fence.Epoch{}, t, batch)
 }
 
-// PublishInEpoch is like Publish. If the topic has replace, it refuses a batch that its producer has given up.
+// PublishInEpoch is like Publish. In a topic with the setting replace, it fails if the producer has
+// begun a later epoch than e, so that a delayed publish cannot replace a newer job.
 func (n *Node) PublishInEpoch(e fence.Epoch, t *queue.Topic, batch []message.Message) error {
 	latencies := n.Intake.Times.For(t.Safety())
 	if latencies == nil {
@@ -105,7 +106,9 @@ func (n *Node) PublishInEpoch(e fence.Epoch, t *queue.Topic, batch []message.Mes
 	return err
 }
 
-// StartPublish is like Publish for a batch that can share a write with others of a group. See queue.PutGroup.Start.
+// StartPublish begins a publish that shares a disk write or a round trip with other batches of g,
+// and passes its result to done later. If it returns false, it has stored nothing, and the caller
+// must use Publish.
 func (n *Node) StartPublish(g *queue.PutGroup, t *queue.Topic, batch []message.Message, done func(error)) bool {
 	if n.intents.Channels.AwaitsMessage(t.Name()) { // creating a channel takes a write of its own
 		return false
@@ -124,7 +127,8 @@ func (n *Node) StartPublish(g *queue.PutGroup, t *queue.Topic, batch []message.M
 	return g.Start(t, batch, func(err error) { end(n.forwardIfFailed(none, t, p, batch, err)) })
 }
 
-// goesStraightHome reports whether a batch needs nothing but to be sent to a home on another node, which compares no ids.
+// goesStraightHome reports whether a batch can be sent to the topic's home on another node without
+// further steps: the topic has neither dedupe nor replace, and no older messages wait to go first.
 func goesStraightHome(t *queue.Topic, p *policy.Limits) bool {
 	if !t.Away() || homeOf(p).IsZero() || !p.Dedupe.IsZero() || !p.Replace.IsZero() {
 		return false
@@ -163,7 +167,8 @@ func (n *Node) forwardIfFailed(e fence.Epoch, t *queue.Topic, p *policy.Limits, 
 	return err
 }
 
-// awaitBacklog gives the older messages of a sidecar a moment to reach the topic's home first, for the order of their keys.
+// awaitBacklog waits up to 2 seconds while a sidecar sends a topic's older messages to its home, so
+// that a new message does not overtake older ones with the same key.
 func awaitBacklog(t *queue.Topic) {
 	const patience, pause = 2 * time.Second, 10 * time.Millisecond
 	for waited := time.Duration(0); waited < patience && t.SendsBacklog(); waited += pause {
@@ -260,8 +265,9 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 	return transfer.ResultOf(err)
 }
 
-// startForwarded is like receiveForwarded for a batch that can share a write with others of a group, because nothing has to be
-// created or awaited for it. See queue.PutGroup.Start.
+// startForwarded begins to store a batch from another node in a write that it shares with other
+// batches of g, and passes the result to done later. It returns false if it cannot, as when
+// something must be created or awaited first. The caller then uses receiveForwarded.
 func (n *Node) startForwarded(g *queue.PutGroup, b transfer.Batch, done func(error)) bool {
 	t := n.broker.FindTopic(b.Topic)
 	isPlain := t != nil && b.Channel == "" && len(b.Messages) > 0 && t.Safety() >= b.Safety
@@ -327,7 +333,9 @@ func (n *Node) admitLog(topic string, safety policy.Safety, batch []message.Mess
 	return err
 }
 
-// checkBatch returns an error if this node must not store a batch.
+// checkBatch returns an error if this node must not store a batch from another node or a backup: the
+// node drains or stops, a message is too big, the batch needs replicas and the node keeps none, or
+// the topic was just deleted.
 func (n *Node) checkBatch(b transfer.Batch) error {
 	if err := n.broker.Refusal(); err != nil {
 		return err

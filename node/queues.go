@@ -92,13 +92,16 @@ func (h *queueHooks) relayed(topic string) bool {
 	return n != nil && n.relaying != nil && len(n.relaying.otherNodesWith(topic)) > 0 && !n.policies.For(topic).NoRelay
 }
 
+// paused reports whether the mesh has paused a channel, or the topic if channel is empty. It returns
+// false while the queues are being loaded.
 func (h *queueHooks) paused(topic, channel string) bool {
 	n := h.node.Load()
 	return n != nil && n.registry.Paused(topic, channel)
 }
 
-// creating is called before a queue is created. It saves earlier deletes of that name, so that they cannot hit the new
-// queue after a crash. A failure to save stops only a durable topic.
+// creating is called before a queue is created. It saves earlier deletes of that name, so that they
+// cannot hit the new queue after a crash. If that fails, it returns the error only for a durable
+// topic.
 func (h *queueHooks) creating(topic, channel string) error {
 	n := h.node.Load()
 	if n == nil || names.Ephemeral(topic) {
@@ -140,4 +143,6 @@ func (h *queueHooks) Deleted(topic, channel string, created uint64) bool {
 	return n.registry.DeletedSince(topic, channel, created)
 }
 
+// PolicyVersion returns a number that rises with each change of a mesh policy for a topic. Journals
+// record it with the topic's retention.
 func (h *queueHooks) PolicyVersion(topic string) uint64 { return h.node.Load().policies.Version(topic) }

@@ -76,14 +76,15 @@ func (rl *relaying) signalChanges(ctx context.Context) {
 	}
 }
 
-// changes returns what has changed since its last call.
+// changes tells the relay which topics, policies and nodes have changed since the last call.
 func (rl *relaying) changes() relay.Changes {
 	c := rl.registry.Since(rl.revision)
 	rl.revision = c.View.Revision()
 	return relay.Changes{Topics: c.Topics, Policies: rl.policies.Take(), Peers: c.Nodes, All: c.All}
 }
 
-// otherNodesWith returns the other nodes that have a topic.
+// otherNodesWith returns the ids of the other live nodes that have a topic and are not tombstoned
+// for it.
 func (rl *relaying) otherNodesWith(topic string) []string {
 	t := rl.registry.View().Topic(topic)
 	if t == nil {
@@ -109,7 +110,8 @@ func (rl *relaying) distances() map[string]int {
 	return all
 }
 
-// addCounters sets Relayed for each channel.
+// addCounters adds to the statistics of each channel how many messages the relay has received from
+// and sent to each other node.
 func (rl *relaying) addCounters(all []api.Topic) {
 	relayed := rl.relay.Stats()
 	if len(relayed) == 0 {

@@ -93,7 +93,8 @@ func (rn *Replication) Look() {
 	}
 }
 
-// Yield gives the journals that this node leads to others, before a stop.
+// Yield stops this node's deliveries, and hands the leadership of its replicated journals to other
+// nodes. It is called before a stop, and does nothing if replication is off.
 func (rn *Replication) Yield(ctx context.Context) {
 	if rn.replicas != nil {
 		rn.o.Queues.Suspend(true) // or the next leaders would relay to this node's consumers, which are about to be cut off
@@ -159,7 +160,8 @@ func (rn *Replication) vacate(id string) {
 	rn.o.Queues.Journals.Vacate(id)
 }
 
-// standsBy reports whether this node has no replica, and is not about to create a journal.
+// standsBy reports whether this node could keep replicas, but has none and is not about to create a
+// journal. It is false if replication is off.
 func (rn *Replication) standsBy() bool    { return rn.replicas != nil && rn.replicas.StandsBy() }
 func (rn *Replication) hasReplicas() bool { return rn.replicas != nil && rn.replicas.HasCopies() }
 

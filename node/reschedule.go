@@ -16,8 +16,9 @@ import (
 // ErrJobChanged means that a message was not rescheduled, because it runs, or is not its job's present version.
 var ErrJobChanged = replace.ErrChanged
 
-// Reschedule gives the job in the message id the times of m, if that message waits on this node. It reports whether a
-// consumer got the job in the last moment, so that it runs twice. See queue.Topic.Reschedule.
+// Reschedule replaces the waiting or deferred message id on this node by one with the same body and
+// the times of m. It fails with ErrJobChanged if the message is in flight or gone. ran reports that
+// a consumer got the old message at the last moment, so that the job runs twice.
 func (n *Node) Reschedule(ctx context.Context, t *queue.Topic, id message.ID, m message.Message) (ran bool, _ error) {
 	s := Search{Topics: []string{t.Name()}, ID: id, States: []string{api.Waiting, api.Deferred, api.InFlight}, Most: 1, Timeout: time.Second}
 	for {
