@@ -56,7 +56,8 @@ func (b *baseline) finished(a Answer, gap time.Duration) {
 	b.batched += (batched - b.batched) * float32(min(a.Count, averagedAnswers/2)) / averagedAnswers
 }
 
-// isBatched reports whether an answer has followed the one before much sooner than in a steady flow.
+// isBatched reports whether a FIN seems to be one of a batch: gap, the time since the previous
+// answer, is much shorter than if the consumer finished its messages one by one.
 func (b *baseline) isBatched(a Answer, gap time.Duration) bool {
 	steadyGap := a.Took / time.Duration(a.Position)
 	return gap <= min(steadyGap/8, b.shortest/2)
@@ -74,7 +75,8 @@ func (b *baseline) pace() time.Duration {
 // holds the most is then the next to finish.
 func (b *baseline) inBatches() bool { return b.batched > 0.6 }
 
-// silence returns for how long a consumer may owe an answer without being late.
+// silence returns for how long a consumer may hold messages without answering before it counts as
+// stalled: the average time to a FIN, or unknownJob before the first.
 func (b *baseline) silence() time.Duration { return cmp.Or(b.took, unknownJob) }
 
 // isQuick reports whether the consumers work off a queue sooner than another node could help.

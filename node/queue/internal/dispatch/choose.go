@@ -57,8 +57,8 @@ func (d *Dispatcher) choose(ofConsumers, ofNodes, isRelayed bool) (best *Recipie
 	return best, wait
 }
 
-// toBeat returns how near another node must be to take a message from a busy consumer, and below
-// which wait.
+// toBeat returns what another node must offer to take a message that would wait at a busy local
+// consumer: the farthest zone that the node may be in, and the wait that it must stay below.
 func (d *Dispatcher) toBeat(busy *Recipient, wait time.Duration) (farthest int, _ time.Duration) {
 	if d.mayTrySecond(busy) { // traffic between zones costs money
 		return 0, wait
@@ -76,13 +76,16 @@ func (d *Dispatcher) toBeat(busy *Recipient, wait time.Duration) (farthest int, 
 	return busy.zone, scaled(wait, float64(d.baseline.pace())/float64(fastest))
 }
 
-// scaled lengthens a duration, up to a bound at which no sum of waits overflows.
+// scaled returns d times factor, but never less than d. The product is capped at an hour, so that no
+// sum of waits overflows.
 func scaled(d time.Duration, factor float64) time.Duration {
 	return max(d, time.Duration(min(float64(d)*factor, float64(time.Hour))))
 }
 
-// margin returns by how much a node must beat the consumers here. Half of the load that it has from
-// elsewhere is added, so that nodes that are about equally busy do not swap their messages.
+// margin returns the time that is added to the expected wait at another node, whose load is l,
+// before it is compared with other recipients. It grows with distance and for quick jobs. Half of
+// the wait that the node has from elsewhere is added, so that equally busy nodes do not swap their
+// messages.
 func (r *Recipient) margin(l Load, isQuick bool) time.Duration {
 	fromHere := l.Pace * time.Duration(r.unanswered/max(l.Consumers, 1))
 	margin := nodeMargin*time.Duration(1+r.zone) + max(l.wait(0)-fromHere, 0)/2
@@ -95,8 +98,9 @@ func (r *Recipient) margin(l Load, isQuick bool) time.Duration {
 	return margin
 }
 
-// bestOf returns the least loaded consumer of a zone, and how long the next message would wait
-// there. One whose handlers are all busy gives way to one that has shown a further handler.
+// bestOf returns the least loaded consumer with room in a zone, and how long the next message would
+// wait there, or nil and Never. A consumer whose concurrency is known and used up gives way to one
+// that would start the message at once.
 func (d *Dispatcher) bestOf(zone int) (_ *Recipient, wait time.Duration) {
 	if r := d.idle[zone].first(); r != nil {
 		return r, 0

@@ -9,13 +9,15 @@ type crowd struct {
 	// exists is set if nodes that have not subscribed may have consumers.
 	exists bool
 
-	// queued is set if a message had to wait longer than callAbove since the last call of Queues.
+	// queued is set if a message was expected to wait longer than callAbove at the best recipient,
+	// since the last call of Queues.
 	queued bool
 
 	// holding is set if the last Dispatch has held messages back.
 	holding bool
 
-	// holdsUntil is the end of the latest hold, or 0 before the first.
+	// holdsUntil is when the latest burst stops being held back for nodes that may yet subscribe, or
+	// 0 if none has been.
 	holdsUntil time.Duration
 
 	// heldAt is when messages were last held back, or would have been. A new hold begins only well
@@ -39,19 +41,21 @@ const (
 	maxHold = 3 * time.Second
 )
 
-// SetCrowd says whether nodes that are no recipients may have consumers.
+// SetCrowd sets whether nodes that have not subscribed may have consumers too. If so, the dispatcher
+// notes when messages queue, and briefly holds a large burst back for those nodes.
 func (d *Dispatcher) SetCrowd(exists bool) { d.crowd.exists = exists }
 
-// Queues reports whether messages have had to queue at busy recipients since its last call.
+// Queues reports whether messages have had to queue at busy recipients since its last call, or are
+// being held back, so that more nodes should subscribe. Queuing is noted only after SetCrowd(true).
 func (d *Dispatcher) Queues() bool {
 	queued := d.crowd.queued || d.crowd.holding
 	d.crowd.queued = false
 	return queued
 }
 
-// holdsBack reports whether the messages that are left stay in the channel, if the first would wait
-// this long at the best recipient. If no help has come after maxHold, none is held back until the
-// recipients have caught up.
+// holdsBack reports whether the left ungranted messages stay in the channel, for nodes that may yet
+// subscribe. wait is the expected wait at the best recipient, and usual the average time to a FIN.
+// If no help has come after maxHold, none is held back until the recipients have caught up.
 func (c *crowd) holdsBack(left int, wait, usual, now time.Duration) bool {
 	if !c.exists || wait == Never {
 		return false

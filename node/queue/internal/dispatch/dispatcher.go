@@ -87,14 +87,16 @@ type Dispatcher struct {
 	// supply is the argument of the last Dispatch.
 	supply Supply
 
-	// ready and room are the sums of those fields over all local consumers.
+	// ready is the sum of the local consumers' RDY counts, and room is how many more messages they
+	// may have together, granted or not.
 	ready, room int
 
 	// granted is the sum of all grants, and grantedToNodes the part that other nodes have.
 	granted        int
 	grantedToNodes int
 
-	// siblings counts the consumers with isSibling.
+	// siblings counts the local consumers whose process also seems to be connected to the node that
+	// offers messages.
 	siblings int32
 
 	// mustRebalance is set if a load has fallen or was reported since the last Dispatch, so that the
@@ -105,9 +107,15 @@ type Dispatcher struct {
 	// is not.
 	now, checkAt time.Duration
 
-	baseline    baseline
+	// baseline averages the latest answers of all consumers, as the scale for each one's load.
+	baseline baseline
+
+	// lastSuccess is the latest sign that a healthy recipient finishes messages, so that another's
+	// failures can be blamed on that recipient and not on the messages.
 	lastSuccess success
-	crowd       crowd
+
+	// crowd holds bursts back for nodes that may have consumers and have not subscribed yet.
+	crowd crowd
 }
 
 // Supply is the number of messages that can be delivered now.
@@ -183,7 +191,7 @@ func (d *Dispatcher) Demand() int {
 	return sum
 }
 
-// HasRelayed reports whether another node holds messages.
+// HasRelayed reports whether any of this channel's messages is in flight to another node.
 func (d *Dispatcher) HasRelayed() bool {
 	return slices.ContainsFunc(d.nodes, func(r *Recipient) bool { return r.unanswered > 0 })
 }

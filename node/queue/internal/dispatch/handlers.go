@@ -6,8 +6,9 @@ import "time"
 // does not say. Uneven jobs show that by overtaking each other, even ones by taking no longer behind
 // others than alone, and a batch by being answered all at once.
 type handlers struct {
-	// byOrder, byTime and byBatch are the highest counts that those three kinds of evidence have
-	// shown.
+	// byOrder and the next two are the most messages that the consumer has been seen to work on at
+	// once. byOrder comes from jobs that overtook others, byTime from jobs that took no longer behind
+	// others than alone, and byBatch from jobs that were finished together.
 	byOrder, byTime, byBatch int
 
 	// basis is the duration of a job that byTime assumes. If jobs turn out to be much shorter,
@@ -17,7 +18,7 @@ type handlers struct {
 	// last is when the latest answer came.
 	last time.Duration
 
-	// batch counts the messages that were finished together with that answer.
+	// batch counts the messages that were finished together with the latest FIN, that one included.
 	batch int
 
 	// misses counts the chances to show a further handler since the count last changed: answers to
@@ -25,7 +26,8 @@ type handlers struct {
 	misses int
 }
 
-// finished learns from an answer that came gap after the one before, while the consumer held some messages.
+// finished updates the estimate of how many messages the consumer works on at once, from a FIN. held
+// is how many messages it had, and gap how long it had been silent.
 func (h *handlers) finished(a Answer, held int, b *baseline, gap, now time.Duration) {
 	before := h.count()
 	h.byOrder = max(h.byOrder, a.Overtook+1)
@@ -58,7 +60,9 @@ func (h *handlers) finished(a Answer, held int, b *baseline, gap, now time.Durat
 // 1.
 func (h *handlers) count() int { return max(h.certain(), h.byTime) }
 
-// certain is count without the evidence of time, which a very short wait escapes.
+// certain returns how many messages the consumer has surely worked on at once, as shown by answers
+// out of order or in batches, and at least 1. It leaves out byTime, which can mistake a very short
+// wait for concurrency.
 func (h *handlers) certain() int { return max(h.byOrder, h.byBatch, 1) }
 
 // isSettled reports whether count is probably complete, because the consumer has had many chances to
@@ -66,7 +70,8 @@ func (h *handlers) certain() int { return max(h.byOrder, h.byBatch, 1) }
 // all others.
 func (h *handlers) isSettled() bool { return h.misses > 8+2*h.count()+4*(h.byOrder-1) }
 
-// mayHaveMore reports whether the consumer has several handlers, and has not yet shown where they end.
+// mayHaveMore reports whether the consumer has been seen to work on several messages at once, and
+// may be able to work on still more.
 func (h *handlers) mayHaveMore() bool { return h.count() > 1 && !h.isSettled() }
 
 // atOnce returns how many messages the consumer is expected to work on at once. That is a little

@@ -17,16 +17,20 @@ type health struct {
 	// failures counts the requeues and timeouts since its last FIN.
 	failures int
 
-	// since is when those failures began, and last is the time of the latest.
+	// since is when the recipient's current series of failures began, and last is the time of the
+	// latest failure.
 	since, last time.Duration
 
 	// penaltyUntil is the time until which other recipients go first.
 	penaltyUntil time.Duration
 
-	// onProbation is set while allowed limits its messages in flight.
+	// onProbation is set while the recipient may have only a few messages in flight, because it keeps
+	// failing while another succeeds.
 	onProbation bool
 
-	// firstStep limits the first step of its probation, if it is above probationStep.
+	// firstStep is the longest time after a failure for which a recipient on probation gets no new
+	// message. It counts only above probationStep, and keeps probes from using up attempts beside
+	// long jobs.
 	firstStep time.Duration
 
 	// older counts the messages that it has held since before its last failure. They may be long
@@ -64,7 +68,9 @@ const (
 // succeeded ends the series of failures, with its penalty and probation.
 func (h *health) succeeded() { *h = health{failureRate: h.failureRate * 7 / 8} }
 
-// failed records a failure of a message that the recipient has had since the given time.
+// failed records a requeue or timeout, and sets the time for which other recipients go first. held
+// counts the recipient's messages in flight. If this failure begins a series, that counts from
+// since.
 func (h *health) failed(b *baseline, held int, since, now time.Duration) {
 	if h.failures++; h.failures == 1 {
 		h.since = since
@@ -74,6 +80,7 @@ func (h *health) failed(b *baseline, held int, since, now time.Duration) {
 	h.penaltyUntil = now + max(h.failingFor(maxPenalty), asIfHandled)
 }
 
+// isHealthy reports whether less than a quarter of the recipient's recent deliveries have failed.
 func (h *health) isHealthy() bool { return h.failureRate < 0.25 }
 
 // keepsFailing reports whether the failures are many, and more than one batch that failed at once.
@@ -81,17 +88,19 @@ func (h *health) keepsFailing() bool {
 	return h.failures >= probationAfter && h.last-h.since >= minPenalty
 }
 
-// penalty returns how much of its penalty is left.
+// penalty returns for how much longer other recipients go first because this one has failed, or 0.
 func (h *health) penalty(now time.Duration) time.Duration {
 	return max(h.penaltyUntil-now, 0)
 }
 
-// failingFor returns for how long it has been failing, up to a limit.
+// failingFor returns the time from the first to the latest failure of the current series, raised to
+// minPenalty and then capped at limit.
 func (h *health) failingFor(limit time.Duration) time.Duration {
 	return min(max(h.last-h.since, minPenalty), limit)
 }
 
-// steps returns how many steps of its probation have passed, and when the next one will have.
+// steps returns how many steps of probation have passed since the recipient's last failure, up to
+// probationSteps, and when the next one ends. Each step lets it have more messages in flight.
 func (h *health) steps(now time.Duration) (n int, next time.Duration) {
 	step := h.failingFor(probationStep)
 	start := h.last + max(h.failingFor(h.firstStep)-step, 0)

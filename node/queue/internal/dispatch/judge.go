@@ -22,9 +22,14 @@ type behaviour struct {
 	// the first. It rises with each slower answer.
 	quickest time.Duration
 
+	// handlers estimates how many messages the consumer works on at once.
 	handlers handlers
-	health   health
-	window   window
+
+	// health tracks failures, so that a recipient which fails quickly does not attract all messages.
+	health health
+
+	// window limits the messages in flight to a consumer in whose own queue they time out.
+	window window
 }
 
 // Answer describes the FINs that a recipient has sent together. All fields but Count are about the
@@ -42,11 +47,13 @@ type Answer struct {
 	// Overtook counts the messages that were delivered before it, and are still unanswered.
 	Overtook int
 
-	// IsRetry is set after a first attempt. The FIN may then be meant for an earlier delivery.
+	// IsRetry is set if the message has been delivered more than once. The FIN may then be meant for
+	// an earlier delivery.
 	IsRetry bool
 }
 
-// Finished records an answer. Set must follow, as it must after the other kinds of answers.
+// Finished records FINs of a recipient. They end its series of failures, and update the estimates of
+// its speed and concurrency. Set must follow, as it must after the other kinds of answers.
 func (d *Dispatcher) Finished(r *Recipient, a Answer, now time.Duration) {
 	d.now, a.Took = now, max(a.Took, 1)
 	if r.waker == nil {
@@ -75,8 +82,8 @@ func (d *Dispatcher) Finished(r *Recipient, a Answer, now time.Duration) {
 	r.window.finished(a, r.ready, now)
 }
 
-// Requeued records that a recipient has failed a message. isAtRisk says that it had failed before,
-// and has limited attempts.
+// Requeued records that a recipient has failed a message, so that others go first for a while.
+// isAtRisk says that the message had been delivered before, and that its attempts are limited.
 func (d *Dispatcher) Requeued(r *Recipient, isAtRisk bool, now time.Duration) {
 	r.answered(1, now)
 	d.now = now
@@ -140,7 +147,8 @@ func (d *Dispatcher) isOwnFault(r *Recipient, isAtRisk bool) bool {
 	return d.lastSuccess.recipient != r && d.lastSuccess.succeededSince(since)
 }
 
-// review applies the time that has passed without an answer.
+// review ends the restrictions that lapse with time: it forgets the timed-out messages that the
+// recipient was assumed to still hold, and ends a probation whose last step has passed.
 func (r *Recipient) review(now time.Duration) {
 	if now >= r.window.forgetAt() {
 		r.window.overdue = 0
@@ -211,7 +219,8 @@ func (r *Recipient) Works() bool {
 // Reached returns when the newest first attempt that the recipient has finished was sent.
 func (r *Recipient) Reached() time.Duration { return r.window.reached }
 
-// held returns how many messages a consumer probably has.
+// held returns how many messages a consumer probably has: those in flight, and those that have timed
+// out and may still be in its own queue.
 func (r *Recipient) held() int { return r.unanswered + r.window.overdue }
 
 // isIdle reports whether a consumer has nothing to do, and has no penalty for a failure.
@@ -219,7 +228,8 @@ func (r *Recipient) isIdle(now time.Duration) bool {
 	return r.held()+r.granted == 0 && r.health.penalty(now) == 0
 }
 
-// silence returns for how long a consumer has owed an answer.
+// silence returns for how long a consumer has held messages without answering any, or 0 if it holds
+// none.
 func (r *Recipient) silence(now time.Duration) time.Duration {
 	if r.held() == 0 {
 		return 0
@@ -232,7 +242,8 @@ func (r *Recipient) silence(now time.Duration) time.Duration {
 // consumers that are only a little late.
 const stallWeight = 3
 
-// load returns the load of a recipient, without its grant.
+// load estimates how soon a recipient would start more messages, leaving out those that it has been
+// granted and not fetched. For another node, it is the last known load with the pace measured here.
 func (d *Dispatcher) load(r *Recipient) Load {
 	pace, usual := d.baseline.pace(), d.baseline.silence()
 	if slowness := float64(r.quickest) / float64(usual); slowness > 1.5 && d.baseline.took > 0 {

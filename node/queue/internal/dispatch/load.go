@@ -19,7 +19,8 @@ type Load struct {
 
 	// The next three fields describe the wait of messages beyond Free, at the least loaded consumer.
 
-	// Ahead counts the unanswered messages before the first of them.
+	// Ahead counts the unanswered messages that the first message beyond Free would wait behind, at
+	// the least loaded consumer.
 	Ahead int
 
 	// Pace is the wait that each message ahead adds, or 0 if it is not known.
@@ -31,8 +32,9 @@ type Load struct {
 	// Healthy is set if a consumer has been finishing its messages lately.
 	Healthy bool
 
-	// OnlyTwins is set if there are siblings, and no other consumer has room. If one has, all fields
-	// but Room leave the siblings out.
+	// OnlyTwins is set if some consumers are siblings, whose process also seems to be connected to
+	// the source node, and no other consumer has room. If another has room, all fields but Room leave
+	// the siblings out.
 	OnlyTwins bool
 
 	// othersFull is set with OnlyTwins if there are other consumers, so the load may still improve.
@@ -89,7 +91,9 @@ func (d *Dispatcher) Load() Load {
 
 const withSiblings, withoutSiblings = true, false
 
-// loadOf returns the load of the consumers, and whether one of the sample has room.
+// loadOf returns the combined load of the local consumers, from a sample if they are many, and
+// whether one of the sample has room. Without countsSiblings it skips those that are also connected
+// to the source node, except in Room.
 func (d *Dispatcher) loadOf(countsSiblings bool) (_ Load, anyHasRoom bool) {
 	all := Load{Room: d.Room(), Healthy: d.lastSuccess.succeededSince(d.now-maxPenalty) && d.lastSuccess.recipient.node == nil}
 	lowest := Never

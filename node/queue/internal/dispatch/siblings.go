@@ -16,7 +16,8 @@ package dispatch
 // trip.
 const queueParts = 16
 
-// SetSibling records whether a consumer is a sibling.
+// SetSibling records whether a consumer's process also seems to be connected to the node that offers
+// messages. Such a sibling comes last for relayed messages, which it could get there directly.
 func (d *Dispatcher) SetSibling(r *Recipient, isSibling bool) {
 	switch {
 	case isSibling && !r.isSibling:
@@ -27,12 +28,14 @@ func (d *Dispatcher) SetSibling(r *Recipient, isSibling bool) {
 	r.isSibling = isSibling
 }
 
-// hasSiblingsAndOthers reports whether some consumers are siblings, and some are not.
+// hasSiblingsAndOthers reports whether some local consumers, but not all, also seem to be connected
+// to the node that offers messages.
 func (d *Dispatcher) hasSiblingsAndOthers() bool {
 	return d.siblings > 0 && int(d.siblings) < d.consumers
 }
 
-// freeBesideSiblings returns a consumer that is no sibling and would start a message at once, or nil.
+// freeBesideSiblings returns a consumer that would start a message at once and is not also connected
+// to the node that offers messages, or nil. If there are many, it looks at a sample.
 func (d *Dispatcher) freeBesideSiblings() *Recipient {
 	for zone := range Zones {
 		for _, from := range [...]*list{&d.idle[zone], &d.busy[zone]} {
@@ -60,7 +63,9 @@ func (d *Dispatcher) RoomForRelayed() int {
 	return room
 }
 
-// ShortensQueue reports whether a consumer gets only a short queue of relayed messages.
+// ShortensQueue reports whether a consumer gets only a short queue of relayed messages, so that a
+// slow worker cannot hoard them. That applies if it is also connected to their source node, its
+// concurrency is known, and the consumers do not answer in batches.
 func (d *Dispatcher) ShortensQueue(r *Recipient) bool {
 	return r.isSibling && r.handlers.isSettled() && !d.baseline.inBatches()
 }
@@ -81,8 +86,9 @@ func (d *Dispatcher) needsHelp(r *Recipient) bool {
 	return r.handlers.isSettled() || r.health.keepsFailing() || isStalled
 }
 
-// forgetSiblings stops treating other nodes as having only siblings, after a consumer here has left.
-// The next offer finds those that still do.
+// forgetSiblings stops assuming that other nodes lead only to workers which are connected here too,
+// after a local consumer has left. The next load report of each node says so again if it still
+// holds.
 func (d *Dispatcher) forgetSiblings() {
 	for _, r := range d.nodes {
 		r.node.OnlyTwins = false

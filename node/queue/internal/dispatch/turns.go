@@ -18,8 +18,9 @@ const (
 	MaxLead = Lead(500 * time.Millisecond)
 )
 
-// Lead returns the time of two usual jobs. It is MaxLead before the first answer, and for quick
-// consumers, whose jobs cost less than relaying them does.
+// Lead returns the margin by which another node's messages must have waited longer than those here
+// to get turns: two usual jobs, between minLead and MaxLead. It is MaxLead before the first answer,
+// and for quick consumers, whose jobs cost less than relaying them does.
 func (d *Dispatcher) Lead() Lead {
 	if d.baseline.took == 0 || d.baseline.isQuick() {
 		return MaxLead
@@ -56,7 +57,8 @@ type Turns struct {
 	// owed is how many relayed messages may go first, because as many own ones have been delivered.
 	owed int
 
-	// reservedSince is when room began to be kept empty for them, or 0 if none is.
+	// reservedSince is when the consumers' room began to be kept empty for relayed messages, or 0 if
+	// none is.
 	reservedSince time.Duration
 }
 
@@ -81,14 +83,16 @@ func (t *Turns) Set(active bool) {
 	}
 }
 
-// Delivered counts own messages that went to consumers here.
+// Delivered records that n of this node's messages went to local consumers. While turns are active,
+// each lets one relayed message go first, up to maxOwed.
 func (t *Turns) Delivered(n int) {
 	if t.active {
 		t.owed = min(t.owed+n, maxOwed)
 	}
 }
 
-// Arrived counts relayed messages.
+// Arrived records that n relayed messages have come and used up their turns, and ends the current
+// wait for them.
 func (t *Turns) Arrived(n int) { t.owed, t.reservedSince = max(t.owed-n, 0), 0 }
 
 // Ahead returns how many relayed messages may be fetched before the consumers of a dispatcher have

@@ -31,7 +31,8 @@ type window struct {
 	// trialAt is the earliest time at which size may double.
 	trialAt time.Duration
 
-	// relapses counts how often size was too large. Each time quadruples the wait for a trial.
+	// relapses counts how often size had to be lowered, up to maxRelapses. Each time quadruples the
+	// wait before size may double again.
 	relapses int
 
 	// reached is when the newest first attempt that the consumer has finished was sent. Older
@@ -77,7 +78,8 @@ type rateCounter struct {
 	current, previous int
 }
 
-// add counts n events, and returns about how many there were in the last period.
+// add counts n events. It returns the count of the current period or of the one before, whichever is
+// higher, as an estimate of the events per period.
 func (c *rateCounter) add(n int, period, now time.Duration) int {
 	if age := now - c.began; age >= 2*period {
 		*c = rateCounter{began: now}
@@ -88,8 +90,9 @@ func (c *rateCounter) add(n int, period, now time.Duration) int {
 	return max(c.current, c.previous)
 }
 
-// timedOut learns from the timeout of a message that was sent at the given time. No job is known to
-// take less than shortest.
+// timedOut records the timeout of a message that was sent at the given time. It lowers the
+// consumer's limit if messages seem to time out in its own queue, and lifts a limit that has not
+// helped. No job is known to take less than shortest.
 func (w *window) timedOut(r *Recipient, shortest, sent, now time.Duration) {
 	if sent < w.reached { // a later message has overtaken it, so it was dropped or is a long job, and is in no queue
 		return
@@ -122,7 +125,9 @@ func (w *window) forgetAt() time.Duration {
 	return w.lateAt + min(max(8*gap, time.Second), w.timeout)
 }
 
-// finished learns from an answer that was in time.
+// finished records a FIN that came before its timeout. It raises the consumer's limit if more
+// messages would be in time too, or doubles it as a trial. The limit ends once it reaches ready, the
+// RDY count.
 func (w *window) finished(a Answer, ready int, now time.Duration) {
 	w.timeouts = 0
 	if !a.IsRetry {
