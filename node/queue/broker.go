@@ -188,6 +188,7 @@ func (b *Broker) Run(ctx context.Context) error {
 // Persist returns when nsqd.dat on disk holds all changes made before the call.
 func (b *Broker) Persist() error { return b.metadata.persist() }
 
+// snapshot returns the permanent topics with their channels and pauses, as nsqd.dat lists them.
 func (b *Broker) snapshot() []metaTopic {
 	var all []metaTopic
 	for _, t := range b.Topics() {
@@ -261,8 +262,8 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 	return t, nil
 }
 
-// Ensure creates a topic and its channels regardless of the limits. It skips those that exist or are
-// being deleted.
+// Ensure creates a topic and its channels if they are missing, regardless of MaxTopics and
+// MaxTopicChannels. It stops without an error if the topic or the broker is exiting.
 func (b *Broker) Ensure(n Names) error {
 	t, err := b.topic(n.Topic, noLimit)
 	for _, channel := range n.Channels {

@@ -42,8 +42,9 @@ func (b *Broker) KeepIdle() (done func()) {
 	return b.idleDeleteMu.RUnlock
 }
 
-// Unused reports whether a permanent channel of the topic could deliver, and has no consumer. uses
-// changes with each subscription and pause, so that the caller notices those between two calls.
+// Unused reports whether c is a permanent channel without consumers, while neither it nor the topic
+// is paused. uses changes with each subscription and pause, so that the caller notices those between
+// two calls.
 func (t *Topic) Unused(c *Channel) (uses uint32, unused bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -89,6 +89,7 @@ func newMetadata(disk files.System, dataPath, version string, snapshot func() []
 	}
 }
 
+// changed marks nsqd.dat as out of date, and wakes run to write it. It never blocks.
 func (m *metadata) changed() {
 	m.changes.Add(1)
 	sleep.Signal(m.kick)
@@ -133,6 +134,7 @@ func (m *metadata) seal() error {
 	return m.write()
 }
 
+// write saves the current topics and channels to nsqd.dat. The caller holds m.writing.
 func (m *metadata) write() error {
 	covered := m.changes.Load()
 	if err := m.file.Save(metaFile{Topics: m.snapshot(), Version: m.version}); err != nil {

@@ -151,6 +151,7 @@ type Options struct {
 	// budget accounts for the memory of all queues. It is nil without a MemoryLimit.
 	budget *membudget.Budget
 
+	// shortage records when a lack of memory last affected any queue, for Broker.Memory.
 	shortage *shortage
 
 	// copying is a semaphore that limits how many queues copy a batch of stored messages at once.
@@ -228,6 +229,7 @@ func (o Options) withDefaults() Options {
 	return o
 }
 
+// spool returns the options for a disk queue that reports the results of its writes to h.
 func (o *Options) spool(h *spool.Health) *spool.Options {
 	return &spool.Options{
 		Dir: o.DataPath, Disk: o.Disk, Clock: o.Clock,

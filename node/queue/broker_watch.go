@@ -59,6 +59,8 @@ func (ws *watchers) join() *Watch {
 	return w
 }
 
+// add records in every Watch that a channel has changed, or the topic if channel is empty, and wakes
+// their readers.
 func (ws *watchers) add(topic, channel string) {
 	ws.mu.Lock()
 	defer ws.mu.Unlock()

@@ -30,7 +30,9 @@ type Channel struct {
 	contents contents
 
 	latency *latency.Window // nil if none is measured
-	health  *spool.Health
+
+	// health holds the result of the latest write to any disk queue of the node.
+	health *spool.Health
 
 	// changed tells the topic that a user has paused or resumed the channel.
 	changed func()
@@ -45,6 +47,7 @@ type Channel struct {
 	// durable manages the journals of the channel's topic. An ephemeral channel has noJournals.
 	durable Durable
 
+	// flightCopies keeps the messages in flight on disk during a stop, in case the node is killed.
 	flightCopies flightCopies
 
 	// consumers holds the open subscriptions, both of clients and of other nodes.
@@ -77,8 +80,11 @@ type Channel struct {
 	// dead holds dead letters until their topic has them. It is allocated on first use.
 	dead *deadLetters
 
+	// recovery lets deliveries of durable messages outlive a failover or restart of their journal.
 	recovery recovery
-	intake   intake
+
+	// intake decides how many messages the channel may take into memory within the node's budget.
+	intake intake
 
 	// pausedBy holds all reasons to deliver nothing. Only the reason paused is shown to users.
 	pausedBy pauseReasons
@@ -147,9 +153,13 @@ func (h *pauseReasons) set(why pauseReasons, on bool) {
 
 // counts holds a channel's counters since it was opened. statsHash covers all of them.
 type counts struct {
-	// requeues, timeouts and postponed count deliveries by their causes, as the table endings says.
+	// requeues and timeouts count the deliveries that ended in those ways. The table endings says
+	// which cause raises which counter.
 	requeues, timeouts uint64
-	postponed          uint64
+
+	// postponed counts the deliveries that a consumer gave back as too early, at no cost of an
+	// attempt.
+	postponed uint64
 
 	// finishes counts the FINs for this node's messages, wherever their consumers are.
 	finishes uint64
@@ -216,7 +226,8 @@ func (c *Channel) Topic() string { return c.topic }
 // Ephemeral reports whether the channel ends with its last consumer.
 func (c *Channel) Ephemeral() bool { return c.contents.disk == nil }
 
-// put is add followed by drop-oldest. It does not modify the batch, which other channels get too.
+// put stores a published batch as add does. If the policy has drop-oldest, it then drops the oldest
+// messages beyond max-depth. It does not modify the batch, which other channels get too.
 func (c *Channel) put(batch []message.Message, from *fanOut, whole bool) error {
 	p, err := c.add(batch, from, whole)
 	if dropsOldest(p) {
@@ -225,9 +236,9 @@ func (c *Channel) put(batch []message.Message, from *fanOut, whole bool) error {
 	return err
 }
 
-// add stores a batch in memory, and the rest on disk. It returns the policy, so that the caller can
-// enforce max-depth. from is nil if no other channel gets the batch. whole forbids splitting it
-// between memory and disk.
+// add stores as much of a batch in memory as fits, and the rest on disk. It returns the policy, so
+// that the caller can enforce max-depth. from is nil if the batch does not come through the topic.
+// whole forbids splitting it between memory and disk.
 func (c *Channel) add(batch []message.Message, from *fanOut, whole bool) (*policy.Limits, error) {
 	q := &c.contents
 	c.mu.Lock()
@@ -255,8 +266,9 @@ func (c *Channel) add(batch []message.Message, from *fanOut, whole bool) (*polic
 	return p, nil
 }
 
-// deferNew defers the messages of a published batch that are not due, and returns the others. While
-// memory is short, it returns those too, for the disk queue. c.mu is held.
+// deferNew defers the messages of a published batch that are not due, and returns the others as due.
+// While memory is short, it returns the delayed messages as toDisk instead, and an ephemeral channel
+// drops what does not fit. With whole, toDisk is the entire batch or none of it. c.mu is held.
 func (c *Channel) deferNew(batch []message.Message, from *fanOut, whole bool) (due, toDisk []message.Message) {
 	q := &c.contents
 	switch {

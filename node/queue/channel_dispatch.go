@@ -125,8 +125,9 @@ func (c *Channel) hasLeftOver() bool {
 	return c.pausedBy == 0 && (isStored || c.dispatcher.Ungranted() > 0) && c.deliverable()
 }
 
-// unserved reports whether messages are left over that no consumer here can take. A suspected poison
-// message may find no consumer although there is room. c.mu is held.
+// unserved reports whether deliverable messages wait that no local consumer can take, so that other
+// nodes should get them. That includes a suspected poison message which no local consumer may try,
+// even if one has room. c.mu is held.
 func (c *Channel) unserved() bool {
 	return (c.dispatcher.AllRoom() == 0 && c.hasLeftOver()) || c.contents.quarantine.needsRelay(c)
 }

@@ -22,7 +22,8 @@ func (c *Channel) checkInvariants() {
 	}
 }
 
-// checkBudgetIsEmpty follows the end of all queues.
+// checkBudgetIsEmpty checks that no memory is still charged to the budget after all queues have
+// closed, if the program is built to check invariants.
 func (b *Broker) checkBudgetIsEmpty() {
 	if budget := b.options.budget; invariants.On && !budget.IsEmpty() {
 		invariants.Broken("the memory budget of a node without queues is not empty, and counts %d bytes", budget.Used())
@@ -41,7 +42,8 @@ func (q *contents) checkMemory() {
 	}
 }
 
-// checkBytes checks the bytes that the budget is told of messages in flight and deferred.
+// checkBytes checks that the running totals of body bytes in flight and deferred, which the memory
+// budget relies on, match the messages.
 func (q *contents) checkBytes() {
 	var inFlight, deferred int64
 	for f := range q.inFlight.all {

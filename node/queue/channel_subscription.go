@@ -52,8 +52,8 @@ type Subscription struct {
 	channel  *Channel
 	consumer Consumer
 
-	// timeout is how long a message may be in flight, in nanoseconds. Only that of another node
-	// changes, under Channel.mu.
+	// timeout is how long a message may be in flight, in nanoseconds. It changes only if the
+	// subscriber is another node, and then under Channel.mu.
 	timeout int64
 
 	// borrows is set from the Take of a relayed message until Release. The subscription then counts
@@ -71,7 +71,9 @@ type Subscription struct {
 	// keeps all.
 	sampleRate int16
 
-	zone    zone
+	zone zone
+
+	// noRelay keeps messages of other nodes out of the channel while this consumer is subscribed.
 	noRelay bool
 
 	// forDeadLetters marks the stand-in that holds dead letters in flight until they are published.

@@ -123,8 +123,10 @@ type contents struct {
 	// copy of the slice can be used without mu.
 	stores []store
 
-	ofTopic   *topicPlaces // nil in a channel
-	intake    *intake      // nil in a topic
+	ofTopic *topicPlaces // nil in a channel
+	intake  *intake      // nil in a topic
+
+	// footprint tracks the memory that the queue charges to the node's budget.
 	footprint footprint
 
 	// The next two fields cover messages between two places, which nothing may remove.
@@ -141,7 +143,9 @@ type contents struct {
 	// the move would not find it again.
 	movingOut int16
 
-	// lastOrigin is the number that the latest journal got from AddStore.
+	// lastOrigin is the number that AddStore gave to the latest journal, to tag its messages in
+	// memory. Numbers are used in turn, so that a late message of a removed journal matches no new
+	// one.
 	lastOrigin message.Origin
 
 	// yielding names the store whose last batch had only retries, and which therefore lets the
@@ -152,8 +156,8 @@ type contents struct {
 	// again.
 	released bool
 
-	// asked is the number of messages that a store was asked for, and that footprint.reading stands
-	// for.
+	// asked is how many messages the pending read from a store may bring, or 0 if none is pending.
+	// footprint.reading holds the bytes that are reserved for them.
 	asked int32
 
 	// clockDiff is the wall clock minus the monotonic clock, as clock last saw them.
@@ -250,8 +254,8 @@ func everyMessage(*message.Message) bool { return true }
 type selection struct {
 	states states
 
-	// from chooses stores. A loaded message belongs to its journal or, without one, to the disk
-	// queue.
+	// from reports whether the messages of a store are selected. Nil selects all stores. A message in
+	// memory belongs to its journal or, without one, to the disk queue.
 	from func(Backlog) bool
 
 	// wants chooses messages. It may get durable messages without their bodies.
@@ -268,10 +272,11 @@ type selection struct {
 	// be answered.
 	onMoved func(*message.Message)
 
-	// limit is the largest number of messages. The method each applies it to every place separately.
+	// limit is the largest number of messages to select, or 0 for no limit. contents.each applies it
+	// separately to every store and every container in memory.
 	limit int
 
-	// readBytes limits how much the method each reads from disk.
+	// readBytes limits how many bytes contents.each reads from disk. 0 is no limit.
 	readBytes int
 
 	// oneBatch makes moveOut end after its first batch.

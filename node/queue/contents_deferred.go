@@ -36,8 +36,8 @@ func (q *contents) deferNotDue(batch []message.Message) []message.Message {
 	return others
 }
 
-// onThisClock returns a copy of a batch for the disk queue, with the correction of due times that
-// deferNotDue makes.
+// onThisClock returns a copy of a batch in which due times that were set by a clock ahead of this
+// node's are corrected. wall is the current time, in ns since the Unix epoch.
 func onThisClock(batch []message.Message, wall int64) []message.Message {
 	batch = slices.Clone(batch)
 	for i := range batch {
@@ -46,9 +46,9 @@ func onThisClock(batch []message.Message, wall int64) []message.Message {
 	return batch
 }
 
-// splitUnloaded takes the deferred messages for which memory has no room out of a batch from the
-// disk queue, where a stop has left them. The caller puts them there again, to wait beside it. q.mu
-// is held.
+// splitUnloaded divides a batch that was read from the disk queue. toDisk has the deferred messages
+// for which the memory budget has no room, and load has all others. The caller writes toDisk back to
+// the disk queue, which keeps them apart until they are due. q.mu is held.
 func (q *contents) splitUnloaded(batch []message.Message) (load, toDisk []message.Message) {
 	if q.options.budget == nil || !hasDueTimes(batch) {
 		return batch, nil

@@ -190,8 +190,8 @@ func (m *move) moveBacklog(b backlog, wants filter) error {
 	return m.moveBatches(b, d.pickDelays(wants, limit))
 }
 
-// moveQueued falls back on rotate if only some messages are wanted and the backlog cannot remove
-// them from its middle.
+// moveQueued moves the wanted messages out of a backlog, or all if wants is nil. If only some are
+// wanted and the backlog cannot remove them from its middle, it falls back on rotate.
 func (m *move) moveQueued(b backlog, wants filter) error {
 	next := b.Oldest
 	if wants != nil {

@@ -56,7 +56,9 @@ func (q *contents) fitting(batch []message.Message, from *fanOut) int {
 	return q.withinLimits(batch, from)
 }
 
-// withinLimits is fitting for messages that may overtake those in the stores. q.mu is held.
+// withinLimits returns how many messages from the front of a batch fit within MemQueueSize,
+// MemQueueBytes and the memory budget. Unlike fitting, it ignores whether older messages wait in a
+// store. q.mu is held.
 func (q *contents) withinLimits(batch []message.Message, from *fanOut) int {
 	n := int(min(int64(len(batch)), max(q.options.MemQueueSize-int64(q.memory.Len()), 0)))
 	if limit := q.options.MemQueueBytes; limit > 0 {
@@ -177,8 +179,9 @@ func (q *contents) requeueAndUnlock(requeue []message.Message) {
 // isDelayed reports whether a message has a due time and no journal.
 func isDelayed(m *message.Message) bool { return m.Due != 0 && !m.Durable() }
 
-// withDelayed adds messages that must wait on disk for their due times to the rest that put has
-// returned. q.mu is held.
+// withDelayed returns one batch for the disk queue: rest, which put has found no room for, and then
+// the delayed messages. If put has not counted a write in q.writes, this does, so the caller must
+// call Done once for any result that is not empty. q.mu is held.
 func (q *contents) withDelayed(rest, delayed []message.Message) []message.Message {
 	if len(delayed) == 0 {
 		return rest
@@ -189,7 +192,9 @@ func (q *contents) withDelayed(rest, delayed []message.Message) []message.Messag
 	return slices.Concat(rest, delayed)
 }
 
-// depth returns the number of messages in memory and in the stores, where some may be deferred. mu is held.
+// depth counts the messages that wait in memory, in quarantine or behind their keys, plus those that
+// the stores could deliver. Some of the last two kinds may not be due. It leaves out q.deferred and
+// the messages in flight. q.mu is held.
 func (q *contents) depth() int64 {
 	return int64(q.memory.Len()+q.quarantine.waiting()) + q.order.Parked() + q.available()
 }

@@ -103,7 +103,8 @@ type memoryPlace struct{ memory *memqueue.FIFO }
 // noMessages stands in for a quarantine that does not exist. It stays empty.
 var noMessages memqueue.FIFO
 
-// quarantined returns this node's suspected poison messages that wait for their trials.
+// quarantined returns this node's suspected poison messages that wait to be delivered apart from the
+// others. The result is empty if the channel has no quarantine.
 func (q *contents) quarantined() memoryPlace {
 	if q.quarantine == nil {
 		return memoryPlace{&noMessages}
@@ -142,7 +143,8 @@ func (p deferredPlace) take(sel selection, n int) []message.Message {
 	return p.q.onWallClock(p.q.deferred.Extract(n, sel.wants))
 }
 
-// lanePlace holds waiting and deferred messages alike, because both keep their turn behind a key.
+// lanePlace is the place of the messages that are held behind others of their key. It has waiting
+// and deferred messages alike, because both keep their turn.
 type lanePlace struct{ q *contents }
 
 // count counts the messages in the given states that are held behind others of their key.
@@ -151,6 +153,8 @@ func (p lanePlace) count(s states) int64 {
 	return s.sum(p.q.order.Parked()-deferred, deferred)
 }
 
+// wants returns a test for the selected messages. It tells waiting from deferred ones by their due
+// times, because both kinds are held together behind a key.
 func (p lanePlace) wants(sel selection) filter {
 	wall := p.q.options.Clock.Now()
 	return func(m *message.Message) bool { return sel.states.covers(m, wall) && sel.wants.Passes(m) }

@@ -114,7 +114,8 @@ func (r *recovery) disown(s Store) {
 	}
 }
 
-// disownedFlight returns the flight of a local consumer that has kept m since disown, or nil. c.mu is held.
+// disownedFlight returns the flight of m and its slot, if a local consumer has kept that delivery
+// since this node stopped leading its journal. Otherwise it returns nil. c.mu is held.
 func (r *recovery) disownedFlight(m *message.Message) (_ *flight, slot uint32) {
 	f, slot := r.channel.contents.inFlight.get(m.ID)
 	disowned := f != nil && !f.isOwn() && f.message.RelayTag() == noSourceNode
@@ -124,7 +125,8 @@ func (r *recovery) disownedFlight(m *message.Message) (_ *flight, slot uint32) {
 	return f, slot
 }
 
-// heldHere returns the deliveries of a batch that local consumers have kept since disown.
+// heldHere returns the deliveries of a batch that local consumers have kept in flight since this
+// node last stopped leading their journal. It takes c.mu.
 func (r *recovery) heldHere(batch []message.Message) map[Delivery]bool {
 	r.channel.mu.Lock()
 	defer r.channel.mu.Unlock()
@@ -187,15 +189,17 @@ func (r *recovery) mayChangeLeader(m *message.Message) bool {
 	return c.hasHome() || c.contents.hasReplicatedStore()
 }
 
-// remember notes a consumer's answer for the message's next leader. c.mu is held.
+// remember keeps a local consumer's answer to a durable message, in case the next leader of its
+// journal asks for it. It does nothing if s is another node, which keeps its own answers. c.mu is
+// held.
 func (s *Subscription) remember(m *message.Message, outcome Outcome, delay time.Duration) {
 	if s.zone != remote {
 		s.channel.recovery.remember(m, outcome, delay)
 	}
 }
 
-// rememberFailure notes who has requeued a last attempt, for the dead letter that the message's next
-// leader would make. c.mu is held.
+// rememberFailure records which local worker has rejected a durable message or failed its last
+// attempt, and why. The journal's next leader would need that for the dead letter. c.mu is held.
 func (s *Subscription) rememberFailure(f *flight, outcome Outcome) {
 	c, m := s.channel, &f.message
 	isLast := outcome == Rejected || c.isLastAttempt(m)

@@ -107,9 +107,9 @@ func (r *recovery) recoverDeliveries(s store) {
 	c.unlockAndDispatch()
 }
 
-// suspectUnclaimed marks the messages that may have been abandoned with one attempt left, because
-// the previous leader's suspects are not stored. It marks up to room bytes, and returns the room
-// that is left.
+// suspectUnclaimed marks messages as suspected poison if they may have been in flight, have one
+// attempt left, and no node reports a consumer for them. The previous leader's marks are not stored.
+// It stops after about room bytes, and returns the room that is left.
 func (r *recovery) suspectUnclaimed(batch []message.Message, claims delivery.Claims, room int) int {
 	c := r.channel
 	c.mu.Lock()

@@ -30,7 +30,8 @@ func (s *Subscription) AbandonAll() {
 	s.channel.contents.requeueAndUnlock(s.abandonAll())
 }
 
-// abandonAll is AbandonAll with c.mu held. It returns the messages for requeueAndUnlock.
+// abandonAll treats all messages in flight to s as having lost their consumer. It returns those that
+// must be queued again now, for requeueAndUnlock. c.mu is held.
 func (s *Subscription) abandonAll() (requeue []message.Message) {
 	if c := s.channel; !c.exiting {
 		for slot := range c.contents.inFlight.of(s) {

@@ -167,8 +167,9 @@ func (s *Subscription) Return(ids []message.ID) {
 	q.requeueAndUnlock(append(q.putBack(unseen), seen...))
 }
 
-// isReturnedByWorker reports whether a returned message has reached a worker. Another node says so
-// with Explain, and a poll returns only messages that it could not send. c.mu is held.
+// isReturnedByWorker reports whether a message that is given back untried has reached a worker.
+// Another node says so by calling Explain first. A local consumer has always seen the message,
+// unless it polls: a poll returns only messages that it could not send. c.mu is held.
 func (s *Subscription) isReturnedByWorker(f *flight) bool {
 	if s.zone == remote {
 		return s.channel.contents.inFlight.detailsOf(f).failure.ID != 0

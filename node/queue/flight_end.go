@@ -167,8 +167,9 @@ func (c *Channel) retryOrGiveUp(m *message.Message, e *ending, delay time.Durati
 	return false
 }
 
-// longestLoadedDelay returns the delay beyond which a durable message waits in its journal. That
-// finds a message to revoke much faster than the channel does.
+// longestLoadedDelay returns the delay beyond which a requeued durable message waits in its journal
+// and not in memory. It is short if the policy has replace, because a journal finds a message to
+// replace or cancel much faster than the channel does.
 func (c *Channel) longestLoadedDelay() time.Duration {
 	if replaces(c.policy) {
 		return time.Duration(shortDelay)
@@ -188,7 +189,9 @@ func (c *Channel) causeOfRequeue(m *message.Message, outcome Outcome, asked time
 	return byRequeue, c.retryDelay(m, asked)
 }
 
-// timeOut holds a missed deadline against the consumer, and then ends the delivery. c.mu is held.
+// timeOut ends a delivery whose deadline has passed, and appends its message to requeue if it must
+// be queued again. The dispatcher counts a failure of the consumer, unless that had disconnected.
+// c.mu is held.
 func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Message {
 	f := c.contents.inFlight.at(slot)
 	c.contents.quarantine.timedOut(f)

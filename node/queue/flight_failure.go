@@ -18,7 +18,8 @@ type Failure = delivery.Failure
 
 // FailureWatcher is a Source that tells the source nodes of messages who has failed them.
 type FailureWatcher interface {
-	// Failed precedes the answer for a message, under the rules of Want. tag is the message's RelayTag.
+	// Failed reports who has failed a relayed message, before the answer for that message. tag is its
+	// RelayTag. The channel is locked, so Failed must not block or call it.
 	Failed(tag uint32, id message.ID, f Failure)
 }
 
@@ -37,8 +38,8 @@ func (s *Subscription) Explain(id message.ID, why Failure) {
 	}
 }
 
-// explainTimeout names the limit if a delivery has lasted so long that no TOUCH could extend it.
-// c.mu is held.
+// explainTimeout attaches an error that names --max-msg-timeout to a delivery that is timing out, if
+// it has lasted so long that no TOUCH could extend it. c.mu is held.
 func (c *Channel) explainTimeout(f *flight) {
 	q, limit := &c.contents, c.options.MaxMsgTimeout
 	if f.abandoned || time.Duration(q.monotonic()-q.inFlight.timeoutStart(f)) < limit {

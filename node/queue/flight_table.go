@@ -34,8 +34,8 @@ type flightTable struct {
 	count int
 	bytes int64
 
-	// deliveredAt is the monotonic time of the latest delivery. An idle channel frees its table by
-	// it.
+	// deliveredAt is the monotonic time of the latest delivery. An empty table is freed once that is
+	// long enough ago.
 	deliveredAt int64
 
 	// holders lists the subscriptions that have flights, connected or not, and those that have had
@@ -72,7 +72,8 @@ type flight struct {
 	// abandoned is set if the consumer is gone, and the message only waits for its deadline.
 	abandoned bool
 
-	// hasDetails spares each FIN a lookup in flightTable.details.
+	// hasDetails is set if flightTable.details has an entry for this flight. It spares most FINs a
+	// map lookup.
 	hasDetails bool
 }
 
@@ -377,7 +378,8 @@ func (t *flightTable) explain(f *flight, why Failure) {
 	t.annotate(f, func(d *flightDetails) { d.failure = why })
 }
 
-// failure returns who is to blame if a flight ends with an outcome.
+// failure describes a delivery that ends with an outcome: the worker, the id that it saw, and its
+// error. What was attached with explain comes first; otherwise the flight's consumer is named.
 func (t *flightTable) failure(f *flight, outcome Outcome) Failure {
 	why := t.details[f.id].failure
 	why.Outcome, why.ID, why.Worker = outcome, cmp.Or(why.ID, f.id), cmp.Or(why.Worker, f.consumer.worker)

@@ -92,7 +92,9 @@ func (f *fanOut) wasInMemory() bool { return f != nil && f.moved }
 // bodyPools count the bodies of a topic. Deferred ones are apart, because they stay longer.
 type bodyPools struct{ flowing, delayed membudget.Pool }
 
-// fanOut prepares a batch for a number of channels.
+// fanOut prepares the memory accounting for a batch that goes to a number of channels, so that its
+// bodies count only once. bytes is their total size, and deferred says whether any message has a due
+// time.
 func (p *bodyPools) fanOut(bytes, channels int, deferred bool) fanOut {
 	f := fanOut{bodies: membudget.Offer{Pool: &p.flowing, Bytes: int64(bytes)}, shared: channels > 1}
 	if deferred {
@@ -113,8 +115,9 @@ func (q *contents) countSharedBodies(h *membudget.Holding, f *fanOut, before, af
 	}
 }
 
-// flowingBytes includes the bodies on their way back to the disk queue, so that those which channels
-// share still count once.
+// flowingBytes returns the size of the bodies that wait in q.memory, are in flight, or are on their
+// way back to the disk queue. The last are included so that bodies which channels share still count
+// once.
 func (q *contents) flowingBytes() int64 {
 	return q.memory.Bytes() + q.inFlight.bodyBytes() + q.footprint.writing
 }
@@ -132,7 +135,9 @@ func (q *contents) charge() {
 	}
 }
 
-// ownBytes returns the memory of the loaded messages, without keyIndex and the bodies that a pool counts.
+// ownBytes estimates the memory of the queue's messages and their bookkeeping. It leaves out the
+// messages behind keys, which keyIndex counts, and the shared bodies that the topic counts once for
+// all channels. q.mu is held.
 func (q *contents) ownBytes() int64 {
 	f := &q.footprint
 	flowing, suspects := q.flowingBytes(), q.quarantined().memory
@@ -165,7 +170,8 @@ func (q *contents) workingBytes() int64 {
 // keyIndex returns the bytes of the keys, and of the messages that wait behind them. q.mu is held.
 func (q *contents) keyIndex() int64 { return q.order.Parked()*(waitingCost+loanCost) + q.order.Bytes() }
 
-// idIndex returns the bytes of a topic's ids for replace. q.mu is held.
+// idIndex returns the memory, in bytes, of the job ids that a topic keeps for the setting replace.
+// It is 0 in a channel. q.mu is held.
 func (q *contents) idIndex() int64 {
 	if !q.isTopicQueue() {
 		return 0
@@ -279,9 +285,9 @@ func (q *contents) affordsDelays() bool {
 // isMemoryShort reports whether messages that no consumer is ready for must stay out of memory.
 func (q *contents) isMemoryShort() bool { return q.options.budget.Reached(membudget.Waiting) }
 
-// checkMemory refuses deferred messages while the index of those that the topic has must not grow.
-// That happens earlier than a channel slows down for its index, so publishers alone do not cause
-// that.
+// checkMemory returns ErrFull for a batch with deferred messages if memory is short, and the index
+// of the topic's stored due times and retries takes too much of it. It refuses at half the size at
+// which a channel slows its deliveries, so publishers alone cannot slow a channel.
 func (t *Topic) checkMemory(r *route, batch []message.Message) error {
 	if !t.options.budget.FullForIndexes() || !hasDueTimes(batch) {
 		return nil
@@ -297,8 +303,8 @@ func (t *Topic) checkMemory(r *route, batch []message.Message) error {
 	return fmt.Errorf("%w: topic %s has as many deferred messages as this node's memory allows", ErrFull, t.name)
 }
 
-// currentDelayIndex is delayIndex for a caller without the lock. It also brings the budget up to
-// date.
+// currentDelayIndex returns the bytes with which the stores track their deferred messages and
+// retries. It takes q.mu, and also updates the queue's charge to the memory budget.
 func (q *contents) currentDelayIndex() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -319,7 +325,8 @@ func (t *lastTime) setToNow() {
 	}
 }
 
-// isRecent looks back further than the usual interval between two reads of the metrics.
+// isRecent reports whether the time is within the last minute, which is longer than the usual
+// interval between two reads of the metrics.
 func (t *lastTime) isRecent() bool { return time.Since(time.Unix(t.Load(), 0)) < time.Minute }
 
 // Memory describes the node's memory budget, or returns nil if it has none.

@@ -30,8 +30,8 @@ type intake struct {
 	// them. They are given back if those leave.
 	onDemand bool
 
-	// slowReads is how many more reads are slowed. Each retry sets it again while the index of
-	// retries is too large.
+	// slowReads is how many more reads from a store are kept small and followed by a pause. Each
+	// retry resets it while the index of retries takes too much memory.
 	slowReads int8
 
 	// bodySize is the size to expect of the next body: the largest of the last batch, or 0 before
@@ -96,13 +96,16 @@ const (
 	slowPause = int64(time.Second)
 )
 
-// isConsumed reports whether the channel's messages are being consumed.
+// isConsumed reports whether the channel has a consumer, ready or not, and is not paused.
 func (in *intake) isConsumed() bool { return in.channel.pausedBy == 0 && len(in.channel.consumers) > 0 }
 
 // diskFails reports whether a disk queue of the node has lately failed to write.
 func (in *intake) diskFails() bool { return in.channel.health.ErrWithin(10*time.Second) != nil }
 
-// admits reports whether a batch may skip the disk, although idle backlogs may not.
+// admits reports whether a batch may wait in memory when the budget has no room left for idle
+// backlogs. The channel must have consumers, and not be slowed. The batch must fit the budget for
+// waiting messages, or else consumers must be ready for all of it within the channel's share; that
+// case sets onDemand.
 func (in *intake) admits(batch []message.Message) bool {
 	c, q := in.channel, &in.channel.contents
 	if !in.isConsumed() || in.isSlowed() {
@@ -119,8 +122,9 @@ func (in *intake) admits(batch []message.Message) bool {
 	return true
 }
 
-// retried slows the channel if a message that comes back after a delay, which may be 0, makes its
-// index too large. A retry cannot be refused, so only fewer deliveries stop the growth.
+// retried notes that a delivery has failed, and is repeated after delay nanoseconds. It slows the
+// channel's reads if the index of deferred messages and retries takes too much memory. A retry
+// cannot be refused, so only fewer deliveries stop that growth.
 func (in *intake) retried(delay int64) {
 	if (delay > 0 || in.channel.contents.hasJournal()) && in.isIndexTooLarge() {
 		in.slowReads = slowReads
@@ -153,7 +157,8 @@ func (in *intake) cost() int64 {
 	return cmp.Or(int64(in.bodySize), min(in.channel.options.MaxMsgSize, storeBatch)) + flightCost + loanCost
 }
 
-// spare returns the bytes that are left of the channel's share. It is negative if the channel has more.
+// spare returns the bytes that are left of the channel's share of the memory budget. It is negative
+// if the channel holds more, and math.MaxInt64 while the budget is not full.
 func (in *intake) spare() int64 {
 	q := &in.channel.contents
 	switch budget := q.options.budget; {
@@ -168,8 +173,8 @@ func (in *intake) spare() int64 {
 	}
 }
 
-// room returns how many more messages of some cost the channel may take. If that is none, the timer
-// asks again.
+// room returns how many more messages of cost bytes each the memory budget lets the channel take. If
+// that is none, it sets the channel's timer to try again.
 func (in *intake) room(cost int64) int {
 	q := &in.channel.contents
 	if !q.options.budget.Full() {
@@ -186,8 +191,9 @@ func (in *intake) room(cost int64) int {
 	return 0
 }
 
-// roomForRelayed need not assume the worst of unknown messages, because the inlet sees them before
-// it takes them.
+// roomForRelayed returns how many more messages of other nodes the memory budget lets the channel
+// take. Before the first batch it assumes empty bodies and not the largest, because the inlet sees
+// the real sizes before it accepts any.
 func (in *intake) roomForRelayed() int { return in.room(int64(in.bodySize) + flightCost + loanCost) }
 
 // mayTakeOversize reports whether the channel may take one message beyond its share, and otherwise
@@ -208,8 +214,9 @@ func (in *intake) mayTakeOversize(cost, now int64) bool {
 	return t.granted && !t.used
 }
 
-// checkOversize ends the turn once its message has left or fits into the share, or if the channel
-// makes no use of it.
+// checkOversize gives up the channel's permission for one message beyond its share of memory, so
+// that the next channel gets it. It does so once that message has left or fits into the share, or if
+// the permission has expired with nothing under way. in.oversize is not nil.
 func (in *intake) checkOversize(now int64) {
 	q, t := &in.channel.contents, in.oversize
 	isLoaded := q.workingBytes() > q.footprint.reading
@@ -233,7 +240,8 @@ func (in *intake) endOversize() {
 	}
 }
 
-// holdBack makes the channel look for messages again at a given time.
+// holdBack records that the channel waits for memory, and sets its timer to try again at the
+// monotonic time until. With no message in memory, the statistics then show it as throttled.
 func (in *intake) holdBack(now, until int64) {
 	c := in.channel
 	in.waits = true
@@ -341,7 +349,9 @@ func (in *intake) chargeBudget(now int64) {
 	}
 }
 
-// isDeserted reports whether the consumers have left, or a user has paused the channel.
+// isDeserted reports whether the channel has no consumer or a user has paused it, so that messages
+// in its memory will not be taken soon. It is false during any internal pause, as for a drain or a
+// move.
 func (in *intake) isDeserted() bool { return !in.isConsumed() && in.channel.pausedBy&^paused == 0 }
 
 // giveBack frees the memory that the channel has taken for consumers that take nothing any more.

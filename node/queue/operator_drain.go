@@ -95,7 +95,8 @@ func (q *contents) awaitMove() {
 	q.moving.Unlock() //nolint:staticcheck // an empty critical section is the point
 }
 
-// Transfer sends away the topic queue, until it is empty or send fails. The caller has called
+// Transfer passes the messages that no channel has yet to send, batch by batch, until none is left
+// or send fails. A batch is removed only after send has returned nil. The caller has called
 // Broker.Suspend.
 func (t *Topic) Transfer(send func([]message.Message) error) (sent int, err error) {
 	t.queue.awaitMove()

@@ -78,6 +78,7 @@ func (q *contents) peekDeferred(n int) []Peeked {
 	return soonest(some, n)
 }
 
+// soonest sorts messages by the time until they are due or time out, and returns the first n.
 func soonest(some []Peeked, n int) []Peeked {
 	slices.SortStableFunc(some, func(a, b Peeked) int { return cmp.Compare(a.Left, b.Left) })
 	return some[:min(n, len(some))]

@@ -99,7 +99,8 @@ func (t *Topic) AcceptLetters(batch []message.Message) error {
 	return t.publish(batch, request{from: thisNode, areLetters: true})
 }
 
-// Number gives new messages their ids and their time of publishing, unless they have them.
+// Number gives new messages their ids and their time of publishing. It does nothing if the first
+// message has an id already.
 func (b *Broker) Number(batch []message.Message) {
 	if len(batch) == 0 || batch[0].ID != 0 {
 		return
@@ -127,8 +128,9 @@ func (q *contents) prepareRepublish(topic string, originals []message.Message) A
 	return a
 }
 
-// republish publishes copies of the originals, which the caller has taken from q. If channel is not
-// empty, only that channel of the topic gets them.
+// republish publishes the bodies of some messages of q on a topic, as new messages. The caller
+// removes the originals afterwards. If channel is not empty, only that channel of the topic gets
+// them.
 func (q *contents) republish(topic, channel string, originals []message.Message) error {
 	q.mu.Lock()
 	a := q.prepareRepublish(topic, originals)

@@ -103,8 +103,8 @@ func idSet(ids []message.ID) map[message.ID]bool {
 	return set
 }
 
-// WhileFrozen calls do while the channel delivers nothing, and no other messages are moved, skipped
-// or all dropped. It returns ErrBusy instead if a drain has stopped the channel.
+// WhileFrozen calls do while the channel delivers nothing, and nobody else moves, skips or empties
+// its messages. It returns ErrBusy instead if the channel is exiting or a drain has suspended it.
 func (c *Channel) WhileFrozen(do func() error) error {
 	c.contents.moving.Lock()
 	defer c.contents.moving.Unlock()

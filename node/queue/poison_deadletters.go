@@ -32,9 +32,9 @@ type deadLetters struct {
 	publishing bool
 }
 
-// add keeps a dead letter in flight, to no consumer, until its dead-letter topic has it. If another
-// copy is in flight, the letter is deferred until that one times out. last is nil if the message had
-// used up its attempts before.
+// add keeps a dead letter in flight, to no consumer, until its dead-letter topic has it, and starts
+// publishing. If another copy is in flight, the letter is deferred and tried again later. last is
+// the failure of its final attempt, or nil if the message had used up its attempts before.
 func (d *deadLetters) add(m *message.Message, last *Failure) {
 	c, q := d.channel, &d.channel.contents
 	_, now := q.clock()

@@ -28,8 +28,8 @@ import (
 // quarantine holds the suspects of a channel. A channel has one only while there are some.
 // Channel.mu guards it.
 type quarantine struct {
-	// suspects holds the size of the largest group in which each suspect may be tried, until its
-	// trial begins.
+	// suspects has the ids of the messages that may have crashed a worker, until they are delivered
+	// again. The value is the size of the largest group in which each may be delivered.
 	suspects map[message.ID]int
 
 	// own and relayed hold the suspects that would have been delivered by now, and wait for a trial:
@@ -81,8 +81,9 @@ func (z *quarantine) trialOf(s *Subscription) *trial {
 	return &z.localTrial
 }
 
-// unanswered notes that a delivery was abandoned or has timed out. A suspect that was not alone gets
-// its attempt back.
+// unanswered notes that a delivery has lost its consumer or timed out, so that suspected poison
+// messages are next delivered singly. If the message was one of a group of suspects, another may be
+// to blame: it gets its last attempt back, for a smaller group.
 func (z *quarantine) unanswered(f *flight) {
 	z.lastGroup = 0
 	c, m := f.consumer.channel, &f.message
@@ -120,8 +121,8 @@ func (s *Subscription) mayTry() bool {
 	return now >= s.barredUntil
 }
 
-// returned marks a message again if it was last sent as a suspect, because its consumer has not
-// tried it. z may be nil.
+// returned marks a message as suspected poison again, if it was last sent as such and its consumer
+// has given it back untried. z may be nil.
 func (z *quarantine) returned(id message.ID) {
 	if z == nil {
 		return
@@ -211,7 +212,9 @@ func (z *quarantine) needsRelay(c *Channel) bool {
 	return z.waiting() > 0 && z.reserved == nil && z.next(c) == &z.own && !z.remoteTrial.isRunning()
 }
 
-// mayTake reports whether it is the turn of s to take suspects from a queue, which is the result of next.
+// mayTake reports whether s may take suspected poison messages now from the queue that next has
+// returned, which may be nil. A group that has begun stays with its consumer. A new one goes to the
+// reserved consumer once that is idle or, if there is none, to another node.
 func (z *quarantine) mayTake(s *Subscription, from *memqueue.FIFO) bool {
 	switch {
 	case from == nil || s.readyCount <= s.unanswered():
@@ -244,7 +247,8 @@ func (z *quarantine) groupSize(s *Subscription, from *memqueue.FIFO) (n int) {
 	return max(n, 1)
 }
 
-// try appends to into the suspects that s may take now.
+// try puts the suspected poison messages that s may take now in flight, and appends them to into,
+// within its capacity. They join the group that s is trying, or begin a new one. c.mu is held.
 func (z *quarantine) try(s *Subscription, into []message.Message) []message.Message {
 	c, before := s.channel, len(into)
 	t, from := z.trialOf(s), z.next(c)
@@ -275,8 +279,8 @@ func (z *quarantine) try(s *Subscription, into []message.Message) []message.Mess
 	return into
 }
 
-// keepSuspecting marks the messages again that were taken for a trial and not sent, if key-rate may
-// have held them back.
+// keepSuspecting marks messages as suspected poison again if they were taken for the trial t but not
+// sent. It does so only if the policy has key-rate, which may have put them off until later.
 func (z *quarantine) keepSuspecting(t *trial, taken []message.ID) {
 	if p := t.consumer.channel.policy; p == nil || p.KeyRate.Count == 0 {
 		return

@@ -49,6 +49,8 @@ func (r *route) waitingInOwnStreams() (n int64) {
 	return n
 }
 
+// trimToPolicy drops the oldest messages that no channel has yet, if they exceed max-depth and the
+// current policy has drop-oldest.
 func (t *Topic) trimToPolicy() { t.trim(t.route.Load()) }
 
 // trim applies drop-oldest to the messages that no channel has yet: first in memory and the disk
@@ -85,7 +87,9 @@ func (t *Topic) trim(r *route) {
 	}
 }
 
-// excess returns by how many messages the queue exceeds a limit.
+// excess returns by how many waiting messages the queue exceeds a limit, which is negative if it has
+// room. It takes q.mu. Messages that another node has accepted do not count, and may go back from
+// memory to their journals.
 func (q *contents) excess(limit int64) int64 {
 	q.mu.Lock()
 	n := q.excessLocked(limit)
@@ -133,7 +137,7 @@ func (c *Channel) trim(maxDepth int64) {
 	}
 }
 
-// trimToPolicy trims the channel as a publish does.
+// trimToPolicy drops the channel's oldest messages beyond max-depth, if its policy has drop-oldest.
 func (c *Channel) trimToPolicy() {
 	c.mu.Lock()
 	p := c.policy

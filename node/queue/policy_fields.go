@@ -29,6 +29,7 @@ type fieldChecks struct {
 	// ids that were evicted before their dedupe-window ended.
 	otherBodies, forgotten incidents
 
+	// absences notices a field that the policy names and no published body has.
 	absences absence.Tracker
 }
 
@@ -65,6 +66,7 @@ func (f *fieldChecks) publishOnce(sink Stream, batch []message.Message) ([]messa
 	return once.Stored, nil
 }
 
+// addStats fills in the topic's statistics for require-fields, dedupe and replace.
 func (f *fieldChecks) addStats(s *api.Topic, r *route) {
 	if r.policy != nil && !r.homeIsRemote {
 		s.MissingFields = f.absences.Missing(r.policy, incidentLasts)

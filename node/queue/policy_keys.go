@@ -76,9 +76,14 @@ type keyHost struct {
 	q *contents
 }
 
-func (h keyHost) Lock()                        { h.c.mu.Lock() }
-func (h keyHost) Unlock()                      { h.c.unlockAndDispatch() }
-func (h keyHost) Charge()                      { h.q.charge() }
+func (h keyHost) Lock() { h.c.mu.Lock() }
+
+// Unlock unlocks the channel, and wakes consumers for the messages that have become deliverable.
+func (h keyHost) Unlock() { h.c.unlockAndDispatch() }
+
+// Charge reports the channel's current use of memory to the node's budget.
+func (h keyHost) Charge() { h.q.charge() }
+
 func (h keyHost) WakeAt(now, at int64)         { h.q.timer.set(now, at) }
 func (h keyHost) Push(batch []message.Message) { h.q.pushLoaded(batch) }
 func (h keyHost) PushFront(m message.Message)  { h.q.memory.PushFront([]message.Message{m}) }
@@ -91,6 +96,7 @@ func (h keyHost) Busy() (inFlight, deferred []message.Message) {
 	return h.q.list(allInFlight), deferredPlace{h.q}.list(allDeferred, math.MaxInt)
 }
 
+// FilterOut finishes a message that the channel's filter rejects, and reports whether it did.
 func (h keyHost) FilterOut(m message.Message) bool {
 	if h.c.policy.Filter.IsZero() {
 		return false
@@ -104,8 +110,12 @@ func (h keyHost) FilterOut(m message.Message) bool {
 func (h keyHost) MayBeInFlight(m message.Message, at int64) bool {
 	return h.c.recovery.mayBeInFlight(&m, at)
 }
+
+// Answer queues an outcome, such as Finished, for the journal that stores m.
 func (h keyHost) Answer(m message.Message, outcome Outcome) { h.q.answerJournal(&m, outcome) }
-func (h keyHost) Rewind()                                   { h.q.rewindStores() }
+
+// Rewind makes each journal deliver again from the oldest message that the channel does not hold.
+func (h keyHost) Rewind() { h.q.rewindStores() }
 
 func (h keyHost) State() keyed.State {
 	return keyed.State{
@@ -114,7 +124,8 @@ func (h keyHost) State() keyed.State {
 	}
 }
 
-// Room returns the bytes of bodies that the order may read back.
+// Room returns how many bytes of bodies the memory budget lets the channel read back from its
+// journals now.
 func (h keyHost) Room() int {
 	n := h.c.intake.room(h.c.intake.cost())
 	return int(min(int64(min(n, math.MaxInt32))*h.c.intake.cost(), math.MaxInt32))
@@ -126,6 +137,8 @@ func (h keyHost) Clock() (now, toWall int64) {
 	return now, h.q.clockDiff
 }
 
+// TakeDeferred removes the wanted deferred messages from memory, and returns them with their due
+// times on the wall clock.
 func (h keyHost) TakeDeferred(wants keyed.Filter) []message.Message {
 	return h.q.onWallClock(h.q.deferred.Extract(math.MaxInt, wants))
 }
@@ -137,6 +150,8 @@ func (h keyHost) Shelf(origin message.Origin) keyed.Shelf {
 	return h.q.storeOf(origin).journal()
 }
 
+// WithBodies returns a copy of a batch with its missing bodies read from the journals, without the
+// messages that are gone there. The channel must not be locked.
 func (h keyHost) WithBodies(batch []message.Message) ([]message.Message, error) {
 	return withBodies(h.q.byRank(), batch)
 }
@@ -205,8 +220,9 @@ func (c *Channel) Keyed() bool {
 	return c.contents.hasKeys()
 }
 
-// heldByKeyRate returns the name of that setting if it is what most of the waiting messages wait
-// for, and otherwise "". It is not if they fill the channel, because other keys then wait too.
+// heldByKeyRate returns "key-rate" if that setting holds back more than half of the waiting
+// messages, and otherwise "". It also returns "" if the channel can read no further ahead (k.Full),
+// because other keys then wait too.
 func heldByKeyRate(k *api.Keys, waiting int64) string {
 	if k == nil || k.Full || 2*k.Paced <= waiting {
 		return ""

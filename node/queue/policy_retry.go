@@ -41,9 +41,9 @@ func DelayTooLong(limit time.Duration) error {
 	return fmt.Errorf("the longest delay is %v; the policy setting max-defer raises that on a durable topic", limit)
 }
 
-// applyPolicy removes a message that must not be delivered (any more), and reports whether it did.
-// last is the failure that has just ended its delivery, or nil. c.policy is not nil, and c.mu is
-// held.
+// applyPolicy drops a message that is older than message-ttl, or gives up one that has reached
+// max-attempts, and reports whether it did either. last is the failure that has just ended its
+// delivery, or nil. c.policy is not nil, and c.mu is held.
 func (c *Channel) applyPolicy(m *message.Message, wall int64, last *Failure) bool {
 	q := &c.contents
 	p := c.policy
@@ -99,13 +99,15 @@ const (
 // outlastShift is the position of AttemptsToOutlast in Retries.
 const outlastShift = 16
 
-// AttemptsToOutlast returns the result of the policy's method of that name.
+// AttemptsToOutlast returns how many attempts a message needs for the policy's retry delays to
+// outlast an outage, or 0 if they cannot. See policy.Limits.AttemptsToOutlast.
 func (r Retries) AttemptsToOutlast() uint16 { return uint16(r >> outlastShift) }
 
 // Retries returns what the channel's policy does with failed messages. It takes no lock.
 func (s *Subscription) Retries() Retries { return Retries(s.channel.retries.Load()) }
 
-// setRetries derives Retries from the policy. c.mu is held.
+// setRetries caches what the policy says about max-attempts and retry-delay in c.retries, which
+// connections read without the lock. c.mu is held.
 func (c *Channel) setRetries() {
 	var r Retries
 	if c.policy != nil && c.policy.MaxAttempts > 0 {

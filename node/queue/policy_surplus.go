@@ -22,7 +22,8 @@ type surplus struct {
 // replaced, never changed.
 type byQueue map[string]int64
 
-// of returns the number of a queue. A new channel has that of the topic, whose messages it gets.
+// of returns the count for a channel, or for the topic if name is empty. A channel without an entry
+// is new, and has the count of the topic, whose messages it gets.
 func (b byQueue) of(name string) int64 {
 	if n, known := b[name]; known {
 		return n
@@ -30,7 +31,8 @@ func (b byQueue) of(name string) int64 {
 	return b[""]
 }
 
-// load returns the surplus of each queue. It is nil if none has any.
+// load returns by how many messages each queue may exceed max-depth after a drain, or nil if none
+// may.
 func (s *surplus) load() byQueue {
 	if counts := s.counts.Load(); counts != nil {
 		return *counts
@@ -38,7 +40,7 @@ func (s *surplus) load() byQueue {
 	return nil
 }
 
-// restore takes the numbers of nsqd.dat.
+// restore sets by how many messages each queue may exceed max-depth, as nsqd.dat has saved it.
 func (s *surplus) restore(saved byQueue) {
 	if len(saved) > 0 {
 		s.counts.Store(&saved)
@@ -91,8 +93,8 @@ func (t *Topic) awaitTrims() {
 	}
 }
 
-// lowerSurplus shrinks each queue's surplus to what the queue still holds. It precedes each publish,
-// when the queues are at their shortest.
+// lowerSurplus shrinks the room beyond max-depth that a drain has given each queue, to at most what
+// the queue still holds. It precedes each publish, when the queues are at their shortest.
 func (t *Topic) lowerSurplus() {
 	s := &t.surplus
 	old := s.counts.Load()

@@ -25,12 +25,16 @@ type throttle struct {
 
 	// A stray is a delivery that the node which has made it no longer counts; see limits.Use.
 
-	// strays holds such deliveries that are in flight to consumers here.
+	// strays holds the ids of messages in flight to local consumers whose source node or journal this
+	// node has lost. They count for max-in-flight here, because their source may no longer count
+	// them.
 	strays map[message.ID]bool
 
-	// remoteStrays counts those that this node has made to consumers elsewhere, from a journal that
-	// it has lost. They count until the monotonic time remoteStraysUntil.
-	remoteStrays      int
+	// remoteStrays counts the deliveries that this node has made to consumers elsewhere, from a
+	// journal that it no longer leads. They count for max-in-flight until the monotonic time
+	// remoteStraysUntil, by when the next leader should count them.
+	remoteStrays int
+
 	remoteStraysUntil int64
 
 	// limitedBy names the setting that last held waiting messages back, at the monotonic time
@@ -81,7 +85,8 @@ func (t *throttle) spend(n int) {
 	}
 }
 
-// allowance returns how many of its own messages the channel may deliver now. c.mu is held.
+// allowance returns how many of its own messages max-rate and max-in-flight let the channel deliver
+// now, or math.MaxInt without those limits. c.mu is held.
 func (c *Channel) allowance() int {
 	if c.throttle == nil {
 		return math.MaxInt
@@ -122,7 +127,9 @@ func (t *throttle) inFlight() int {
 	return c.contents.inFlight.ownCount()
 }
 
-// Visit implements limits.Channel.
+// Visit calls f with the channel's deliveries and demand, while the channel is locked. If f reports
+// that it has raised this node's part of the limits, consumers are woken. It implements
+// limits.Channel.
 func (t *throttle) Visit(f func(limits.Use) (raised bool)) {
 	c := t.channel
 	c.mu.Lock()
@@ -180,7 +187,8 @@ func (c *Channel) LenderLost(tag uint32) {
 	}
 }
 
-// storeLost goes on counting the deliveries from a store that the channel is about to lose. t may be nil.
+// storeLost keeps the messages in flight from a store counting for max-in-flight, when the channel
+// is about to lose that store. t may be nil. c.mu is held.
 func (t *throttle) storeLost(s Store) {
 	if t == nil {
 		return
@@ -212,7 +220,8 @@ func (t *throttle) addStray(id message.ID) {
 	t.lease.Changed()
 }
 
-// countStrays forgets the strays that have ended or are this node's own again, and counts the others.
+// countStrays counts the deliveries that still count for max-in-flight here although their source
+// node or journal is lost. It first forgets those that have ended or are this node's own again.
 func (t *throttle) countStrays() int {
 	q := &t.channel.contents
 	maps.DeleteFunc(t.strays, func(id message.ID, _ bool) bool {

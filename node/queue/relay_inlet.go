@@ -15,8 +15,9 @@ type Load = dispatch.Load
 // LoadWatcher is a Source that tells other nodes the Load, so that they can share their messages
 // with this one.
 type LoadWatcher interface {
-	// SetLoad precedes Want, under the same rules. A load without room means that the channel has a
-	// backlog of its own, or is full.
+	// SetLoad reports how soon the local consumers would start more messages. A load without room
+	// means that the channel has a backlog of its own, or is full. It is called before Want with the
+	// channel locked, so it must not block or call the channel.
 	SetLoad(Load)
 }
 
@@ -169,7 +170,8 @@ func (in *Inlet) Waited() time.Duration {
 // turns. It follows the usual job.
 type Lead = dispatch.Lead
 
-// Lead returns the lead that other nodes need here.
+// Lead returns the margin by which another node's messages must have waited longer than this
+// channel's own, before they take turns at the consumers here.
 func (in *Inlet) Lead() Lead {
 	in.channel.mu.Lock()
 	defer in.channel.mu.Unlock()
@@ -184,8 +186,9 @@ func (in *Inlet) GiveTurns(on bool) {
 	in.channel.unlockAndDispatch()
 }
 
-// ahead returns how many messages the inlet takes because it is their turn, whether or not a
-// consumer has room. c.mu is held.
+// ahead returns how many relayed messages may be fetched before a consumer has room, because it is
+// their turn beside the channel's own backlog. It is 0 while earlier ones still wait here. c.mu is
+// held.
 func (in *Inlet) ahead() int {
 	c := in.channel
 	n := in.turns.Ahead(&c.dispatcher)

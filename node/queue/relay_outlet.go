@@ -83,15 +83,17 @@ func (s *Subscription) Ask(n int, l *Load) {
 	c.unlockAndDispatch()
 }
 
-// Lead returns by how much the channel's backlog must be older than that of the node to get turns
-// there. The node judges by its own consumers, which run the same jobs.
+// Lead returns the margin by which this channel's backlog must be older than that of the subscribed
+// node, to take turns at the consumers there. It is an estimate from the jobs seen here: that node
+// judges by its own consumers, which run the same jobs.
 func (s *Subscription) Lead() Lead {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()
 	return s.channel.dispatcher.Lead()
 }
 
-// ShouldAsk reports whether the channel has messages for the node.
+// ShouldAsk reports whether the node behind this subscription should ask for messages: it has been
+// granted some, or some wait that no local consumer can take and that are not withheld from it.
 func (s *Subscription) ShouldAsk() bool {
 	c := s.channel
 	c.mu.Lock()
@@ -154,7 +156,8 @@ func (s *Subscription) SetTimeout(d time.Duration) {
 	s.setTimeout(int64(d))
 }
 
-// setTimeout is SetTimeout with c.mu held.
+// setTimeout sets the subscription's message timeout, in nanoseconds. A rise also extends the
+// deadlines of its messages in flight, unless their consumers are gone. c.mu is held.
 func (s *Subscription) setTimeout(timeout int64) {
 	flights, rise := &s.channel.contents.inFlight, timeout-s.timeout
 	s.timeout = timeout

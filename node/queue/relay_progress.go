@@ -28,14 +28,16 @@ type Progress struct {
 
 // ProgressWatcher is a Source that tells the source nodes of messages of the progress with them.
 type ProgressWatcher interface {
-	// Progressed precedes the answer for a message, under the rules of Want. tag is the message's RelayTag.
+	// Progressed reports a worker's progress with a relayed message, before the answer for that
+	// message. tag is its RelayTag. The channel is locked, so Progressed must not block or call it.
 	Progressed(tag uint32, p Progress)
 }
 
 // progressSpreader is an Outlet that tells the nodes which hold messages of the channel of the
 // progress here.
 type progressSpreader interface {
-	// Progressed is called under the rules of Unserved.
+	// Progressed reports that a local worker has answered or touched a message of this node. The
+	// channel is locked, so Progressed must be quick and must not call it.
 	Progressed(Progress)
 }
 
@@ -110,7 +112,9 @@ func (s *Subscription) answeredLate(now int64) {
 	s.reportProgress(&message.Message{}, s.timeout, now)
 }
 
-// introduce tells the siblings of a consumer that it gets relayed messages, once. c.mu is held.
+// introduce announces, once for each consumer with a named process, that it gets relayed messages.
+// The source node of the first message passes that on, so that the worker's connections at other
+// nodes learn of this one. c.mu is held.
 func (s *Subscription) introduce(relayed []message.Message) {
 	if s.process != nil && !s.process.isIntroduced && len(relayed) > 0 {
 		s.process.isIntroduced = true
@@ -118,9 +122,10 @@ func (s *Subscription) introduce(relayed []message.Message) {
 	}
 }
 
-// reportProgress notes progress with a message for the consumer's other deliveries, if the channel
-// has borrowed any, and tells the other nodes. It skips progress that is much like the last. c.mu is
-// held.
+// reportProgress records that the worker has answered or touched m after took nanoseconds, so that
+// deliveries which waited behind m can restart their timeouts. It records that only while relayed
+// messages are in flight here, and also tells other nodes. It skips progress that is much like the
+// last. c.mu is held.
 func (s *Subscription) reportProgress(m *message.Message, took, now int64) {
 	c, n := s.channel, s.process
 	if n == nil {
@@ -157,7 +162,8 @@ func (s *Subscription) forwardProgress(m *message.Message, took int64) {
 	}
 }
 
-// NoteProgress takes the progress of a process at another node.
+// NoteProgress records that a worker process has answered or touched a message at another node. Its
+// deliveries here may have waited behind that message, so their timeouts can restart.
 func (t Twins) NoteProgress(p Progress) {
 	c := t.channel
 	c.mu.Lock()
@@ -176,9 +182,10 @@ func (s *Subscription) recordProgress(in *progressLog, latest progressEvent) {
 	in.add(latest, s.timeout)
 }
 
-// restartIfWaiting restarts the timeout of a delivery whose deadline has come, from the last
-// progress that it may have waited for. It reports whether there was any. A message that the
-// consumer has touched waits for nothing. c.mu is held.
+// restartIfWaiting restarts the timeout of a delivery whose deadline has come, if the message may
+// have been queued inside the worker, and reports whether it did. The timeout then counts from the
+// worker's last answer or touch of a message ahead of it. A touched message has begun, and gets no
+// restart. c.mu is held.
 func (s *Subscription) restartIfWaiting(slot uint32, now int64) bool {
 	if s.process == nil || s.closed {
 		return false
@@ -197,8 +204,8 @@ func (s *Subscription) restartIfWaiting(slot uint32, now int64) bool {
 	return true
 }
 
-// restart gives a message in flight its timeout again from a time on, and also the time for which it
-// may be touched. c.mu is held.
+// restart makes both the timeout and MaxMsgTimeout of a message in flight count from the monotonic
+// time start. It never shortens the deadline. c.mu is held.
 func (s *Subscription) restart(slot uint32, start int64) {
 	flights := &s.channel.contents.inFlight
 	f := flights.at(slot)
@@ -220,9 +227,9 @@ func (s *Subscription) TouchRelayed(ids []message.ID, waited []time.Duration) {
 	s.Touch(ids, ignoreLate)
 }
 
-// MayBeBlocked reports whether the consumer has a sibling, and a message that has been in flight for
-// at least the given time. While that message waits for a handler, go-nsq reads nothing more from
-// the connection, and so answers no heartbeat.
+// MayBeBlocked reports whether the consumer's process has been seen at another node too, and has had
+// a message in flight here for at least age. While that message waits for a handler, go-nsq reads
+// nothing more from the connection, and so answers no heartbeat.
 func (s *Subscription) MayBeBlocked(age time.Duration) bool {
 	c := s.channel
 	c.mu.Lock()

@@ -32,7 +32,7 @@ type processState struct {
 	// hasSibling is set for good once the process has been seen at another node.
 	hasSibling bool
 
-	// isIntroduced is set once its siblings have been told that it gets relayed messages.
+	// isIntroduced is set once other nodes have been told that this consumer gets relayed messages.
 	isIntroduced bool
 
 	// reported is the last progress that this consumer has reported, so that a similar one can be
@@ -42,8 +42,8 @@ type processState struct {
 	// progress holds the events that can restart the timeout of any of its deliveries.
 	progress progressLog
 
-	// localProgress holds its progress with this node's messages while it has no sibling. That
-	// restarts only the timeouts of relayed messages.
+	// localProgress holds the consumer's answers and touches of this node's messages, while its
+	// process has not been seen at another node. They restart only the timeouts of relayed messages.
 	localProgress progressLog
 }
 
@@ -116,7 +116,7 @@ func (s *Subscription) setSibling(isSibling bool) {
 // connections twins.
 type Twins struct{ channel *Channel }
 
-// TwinsOf returns that view of a channel.
+// TwinsOf returns the relay's view of the worker processes that consume a channel.
 func TwinsOf(c *Channel) Twins { return Twins{c} }
 
 // Processes returns the sorted processes of the consumers here, and the version of that list. If the
@@ -132,7 +132,9 @@ func (t Twins) Processes(known uint64) (_ []Process, version uint64) {
 	return all[:min(len(all), MaxProcesses)], c.processes.version
 }
 
-// Set takes the Processes of a node that is about to offer messages. It keeps the slice.
+// Set records the sorted worker processes of a node that is about to offer messages. Local consumers
+// of the same processes then come last for relayed messages, which they could get there directly. It
+// keeps the slice.
 func (t Twins) Set(atSourceNode []Process) {
 	c := t.channel
 	c.mu.Lock()

@@ -76,7 +76,9 @@ func (t *Topic) cancelInObservers(r *route, id string) {
 	}
 }
 
-// outdate revokes some copies of an observer.
+// outdate records replaced or cancelled jobs in a channel that only watches its topic, so that their
+// earlier copies are not delivered. Once enough records have gathered, it drops those copies in one
+// pass.
 func (c *Channel) outdate(news outdated) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
@@ -94,8 +96,8 @@ func (c *Channel) outdate(news outdated) {
 	o.added += len(news.byJob)
 }
 
-// dropOutdated drops the revoked copies of an observer, and returns the revocations of those that
-// are in flight. c.mu is held.
+// dropOutdated drops the replaced and cancelled messages of a channel that only watches its topic.
+// Those in flight stay, so it returns their revocations for the caller to keep. c.mu is held.
 func (c *Channel) dropOutdated() revocations {
 	q, o, kept := &c.contents, &c.observer.outdated, revocations{}
 	c.observer.pending.Extract(math.MaxInt, c.isRevoked)

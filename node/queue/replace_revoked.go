@@ -21,7 +21,8 @@ type Revoker interface {
 	Revoked(id message.ID) message.Revoked
 }
 
-// mayHaveRevoked reports whether any loaded message may be revoked. c.mu is held.
+// mayHaveRevoked reports whether any message in memory may have been replaced or cancelled. If not,
+// callers need not check each one. c.mu is held.
 func (c *Channel) mayHaveRevoked() bool {
 	if c.observer != nil {
 		return len(c.observer.outdated.byJob) > 0
@@ -33,8 +34,8 @@ func (c *Channel) mayHaveRevoked() bool {
 	})
 }
 
-// revoked returns whether a loaded message was revoked. A relayed one is left to its own node. c.mu
-// is held.
+// revoked returns whether a message in memory was replaced, cancelled or neither. A relayed one is
+// left to its own node. c.mu is held.
 func (c *Channel) revoked(m *message.Message) message.Revoked {
 	if c.observer != nil && m.Origin != message.FromRelay {
 		return c.observer.outdated.covers(m)
@@ -47,9 +48,9 @@ func (c *Channel) revoked(m *message.Message) message.Revoked {
 
 func (c *Channel) isRevoked(m *message.Message) bool { return c.revoked(m) != message.NotRevoked }
 
-// dropIfRevoked ends a revoked message that the caller has taken out of its place, and reports
-// whether it did. The answer for its journal is Finished if a consumer has had it until now, and
-// otherwise Returned. c.mu is held.
+// dropIfRevoked counts and ends a message if it was replaced or cancelled, and reports whether it
+// was. The caller has taken it out of its queue. answer goes to its journal: Finished if a consumer
+// has had the message until now, and otherwise Returned. c.mu is held.
 func (c *Channel) dropIfRevoked(m *message.Message, answer Outcome) bool {
 	why := c.revoked(m)
 	if why == message.NotRevoked {
@@ -61,9 +62,9 @@ func (c *Channel) dropIfRevoked(m *message.Message, answer Outcome) bool {
 	return true
 }
 
-// DropRevoked follows a write in which a journal has revoked some messages that it had stored for
-// the channel, and some that it had lent. It drops the lent ones that are not in flight, and reports
-// whether any is.
+// DropRevoked is called after a journal has replaced or cancelled messages of the channel. stored
+// counts those that were only in the journal, and lent names those of which the channel has copies.
+// It drops the copies that are not in flight, and reports whether any is in flight.
 func (c *Channel) DropRevoked(why message.Revoked, stored int, lent []message.ID) (running bool) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()

@@ -134,6 +134,7 @@ func (c *Channel) stats() api.Channel {
 	return s
 }
 
+// lost returns how many messages were dropped by message-ttl, by a full queue and by users.
 func (q *contents) lost() api.Lost {
 	return api.Lost{Expired: int64(q.expired.Load()), Overflowed: int64(q.trimmed.Load()), Emptied: int64(q.emptied.Load())}
 }

@@ -36,7 +36,7 @@ type Answer struct {
 	Source uint32
 
 	// Delay is the delay of a Requeued message, or the time until an Abandoned one times out. For
-	// Touched, see TouchRelayed.
+	// Touched, it is how long after the delivery the timeout was restarted, or 0 for a plain TOUCH.
 	Delay time.Duration
 
 	// Due and Attempts tell a Store what the message has from now on.

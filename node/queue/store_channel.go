@@ -24,8 +24,9 @@ type store struct {
 	// The store is not read meanwhile.
 	recovering bool
 
-	// mismatchSince is when checkCopies began to count other copies than the journal has lent, or
-	// the zero time. It is nil for the disk queue.
+	// mismatchSince is since when the channel and the journal have disagreed on how many of its
+	// messages the channel holds, or the zero time. Only the invariant check uses it. It is nil for
+	// the disk queue.
 	mismatchSince *time.Time
 }
 

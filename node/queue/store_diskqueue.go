@@ -16,8 +16,9 @@ type diskQueue struct {
 	ofChannel bool
 }
 
-// Available includes the deferred messages that a stop has left in the queue. They leave it when
-// they are read.
+// Available returns how many messages can be read from the queue, or 0 if d is nil. That includes
+// deferred messages which a stop has written into the queue, but not those that are stored apart
+// until they are due.
 func (d *diskQueue) Available() int64 {
 	if d == nil {
 		return 0
@@ -31,7 +32,8 @@ func (d *diskQueue) stored() int64 {
 	return n.Waiting + n.Deferred
 }
 
-// Deferred counts the messages that are not due, in the queue and beside it.
+// Deferred counts the messages that are not due: those that a stop has written into the queue, and
+// those that are stored apart from it.
 func (d *diskQueue) Deferred() int64 { return d.Delays().Count() + d.Queue.Deferred() }
 
 // Count counts deferred messages apart. A channel has such messages on disk after a restart, and
@@ -70,6 +72,9 @@ func (d *diskQueue) Scan() Scanner {
 	return scanInTurn([]Scanner{d.Queue.Scan(), d.Delays().Select(everyMessage, math.MaxInt).Scan})
 }
 
+// ScanDeferred returns a scanner for the n soonest of the deferred messages that are stored apart
+// from the queue. If the queue itself has deferred messages too, all its messages follow, so the
+// caller must filter them.
 func (d *diskQueue) ScanDeferred(n int) Scanner {
 	beside := d.Delays().Select(func(m *message.Message) bool { return m.Due != 0 }, math.MaxInt)
 	beside.KeepSoonest(n)

@@ -16,8 +16,8 @@ type JournalStore interface {
 
 // Retrier is a Store that needs memory for each message that waits for another delivery.
 type Retrier interface {
-	// RetryBytes returns that memory, without the part of deferred messages. It is called with the
-	// channel locked.
+	// RetryBytes returns the memory with which the store tracks messages that wait for another
+	// delivery, without the deferred ones. It is called with the channel locked.
 	RetryBytes() int64
 }
 
@@ -57,7 +57,8 @@ type Shelf interface {
 
 // Inherited is a Store that may have had messages in flight before the channel got it.
 type Inherited interface {
-	// HasUnfinished is false if it certainly had none. It is called with the channel locked.
+	// HasUnfinished is false if the store certainly had no message in flight before the channel got
+	// it. It is called with the channel locked.
 	HasUnfinished() bool
 
 	// EachTried calls visit with batches of the messages that may have been in flight, and stops at
@@ -93,7 +94,8 @@ type Mixed interface {
 	// Added counts the waiting messages that this node has added.
 	Added() int64
 
-	// DropAdded drops up to n of the oldest of them, and returns how many. It may wait for the disk.
+	// DropAdded drops up to n of the oldest waiting messages that this node has added, and returns
+	// how many. It may wait for the disk.
 	DropAdded(n int64) int64
 }
 

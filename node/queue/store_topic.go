@@ -21,7 +21,7 @@ type Journals interface {
 	// the data directory.
 	Load() ([]Names, error)
 
-	// Topic returns the part for a new topic. It touches no file.
+	// Topic returns the Durable that manages the journals of a new topic. It touches no file.
 	Topic(t *Topic) Durable
 
 	// Err returns why durable messages are refused, or nil.

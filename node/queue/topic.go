@@ -47,9 +47,15 @@ type Topic struct {
 	// refusals counts the publishes that were refused because the topic was full.
 	refusals atomic.Uint64
 
-	fields  fieldChecks
+	// fields counts the results of require-fields, dedupe and replace.
+	fields fieldChecks
+
+	// surplus lets the topic and its channels exceed max-depth by the messages that a drain has
+	// brought.
 	surplus surplus
-	bodies  bodyPools
+
+	// bodies charges the bodies that several channels share to the memory budget only once.
+	bodies bodyPools
 
 	// publishing is held for reading while a batch is published, so a writer waits for all publishes
 	// under way. It is taken before mu.
@@ -168,8 +174,9 @@ func (t *Topic) Clock() *message.Clock { return t.options.Clock }
 // batched.
 const behindDepth = 1000
 
-// Behind reports whether a message published now would wait in every channel, so that delaying it
-// slightly costs nothing.
+// Behind reports whether a message published now would have to wait, so that delaying it slightly
+// costs nothing: the topic passes nothing on, or every consuming channel has at least behindDepth
+// messages.
 func (t *Topic) Behind() bool {
 	r := t.route.Load()
 	return !r.open || !slices.ContainsFunc(r.consuming, func(c *Channel) bool { return c.Depth() < behindDepth })

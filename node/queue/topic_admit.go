@@ -58,7 +58,8 @@ func (t *Topic) checkState(r *route, sink Stream, from publisher) error {
 	return ErrNoJournal
 }
 
-// countRefusal counts the error of a batch, and returns it.
+// countRefusal records why a batch was not stored, and returns err. Only ErrFull and ErrNoField
+// raise counters. Options.NotStored hears of every error but ErrNoField.
 func (t *Topic) countRefusal(err error) error {
 	if errors.Is(err, ErrNoField) { // the fault is the publisher's, so Options.NotStored is not told
 		t.fields.refused.Add(1)

@@ -34,6 +34,8 @@ type observerState struct {
 	// paused reports whether a pause of the topic holds this channel's copies back.
 	paused func() bool
 
+	// outdated records the jobs that were replaced or cancelled, so that their copies are not
+	// delivered.
 	outdated outdated
 }
 

@@ -232,7 +232,8 @@ func (q *topicQueue) finishCopy() {
 	q.unlockAndWake()
 }
 
-// empty drops all messages that no channel has.
+// empty drops all messages that wait in the topic, including a batch that only some channels have
+// received.
 func (q *topicQueue) empty() error {
 	q.copying.Lock()
 	defer q.copying.Unlock()
