@@ -25,14 +25,15 @@ func (c *Cursor) SetAside(batch []message.Message) []uint64 {
 	return numbers
 }
 
-// Aside counts the messages that are set aside.
+// Aside counts the messages that the channel has given back with SetAside to save memory.
 func (c *Cursor) Aside() int {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
 	return c.aside.count
 }
 
-// DueAside counts the messages that are set aside and due, and returns the sequence numbers of the first n.
+// DueAside counts the due messages among those that the channel has given back with SetAside, and
+// returns the sequence numbers of the first n.
 func (c *Cursor) DueAside(n int) (count int64, first []uint64) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()

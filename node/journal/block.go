@@ -105,7 +105,7 @@ func uvarintAt(b []byte, at int) (v uint64, end int) {
 	return v, at
 }
 
-// blockPosition is a message with its place in a block.
+// blockPosition is a decoded message with its index and byte offsets in a block.
 type blockPosition struct {
 	pending
 

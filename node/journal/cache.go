@@ -27,7 +27,8 @@ const (
 // cache keeps the messages of the runs that were published or read last: a channel takes a few hundred at a time, and several channels
 // often need the same ones. They are all the bodies that a journal has in memory.
 type cache struct {
-	// limit is the most that bytes may be, except that the newest run always stays.
+	// limit is the most memory that the cached messages may take, in bytes. The newest run (stored
+	// batch) stays even if it is larger.
 	limit int64
 
 	// mu guards the fields below.
@@ -66,6 +67,8 @@ func sizeOf(batch []message.Message) int64 {
 	return size
 }
 
+// add caches p as the messages of a run (a stored batch). It evicts the oldest entries while the
+// cache exceeds its limit, but never the new one.
 func (c *cache) add(r *run, p *piece) {
 	const entryOverhead = 4 * messageOverhead
 	one := cachedRun{r, p, sizeOf(p.messages) + entryOverhead}
@@ -137,7 +140,8 @@ func (s *runTable) streakBefore(number uint64) int {
 // want to read together.
 const maxReads = 16
 
-// readIntoCache reads the wanted messages of a run from the disk, and all those of the runs ahead.
+// readIntoCache reads the messages that w asks for from target, a stored batch, and caches and
+// returns them. It also prefetches the batches in ahead, and ignores their errors.
 func (r *Replica) readIntoCache(table *runTable, target *run, w readHint, ahead []*run) (*piece, error) {
 	r.reads <- struct{}{}
 	defer func() { <-r.reads }()

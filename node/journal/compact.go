@@ -22,7 +22,7 @@ const (
 	minRunsToMerge = 8
 )
 
-// compactionBudget returns how much may be copied in one step without crowding the disk.
+// compactionBudget returns how many bytes one compaction may copy: a third of the free disk space.
 func (k *maintainer) compactionBudget() int64 { return k.o.space().Free() / 3 }
 
 // compactFiles copies the needed messages out of mostly unused files, so that the files can be removed. It copies about
@@ -73,7 +73,8 @@ func (k *maintainer) mergeSmallRuns(ctx context.Context) error {
 	return err
 }
 
-// neighbours returns the intact runs that are wanted, in groups that have no other run between them.
+// neighbours returns the readable runs (stored batches) that wanted accepts, in groups of adjacent
+// ones. Compaction can merge the runs of such a group.
 func neighbours(runs []*run, wanted func(*run) bool) (groups [][]*run) {
 	for len(runs) > 0 {
 		n := slices.IndexFunc(runs, func(r *run) bool { return !wanted(r) || r.health.Load() != intact })
@@ -206,6 +207,8 @@ func (k *maintainer) writeRun(r *run, bytes []byte) (err error) {
 	return err
 }
 
+// syncData makes the open data file durable, if there is one. After an error it closes the file, so
+// that the next write begins a new one.
 func (k *maintainer) syncData() (err error) {
 	if k.out == nil {
 		return nil

@@ -93,6 +93,8 @@ func (s *state) legacyHead(runs map[string][]*run) []byte {
 	return append(b, trailer...)
 }
 
+// appendLegacyTrailer appends the topic's part of what follows all topics in a snapshot of format
+// 2: its metadata, its channels' creation stamps and its deferred messages.
 func (t *topicState) appendLegacyTrailer(b []byte) []byte {
 	b = appendUints(t.appendMetadata(b), uint64(len(t.cursors)))
 	for channel, c := range t.cursors {

@@ -62,7 +62,8 @@ type Cursor struct {
 	// yet. Depth includes them, or they would be missing for a moment.
 	inTransit atomic.Int64
 
-	// deferredInTransit is how many of those are not due yet.
+	// deferredInTransit counts the messages that are on their way to the channel (inTransit) and not
+	// due yet. Count reports them as deferred instead of waiting.
 	deferredInTransit atomic.Int64
 
 	// pulling is set while a goroutine delivers or waits to retry, so that there is at most one.
@@ -96,6 +97,7 @@ type Cursor struct {
 	// ordered makes the cursor deliver strictly by sequence number; see SetOrdered.
 	ordered bool
 
+	// frontTime caches when the next message to deliver was published, for OldestTime.
 	frontTime frontTime
 
 	// inTransitTime is when the first message in transit was published. It is stale while inTransit
@@ -119,7 +121,11 @@ type Cursor struct {
 	// ordered cursor. They are delivered by sequence number, before the unread ones.
 	redeliver pendingSet
 
+	// requeued has the messages that wait for a delivery behind the backlog that they found: those
+	// that came back through Requeue, and deferred ones that became due. It also keeps the order of
+	// unread messages that the cursor's position has moved past.
 	requeued requeued
+
 	parking
 
 	// justReturned counts the messages that Return has put at the start of front since the last read.
@@ -134,18 +140,21 @@ type Cursor struct {
 	// change with the number 0 is void.
 	changes []change
 
-	// changesProposed counts all earlier changes. A change's serial number less this is its index in
-	// changes, and one with a lower serial number can no longer be overwritten.
+	// changesProposed counts the changes that were ever taken out of changes, usually for the log. A
+	// change's serial number less this count is its index in changes. One with a lower serial number
+	// can no longer be overwritten.
 	changesProposed uint64
 
 	// proposedNext is the position in the last proposed record. A record without the pending changes
 	// must repeat it instead of next, or a crash could lose the messages in between.
 	proposedNext uint64
 
-	// dirty is set while the cursor is listed in Journal.dirty.
+	// dirty is set while the cursor is listed in Journal.dirty, so that the next log entry gets its
+	// position and changes.
 	dirty bool
 
-	// freeScheduled is set while the timer of freeLoansSoon runs.
+	// freeScheduled is set while a timer is pending that frees the table of lent messages if it is
+	// still empty; see freeLoansSoon.
 	freeScheduled bool
 }
 
@@ -191,7 +200,9 @@ func (c *Cursor) remove() {
 	}
 }
 
-// Depth returns the number of messages that the channel has yet to read. It includes deferred ones until they are parked.
+// Depth returns the number of messages that the channel has yet to read, for the first time or
+// again. Deferred ones count until the cursor parks them to await their due time. Those given back
+// with SetAside do not count.
 func (c *Cursor) Depth() int64 {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
@@ -245,7 +256,8 @@ func (c *Cursor) deferredAhead() (n int64) {
 	return n + c.redeliver.countAfter(now) + c.aside.countAfter(now)
 }
 
-// Lent counts the messages that Unfinished returns.
+// Lent counts the messages that the channel holds: it got them from the cursor, and has neither
+// finished nor returned them.
 func (c *Cursor) Lent() int64 {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
@@ -329,7 +341,8 @@ func (c *Cursor) markDirty() {
 	}
 }
 
-// Finish removes messages from the channel.
+// Finish marks messages that the channel holds as finished, and ignores other ids. It does not wait
+// for the disk, so a crash soon afterwards may deliver them again.
 func (c *Cursor) Finish(ids ...message.ID) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
@@ -352,13 +365,15 @@ func (c *Cursor) Update(batch []message.Message) {
 	}
 }
 
-// Return takes back messages that no consumer got, to deliver them before all others, or when they are due. It returns those that do
-// not belong to this cursor.
+// Return takes back messages that no consumer got, to deliver them before all others, or when they
+// are due. It returns those that this cursor had not lent, or that were replaced or cancelled.
 func (c *Cursor) Return(batch []message.Message) (others []message.Message) {
 	return c.takeBack(batch, false)
 }
 
-// Requeue is like Return, but the messages go to the end of the queue. In an ordered cursor only those that are not due lose their turn.
+// Requeue takes messages back from the channel, to deliver them behind the present backlog once
+// they are due. An ordered cursor delivers the due ones by sequence number instead. Requeue returns
+// the messages that this cursor had not lent, or that were replaced or cancelled.
 func (c *Cursor) Requeue(batch []message.Message) (others []message.Message) {
 	return c.takeBack(batch, true)
 }
@@ -495,8 +510,9 @@ func (c *Cursor) takeChanges() []change {
 	return lastOfEach(slices.DeleteFunc(changes, voided))
 }
 
-// freeLoansSoon frees a large table of loans if it is empty, now and a moment later. Each of a thousand channels may have had a burst.
-// Topic.mu is held.
+// freeLoansSoon frees the table of the messages that the channel holds, if it is large, and is
+// empty both now and a moment later. Otherwise each of a thousand channels would keep the memory of
+// its largest burst. Topic.mu is held.
 func (c *Cursor) freeLoansSoon() {
 	const small, moment = 16, 100 * time.Millisecond // a busy channel then makes few new tables
 	if c.freeScheduled || c.lent.count > 0 || len(c.lent.slots) <= small {
@@ -565,7 +581,7 @@ func (c *Cursor) dropMoved(ids []message.ID) {
 	}
 }
 
-// Find returns the number of the message at a point.
+// Find returns the sequence number at which a replay from p begins; see Topic.Find.
 func (c *Cursor) Find(p Point) (uint64, error) { return c.topic.Find(p) }
 
 // Topic returns the name of the cursor's topic.

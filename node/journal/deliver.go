@@ -126,8 +126,9 @@ func (c *Cursor) pullAfter(pause time.Duration) {
 	})
 }
 
-// Take returns up to n messages as if they were delivered, and blocks deliveries meanwhile. Parked messages come last.
-// It leaves out those that the channel has given back with SetAside.
+// Take removes up to n messages from the cursor's queues and returns them, without calling deliver.
+// They stay unfinished until the caller finishes them. Messages that are parked until their due
+// time come last, and those given back with SetAside are left out. Deliveries wait meanwhile.
 func (c *Cursor) Take(n int) ([]message.Message, error) {
 	c.delivering.Lock()
 	defer c.delivering.Unlock()
@@ -229,7 +230,8 @@ type reading struct {
 	// steps counts the messages that the read has lent, parked or skipped.
 	steps int
 
-	// toPark collects the messages to park. They are parked together, before Topic.mu is released.
+	// toPark collects the messages that are to wait in the cursor, without their bodies, until they
+	// are due. They are parked together, before Topic.mu is released.
 	toPark []pending
 
 	// piece has the stored messages that were loaded last, or is nil.

@@ -72,7 +72,8 @@ type keptRuns struct {
 	// future is the time beyond which a timestamp must come from a wrong clock.
 	future int64
 
-	// skewedRuns is how many of the first runs are known to have such timestamps.
+	// skewedRuns is how many of the first runs are known to have timestamps in the future, from a
+	// wrong clock. firstTime skips them.
 	skewedRuns int
 }
 

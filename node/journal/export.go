@@ -27,8 +27,8 @@ func (t *Topic) Seal(on bool) {
 type Export struct {
 	topic *Topic
 
-	// needed says which messages to copy. It is taken once, as no earlier message is needed again
-	// later.
+	// needed says which messages to copy. It is computed once, when the export begins, and includes
+	// all messages that are published later.
 	needed neededSet
 
 	// next is the sequence number at which Read continues.
@@ -63,7 +63,7 @@ func (e *Export) Remaining() int64 {
 	return later + int64(earlier)
 }
 
-// Bytes returns about how much disk all the messages take.
+// Bytes estimates the stored size of all messages to be copied, including those already read.
 func (e *Export) Bytes() (n int64) {
 	_, table := e.topic.view()
 	for _, r := range table.all() {
@@ -141,7 +141,7 @@ type CursorOutline struct {
 	Unfinished []UnfinishedAt
 }
 
-// UnfinishedAt is a message that a cursor has delivered.
+// UnfinishedAt is a message before a cursor's position that its channel has yet to finish.
 type UnfinishedAt struct {
 	Number uint64
 

@@ -155,7 +155,8 @@ func (h *header) count(from, to uint64) int64 {
 // countFrom counts the messages from a sequence number on.
 func (h *header) countFrom(number uint64) int64 { return h.count(number, h.last+1) }
 
-// appendRetain appends the fields of a kindRetain record.
+// appendRetain appends the fields of a kindRetain record: whether and from where finished messages
+// are kept, and the topic's metadata.
 func (h *header) appendRetain(b []byte) []byte {
 	return h.appendMetadata(binary.AppendUvarint(appendBool(b, h.retains), h.firstRetained))
 }
@@ -167,6 +168,8 @@ const (
 	hasStage // the stage and the destination follow the flags
 )
 
+// appendMetadata appends the topic's creation stamp and recorded retention and, for a log that is
+// part of a move between journals, its stage and destination.
 func (h *header) appendMetadata(b []byte) []byte {
 	var flags uint64
 	if h.recorded.FromFile {

@@ -22,7 +22,8 @@ type HeldTopic struct {
 	// state is a copy, which later entries do not change.
 	state *topicState
 
-	// places computes state.places at its first call, and returns the same afterwards.
+	// places returns which messages the topic retains, and which each channel has yet to finish. The
+	// result is computed at the first call, and then cached.
 	places func() Places
 }
 
@@ -53,7 +54,7 @@ func (j *Journal) Hold() *Hold {
 // Topics returns the topics by their names. The caller must not change the map.
 func (h *Hold) Topics() map[Name]*HeldTopic { return h.topics }
 
-// Release frees the files that only the hold has needed.
+// Release ends the hold, and wakes the maintainer to remove the files that only the hold has kept.
 func (h *Hold) Release() {
 	h.replica.maintainer.held.Delete(h)
 	sleep.Signal(h.replica.wake)

@@ -116,7 +116,8 @@ const allMessages = math.MaxInt32
 type excerpt struct {
 	begin, end boundary
 
-	// numbers has the sequence numbers of their messages if the run is sparse, and is otherwise nil.
+	// numbers has the sequence number of each message in the excerpt if the run's numbering has gaps,
+	// and is otherwise nil.
 	numbers []uint64
 }
 

@@ -53,7 +53,8 @@ func Mend(o Options, save func(files *wal.Store, write func(io.Writer) error) er
 	return errors.Join(err, r.files.Close())
 }
 
-// Verify reads all that a start would not: the older snapshot, and the messages that are only retained. Stats counts the damage.
+// Verify reads all needed messages, log entries and snapshots to find damage, also in parts that a
+// start does not read. Stats counts the damage.
 func (j *Journal) Verify() {
 	j.replica.maintainer.sweep() // so that messages that are no longer needed are not checked
 	j.replica.checkAll(func(int) (proceed bool) { return true })
@@ -75,7 +76,7 @@ type Contents struct {
 	// Messages counts those that some channel has yet to finish, or that wait in the topic.
 	Messages int64
 
-	// Bytes is the stored size of those and of the retained ones.
+	// Bytes estimates the stored size of the unfinished messages and of those retained for replay.
 	Bytes int64
 }
 
@@ -114,7 +115,8 @@ func (t *Topic) Read(yield func(Stored) error) error {
 	return cmp.Or(failed, err)
 }
 
-// describe says which of the channels have yet to finish a message, and the latest due time among those.
+// describe returns a message with the names of the channels that have yet to finish it, and with
+// the most attempts and the latest due time that it has in any of them.
 func (p Places) describe(channels []string, number uint64, published message.Message) Stored {
 	s := Stored{Message: published}
 	for _, channel := range channels {

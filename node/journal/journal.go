@@ -88,7 +88,8 @@ type Options struct {
 	Room     func() bool
 	Shortage func() int64
 
-	// Overruled holds the disputes that a majority of the replicas has raised. From each to the end of its term, only publishes count.
+	// Overruled lists the entries that a majority of the replicas has refused, because their leader's
+	// state was wrong. From each to the end of its raft term, only publishes are applied.
 	Overruled []Dispute
 
 	// Disputed is the index of the Dispute that has stopped a replica, for InspectCopy and Mend. From
@@ -240,7 +241,8 @@ type Stats struct {
 	// Bytes is the size of all the journal's files.
 	Bytes int64
 
-	// Retained counts the messages that all channels have finished, and that are kept for replay.
+	// Retained is about how many messages are kept for replay although all channels have read them.
+	// That includes those that a channel has read and not yet finished.
 	Retained int64
 
 	// Damaged counts the entries, snapshots and runs that could not be read since the start.
@@ -250,7 +252,7 @@ type Stats struct {
 	Failures int64
 }
 
-// Stats reads the sizes of the journal's files.
+// Stats returns the journal's counts and size. It asks the disk for the sizes of the files.
 func (j *Journal) Stats() Stats {
 	counters := j.replica.o.Counters
 	s := Stats{Bytes: files.On(j.o.Disk).DirSize(j.o.Dir), Damaged: counters.Damaged.Load(), Failures: counters.Failures.Load()}

@@ -43,7 +43,8 @@ type jump struct {
 	// to is the cursor's new position. The channel needs all messages from there on.
 	to uint64
 
-	// unfinished lists the batch's messages before that position which the channel needs too.
+	// unfinished lists the restored messages before the cursor's new position that the channel has
+	// yet to finish.
 	unfinished []pending
 }
 
@@ -150,8 +151,9 @@ func (l *restorePlan) apply() {
 	}
 }
 
-// keepUnfinished queues messages that the cursor has skipped and must still deliver. Deferred ones are set aside until
-// they are due, except in an ordered cursor, where no message may overtake them. Topic.mu is held.
+// keepUnfinished queues messages that the cursor has skipped and must still deliver. Deferred ones
+// wait in c.parked until they are due, except in an ordered cursor, where no message may overtake
+// them. Topic.mu is held.
 func (c *Cursor) keepUnfinished(list []pending) {
 	now := c.topic.clock().Now()
 	var due, later []pending

@@ -19,8 +19,8 @@ type loan struct {
 	// lastChange is the serial number of the message's latest change; see Cursor.recordLoan.
 	lastChange uint64
 
-	// unlogged is set if that change is the message's first. If it is finished before the change is
-	// proposed, the log need never list it.
+	// unlogged is set if the log did not list the message as unfinished before its latest change
+	// (lastChange). If it is finished before that change is proposed, the log need never list it.
 	unlogged bool
 
 	// revoked is set if a replace or cancel has finished the message in the log while the channel
@@ -110,7 +110,8 @@ func (t *loans) remove(l *loan) {
 	t.count--
 }
 
-// appendTo appends the loans that are not revoked.
+// appendTo appends the state of each message that the channel holds, in no order. It leaves out
+// those that a replace or cancel has already finished in the log.
 func (t *loans) appendTo(list []pending) []pending {
 	list = slices.Grow(list, t.count)
 	for l := range t.all() {

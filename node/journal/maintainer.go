@@ -95,18 +95,20 @@ type maintainer struct {
 	// nextTidyCheck is when shouldTidy next looks at the waste. It is zero while no check is planned.
 	nextTidyCheck time.Time
 
-	// writtenAtCheck is Replica.written at the last such check. The difference is the traffic since.
+	// writtenAtCheck is Replica.written from when shouldTidy last considered a compaction. The bytes
+	// written since then tell whether the journal is quiet.
 	writtenAtCheck int64
 
 	// writtenAtSave is Replica.written at the last snapshot. The difference decides when the next is
 	// due.
 	writtenAtSave int64
 
-	// snapshotsDue is how many of its two snapshots a tidying has yet to save.
+	// snapshotsDue is how many snapshots remain to be saved after a full compaction (tidy). It starts
+	// at two, because a file can go only when neither of the last two snapshots needs it.
 	snapshotsDue int
 
 	// nextSnapshotAt is the time before which rounds neither free space nor save a snapshot. It is
-	// set after a failure, and between those two snapshots.
+	// set after a failure, and between the two snapshots that follow a full compaction (tidy).
 	nextSnapshotAt time.Time
 
 	// unmergedRuns is how many small runs the last merge has left. Only those beyond it count towards
@@ -135,7 +137,7 @@ func (k *maintainer) run(ctx context.Context) {
 	}
 }
 
-// awaitWork waits for work, for some time at most.
+// awaitWork blocks until the maintainer is woken, ctx is done or limit has passed.
 func (k *maintainer) awaitWork(ctx context.Context, limit time.Duration) {
 	select {
 	case <-k.wake:
@@ -234,7 +236,8 @@ type fileUsage struct {
 	// total is the sum of needed.
 	total int64
 
-	// small counts the runs below smallRun.
+	// small counts the runs (stored batches) of fewer than smallRun bytes. Many of them cause a
+	// merge.
 	small int
 
 	// unreadable lists the runs that wait for a repair.
@@ -319,7 +322,7 @@ type sparseFile struct {
 // isSparse reports whether a file is worth compacting, because less than half of it is needed.
 func isSparse(needed, size int64) bool { return 2*needed < size }
 
-// wasteIn returns the bytes that are not needed in some of the sparse files.
+// wasteIn returns how many bytes a compaction would free in the files that which accepts.
 func wasteIn(all []sparseFile, which func(sparseFile) bool) (bytes int64) {
 	for _, f := range all {
 		if which(f) {
@@ -363,7 +366,8 @@ func (k *maintainer) freeSpace(ctx context.Context, u fileUsage) (busy bool, err
 	return busy, err
 }
 
-// isSnapshotDue reports whether the log has grown enough, or the newest snapshot has messages in it, which a start would read.
+// isSnapshotDue reports whether to save a snapshot: the log has grown enough since the last one, or
+// that one is in an old format with message bodies, which each start would have to read.
 func (k *maintainer) isSnapshotDue(u fileUsage) bool {
 	snapshots := k.files.Snapshots()
 	if len(snapshots) == 0 {

@@ -15,7 +15,8 @@ type measurement struct {
 	// messages is their number, and bytes their share of the run's length.
 	messages, bytes int64
 
-	// largest is the size of the largest of them, which bounds what each later FIN can have freed.
+	// largest is the size in bytes of the largest unfinished message, which bounds what each later
+	// FIN can have freed.
 	largest int64
 }
 

@@ -95,7 +95,7 @@ func (j *Journal) Topics() []*Topic {
 	return slices.SortedFunc(slices.Values(j.allTopics()), byName)
 }
 
-// HasTopics reports whether Topics would return any. It is quick among many.
+// HasTopics reports whether the journal has any log of messages. Unlike Topics, it builds no list.
 func (j *Journal) HasTopics() bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -107,7 +107,8 @@ func (j *Journal) HasTopics() bool {
 	return false
 }
 
-// TopicsOf is like Topics for the names of one topic.
+// TopicsOf returns all logs of one topic, sorted by name: its main log, those for single channels,
+// its archive, and those that have moved here from other journals.
 func (j *Journal) TopicsOf(topic string) []*Topic {
 	j.mu.Lock()
 	defer j.mu.Unlock()

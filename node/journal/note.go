@@ -16,6 +16,8 @@ const noteMark = "#note"
 // notePosition is where the cursor of a note stands.
 const notePosition = 1
 
+// isNote reports whether n names the pseudo-topic in which SetNote stores a text. It has no
+// messages.
 func (n Name) isNote() bool { return n.Channel == noteMark }
 
 // noteLog returns the pseudo-topic that stores a topic's note (see SetNote), and creates it if necessary. j.mu is held.
@@ -26,7 +28,7 @@ func (j *Journal) noteLog(topic string) *Topic {
 	return j.notes[topic]
 }
 
-// Noted returns the topics that have a note.
+// Noted returns the topics for which a text was stored with SetNote, sorted.
 func (j *Journal) Noted() []string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -74,8 +76,8 @@ func (j *Journal) SetNote(topic, text string) {
 	}
 }
 
-// PublishWithNote is like Publish and SetNote in one write: both are stored, or neither. Nobody else may set that note
-// meanwhile.
+// PublishWithNote publishes a batch and stores text under name, as SetNote does, in one write: both
+// are stored, or neither. Nobody else may set that note meanwhile.
 func (t *Topic) PublishWithNote(batch []message.Message, name, text string) error {
 	defer t.excludePublishers()()
 	size, err := t.admit(batch)

@@ -5,7 +5,8 @@ type frontTime struct {
 	// number is the sequence number of the message whose time is cached, or 0.
 	number uint64
 
-	// published is that message's timestamp, or an estimate if it could not be read.
+	// published is the cached timestamp of the first message in the queue, in Unix nanoseconds. It is
+	// an estimate if the message could not be read.
 	published int64
 
 	// reading is set while a goroutine reads the time of a newer front, so that no second one starts.

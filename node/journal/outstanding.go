@@ -52,7 +52,8 @@ func (t *Topic) Outstanding(from, to uint64) *Outstanding {
 	return o
 }
 
-// Rewinds counts the replays, which alone make finished messages unfinished again.
+// Rewinds returns how often a cursor of the topic has moved back for a replay under this leader.
+// Only that makes finished messages unfinished again, so a change outdates a result of Outstanding.
 func (t *Topic) Rewinds() uint64 { return t.rewinds.Load() }
 
 // Has reports whether a message was unfinished.

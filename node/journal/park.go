@@ -21,6 +21,7 @@ const (
 
 // parking holds the messages of a cursor that are not due yet. Topic.mu guards it.
 type parking struct {
+	// parked has the deferred messages that wait here, without their bodies, until they are due.
 	parked pendingSet
 
 	// earliest is a lower bound of the due times in parked. No scan is needed before then.
@@ -30,7 +31,9 @@ type parking struct {
 	dueTimer *time.Timer
 }
 
-// parkingDelay returns the delay from which the topic's messages are parked.
+// parkingDelay returns the delay beyond which a deferred message waits in its cursor, without its
+// body, instead of in the channel's memory. It is short if messages are likely to be replaced or
+// cancelled, because they are quicker to find in the cursor.
 func (t *Topic) parkingDelay() time.Duration {
 	if t.revocable.Load() {
 		return revocableDelay
@@ -38,7 +41,8 @@ func (t *Topic) parkingDelay() time.Duration {
 	return parkAfter
 }
 
-// park keeps messages until they are due.
+// park keeps deferred messages in the cursor, without their bodies, and sets the timer that makes
+// them deliverable when they are due. Topic.mu is held.
 func (c *Cursor) park(list []pending) {
 	if len(list) == 0 {
 		return

@@ -23,7 +23,8 @@ type pending struct {
 	attempts uint16
 }
 
-// applyTo gives m its latest attempts and due time. If a damaged entry took those away, m keeps the ones that it was published with.
+// applyTo gives m the attempts and due time in p. If both are 0, as for a message that was never
+// read, m keeps those that it was published with.
 func (p pending) applyTo(m *message.Message) {
 	if p.attempts != 0 || p.due != 0 {
 		m.Attempts, m.Due = p.attempts, p.dueTime()
@@ -142,7 +143,8 @@ func (s *pendingSet) update(changes []change) {
 	}
 }
 
-// take is like update for removals, and returns the messages that the set has had.
+// take removes the messages in gone, which is sorted by sequence number, and returns those that
+// were in the set.
 func (s *pendingSet) take(gone []change) (taken []pending) {
 	if s.count > 0 {
 		s.apply(gone, func(p pending) { taken = append(taken, p) })
@@ -184,7 +186,9 @@ func (s *pendingSet) apply(changes []change, changed func(pending)) {
 // fewChanges is how many removals are cheaper one by one than by rewriting their block.
 const fewChanges = 3
 
-// cut applies a change to the block at an index, if it is a removal that needs no rewrite. It reports whether it did.
+// cut is the fast path for removing one message from block i without encoding the block again. It
+// reports whether the change is dealt with, which includes a removal of a missing message. It calls
+// changed with the message that it removes.
 func (s *pendingSet) cut(i int, one change, changed func(pending)) bool {
 	b := s.blocks[i]
 	if !one.gone || one.number > b.last {
@@ -219,7 +223,7 @@ func merge(merged, list []pending, changes []change, changed func(pending)) []pe
 	return append(merged, list...)
 }
 
-// newBlocks divides a list evenly.
+// newBlocks packs a sorted list into as few blocks as possible, of nearly equal length.
 func newBlocks(list []pending) (all []*block) {
 	for left := (len(list) + blockLength - 1) / blockLength; left > 0; left-- {
 		n := len(list) / left
@@ -294,7 +298,8 @@ func (s *pendingSet) countBelow(i int, number uint64) (n int) {
 
 func byNumber(p pending, number uint64) int { return cmp.Compare(p.number, number) }
 
-// takeFirst removes and returns some of the first messages of a set that is not empty.
+// takeFirst removes and returns the messages of the first block, which have the lowest sequence
+// numbers. The set must not be empty.
 func (s *pendingSet) takeFirst() []pending {
 	list := s.blocks[0].appendTo(nil)
 	s.dropBlocks(1)

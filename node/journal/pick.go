@@ -204,7 +204,9 @@ func (c *Cursor) passSome(to uint64, keep func([]pending)) (more bool) {
 	return c.next < to
 }
 
-// pass lists the unread messages before a sequence number as unfinished. Topic.mu is held.
+// pass moves the cursor's position forward to end, and records the unread messages on the way as
+// unfinished, so that they are still delivered. It queues the deferred ones itself, and keep must
+// queue the others. Topic.mu is held.
 func (c *Cursor) pass(end uint64, keep func([]pending)) {
 	if c.next >= end {
 		return

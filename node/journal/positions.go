@@ -10,14 +10,17 @@ type Places struct {
 	// Released is the last message that went to the channels. Later ones wait in the topic.
 	Released uint64
 
-	Last     uint64
+	// Last is the sequence number of the newest message, or 0.
+	Last uint64
+
 	Channels map[string]Progress
 
 	// InDoubt is set if another node may lead the journal by now, and may have later messages.
 	InDoubt bool
 }
 
-// CompactPlaces returns the positions of the topic and its cursors. They share most of their memory with the cursors.
+// CompactPlaces returns which messages the topic retains and which each channel has yet to finish,
+// at this moment. It is compact because it shares most of its memory with the cursors.
 func (t *Topic) CompactPlaces() Places {
 	p := Places{Channels: map[string]Progress{}, InDoubt: t.journal.leaseExpired()}
 	describe := map[string]func() Progress{}

@@ -14,7 +14,8 @@ type Progress struct {
 	// nil; use Lookup.
 	Unfinished map[uint64]Unfinished
 
-	// lent has those that the channel holds, and returned those that wait for another delivery.
+	// lent has the unfinished messages that the channel holds, and returned has those that wait in
+	// the cursor for another delivery.
 	lent, returned *setReader
 }
 

@@ -220,6 +220,7 @@ func (r *reader) count(size int) int {
 	return int(n)
 }
 
+// string reads a text and copies it, so that it does not keep the reader's buffer alive.
 func (r *reader) string() string { return strings.Clone(r.Text()) }
 
 func (r *reader) bool() bool { return r.Uint() != 0 }

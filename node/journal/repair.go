@@ -152,7 +152,8 @@ type repairPoint struct {
 	// index is the log entry that requests name.
 	index uint64
 
-	// last is the topic's newest message as of that entry. A later run needs a new point.
+	// last is the sequence number of the topic's newest message as of the log entry at index. The
+	// repair of later messages needs a new repairPoint.
 	last uint64
 
 	// at is when the point was taken. It is dropped after repairPointLife.
@@ -198,7 +199,9 @@ func (k *maintainer) replaceRun(broken topicRun, unreachable map[string]error) (
 	return false, failed
 }
 
-// fetchFrom stores what a member has for a request, and reports whether none of that is damaged.
+// fetchFrom asks another member for the one range of messages in q, stores them durably, and
+// returns their runs (stored batches). undamaged is false after an error, or if that member could
+// not read some of them.
 func (k *maintainer) fetchFrom(member string, q request) (got []*run, undamaged bool, err error) {
 	answer, err := k.member.Fetch(member, q.append(nil))
 	if err != nil {

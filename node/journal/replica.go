@@ -28,7 +28,8 @@ type Replica struct {
 	// member commits entries: through raft or, for a local journal, by appending to the files.
 	member Member
 
-	// replicated is set if other nodes have replicas, from which damage can be repaired.
+	// replicated is set if entries are committed through raft, so that damage may be repaired from
+	// other members. It is false for a local journal and for a replica that is only inspected.
 	replicated bool
 
 	cache cache
@@ -321,7 +322,8 @@ func (r *Replica) setState(s *state) {
 	}
 }
 
-// Capture returns a function that writes the state after the last entry, while further ones are applied.
+// Capture copies the present state, and returns a function that writes the copy as a snapshot.
+// Further entries may be applied while that function runs.
 func (r *Replica) Capture() func(io.Writer) error { return r.currentState().write }
 
 func (r *Replica) currentState() *state {
@@ -361,7 +363,8 @@ func (r *Replica) journal() *Journal {
 // Lost returns a channel that is closed when the Journal that Lead has returned cannot write any more.
 func (r *Replica) Lost() <-chan struct{} { return r.journal().done }
 
-// Has reports whether this replica may have some of a topic's history.
+// Has reports whether this replica has a topic's main log or its archive, and so may have some of
+// its history. Logs for single channels, and those that have moved here, do not count.
 func (r *Replica) Has(topic string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

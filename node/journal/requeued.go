@@ -102,7 +102,8 @@ func (q *requeued) addTo(s *pendingSet) {
 	s.addAll(shared)
 }
 
-// take removes messages, which are sorted by sequence number, and appends those that it has had to taken.
+// take removes the messages in gone, which is sorted by sequence number, and appends to taken those
+// that were in the queue.
 func (q *requeued) take(gone []change, taken []pending) []pending {
 	before, kept := len(taken), 0
 	for i := range q.turns {
@@ -165,12 +166,16 @@ func (q *requeued) insertUnread(unread []pending) {
 	q.turns = slices.Replace(q.turns, from, to, merged.turns...)
 }
 
-// hasRoomFor reports whether the turn is a short one of passed messages, which an unread one may join.
+// hasRoomFor reports whether an unread message may be appended to this element of the queue. The
+// element must hold less than half a block of earlier messages that the cursor has moved past
+// without delivering them.
 func (t *turn) hasRoomFor(unread pending) bool {
 	_, last := t.numbers()
 	return t.behind == behindNone && last < unread.number && (t.many == nil || t.many.count < blockLength/2)
 }
 
+// pushUnread appends messages that the cursor has moved past without delivering them. Unlike
+// requeued messages, they do not wait for the backlog.
 func (q *requeued) pushUnread(sorted []pending) {
 	q.pushAll(pendingSet{blocks: newBlocks(sorted)}, behindNone)
 }

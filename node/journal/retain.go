@@ -138,8 +138,9 @@ func (t *Topic) expireBefore(number uint64) int64 {
 	return t.count(first, t.firstRetained)
 }
 
-// firstUnexpired returns the number of the first message to keep, and the earliest time at which its age alone may change
-// that. It never passes a message that some channel has not read.
+// firstUnexpired returns the sequence number of the first message that retention r keeps, and the
+// earliest time at which more may expire by age, or dueNow or dueNever. It never passes a message
+// that some channel has not read.
 func (t *Topic) firstUnexpired(r Retention, expired func(timestamp int64, limit time.Duration) bool) (kept uint64, due int64) {
 	t.mu.Lock()
 	unread, table := t.firstUnread(), t.runTable

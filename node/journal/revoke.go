@@ -30,7 +30,9 @@ type Revoker interface {
 type Revocation struct {
 	Log    *Topic
 	Number uint64
-	Why    message.Revoked
+
+	// Why says whether the message is replaced or cancelled.
+	Why message.Revoked
 
 	// WasInTopic is set by the journal if the message had not been released to the channels.
 	WasInTopic bool
@@ -46,7 +48,8 @@ type RevokedCopy struct {
 	// Lent is the message's id if the channel has it in memory or in flight, and otherwise 0.
 	Lent message.ID
 
-	// Again is set if the message was revoked before, and is still lent.
+	// Again is set if an earlier replace or cancel has already revoked the message, and the channel
+	// still holds it.
 	Again bool
 
 	why message.Revoked
@@ -56,7 +59,8 @@ type RevokedCopy struct {
 	ran atomic.Bool
 }
 
-// Ran reports whether a delivery has ended since, or may still run from before a failover.
+// Ran reports whether a consumer may have processed the message although it was replaced or
+// cancelled: the channel has finished it since, or a delivery from before a failover may still run.
 func (c *RevokedCopy) Ran() bool { return c.ran.Load() }
 
 // Replace is like Publish, and revokes messages in the same write. An empty batch is accepted even on a full disk.
@@ -68,7 +72,7 @@ func (t *Topic) Replace(batch []message.Message, r Revoker) error {
 type revoking struct {
 	log *Topic
 
-	// all is sorted by sequence number.
+	// all lists the messages of the log that the entry replaces or cancels, by sequence number.
 	all []*Revocation
 
 	// added is how many messages the same entry publishes in the log.
@@ -86,6 +90,7 @@ type revoking struct {
 	proposed map[*Cursor]uint64
 }
 
+// hasRevokers reports whether any batch of the entry may replace or cancel messages.
 func (e *entry) hasRevokers() bool {
 	return slices.ContainsFunc(e.batches, func(p published) bool { return p.revoker != nil })
 }
@@ -111,6 +116,8 @@ func (e *entry) chooseRevoked() (asked []Revoker) {
 	return asked
 }
 
+// addRevocations files messages that are to be replaced or cancelled under their logs in
+// e.revoking. It keeps pointers into chosen, through which the publisher learns the results.
 func (e *entry) addRevocations(chosen []Revocation) {
 	for i := range chosen {
 		log := chosen[i].Log
@@ -136,7 +143,9 @@ func (r *revoking) removalsBefore(end uint64) []change {
 	return gone
 }
 
-// append encodes the records that follow the entry's publishes. Journal.mu is held.
+// append encodes the records that remove replaced or cancelled messages, and that follow the
+// entry's publishes. Messages that still wait in the topic are dropped, and the others are finished
+// in every cursor. It notes both in r for apply. Journal.mu is held.
 func (r *revoking) append(b []byte) []byte {
 	t := r.log
 	t.mu.Lock()

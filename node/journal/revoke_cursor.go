@@ -17,10 +17,13 @@ const revocableDelay = 100 * time.Millisecond
 // maxUnread is how far a cursor may be behind before PrepareRevoking moves it.
 const maxUnread = 4096
 
-// SetRevocable sets whether the log's messages are likely to be revoked.
+// SetRevocable sets whether the log's messages are likely to be replaced or cancelled. If so, even
+// briefly deferred messages wait in the cursors, where they are quicker to find.
 func (t *Topic) SetRevocable(on bool) { t.revocable.Store(on) }
 
-// PrepareRevoking moves the cursors past long backlogs. Replace would do that too, but other topics wait meanwhile.
+// PrepareRevoking moves the position of each cursor with a long backlog to the backlog's end, and
+// lists those messages as unfinished, so that a replace or cancel can finish single ones. None is
+// lost or reordered. Replace would do the same, but would hold up the writes of other topics.
 func (t *Topic) PrepareRevoking() error {
 	var behind []*Cursor
 	t.mu.Lock()
@@ -52,7 +55,9 @@ func (c *Cursor) planRevoking(r *revoking) cursorRecord {
 	return cursorRecord{channel: c.channel, next: max(c.next, end), changes: lastOfEach(append(ofThisEntry, r.removalsBefore(end)...))}
 }
 
-// revoke takes the messages out of the cursor, and notes which it has had. Topic.mu is held.
+// revoke removes replaced or cancelled messages from the cursor's queues once their entry is
+// stored, and marks those that the channel holds. It adds a RevokedCopy to the Revocation of each
+// message that it finds. Topic.mu is held.
 func (c *Cursor) revoke(r *revoking) {
 	c.pass(r.finished+1, c.keepTurns)
 	gone := r.removalsBefore(c.next)
@@ -78,8 +83,10 @@ func (c *Cursor) revoke(r *revoking) {
 	}
 }
 
-// keepFinished makes sure that no change from the time of a write brings back the messages which it has finished.
-// anyProposed says that some of those changes can no longer be overwritten. Topic.mu is held.
+// keepFinished keeps the messages in gone, which a log entry has just finished, from being brought
+// back by changes that were recorded during its write. It turns those changes into removals.
+// anyProposed says that some are already queued for the log, so new removals must follow. Topic.mu
+// is held.
 func (c *Cursor) keepFinished(gone []change, anyProposed bool) {
 	for i, one := range c.changes {
 		if changesAny(gone, one.number, one.number) {
@@ -93,10 +100,12 @@ func (c *Cursor) keepFinished(gone []change, anyProposed bool) {
 	}
 }
 
-// HasRevoked reports whether any lent message was ever revoked. It takes no lock.
+// HasRevoked reports whether a message was ever replaced or cancelled while the channel held it. It
+// takes no lock, so a channel can check it before it calls Revoked.
 func (c *Cursor) HasRevoked() bool { return c.hasRevoked.Load() }
 
-// Revoked returns whether a lent message was revoked. If so, Return and Requeue end it too.
+// Revoked returns whether a message that the channel holds was replaced, cancelled or neither.
+// Return and Requeue do not queue a replaced or cancelled message again.
 func (c *Cursor) Revoked(id message.ID) message.Revoked {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
@@ -106,7 +115,8 @@ func (c *Cursor) Revoked(id message.ID) message.Revoked {
 	return message.NotRevoked
 }
 
-// revoke marks a loan, unless that was done before.
+// revoke marks a message that the channel holds as replaced or cancelled, and sets one.Lent to its
+// id. If it was marked before, the first mark stays and one.Again is set.
 func (t *loans) revoke(l *loan, one *RevokedCopy) {
 	if one.Lent, one.Again = l.id, l.revoked; one.Again {
 		return

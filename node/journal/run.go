@@ -41,10 +41,10 @@ type run struct {
 	// at is where the run's bytes begin. Without a file, its messages have yet to be fetched.
 	at wal.Place
 
-	// length is the size of those bytes, with the index.
+	// length is the size of the run on disk in bytes, including its index.
 	length int
 
-	// sum is their CRC-32C.
+	// sum is the CRC-32C of the run's bytes on disk, unless legacyChecksum is set.
 	sum uint32
 
 	// legacyChecksum is set for a run in a data file of format 1, whose checksum is in the four bytes
@@ -95,7 +95,7 @@ func (r *reader) describeRun(first uint64, at wal.Place) (one *run, deferred []c
 	return one, deferred
 }
 
-// bytes is bytesIn with a new buffer.
+// bytes reads the run's encoded messages into a new buffer, and verifies their checksum.
 func (r *run) bytes(from *wal.Reader) ([]byte, error) { return r.bytesIn(nil, from) }
 
 // bytesIn reads the run's encoded messages from its file, into buffer if that is large enough, and checks their
@@ -273,7 +273,7 @@ type runBuilder struct {
 	// last has the id and timestamp of the latest message, against which the next is encoded.
 	last message.Message
 
-	// oldest and newest become the run's fields of those names.
+	// oldest is the timestamp of the first message added, and newest is the highest of all.
 	oldest, newest int64
 }
 
@@ -288,7 +288,9 @@ func (b *runBuilder) add(number uint64, m *message.Message) {
 
 func (b *runBuilder) isFull() bool { return len(b.encoded)+messageOverhead*len(b.numbers) >= runBytes }
 
-// take returns the run, which has no position yet, and its bytes. It returns nil if there are no messages.
+// take encodes the collected messages as a run, which has no file position yet, and empties the
+// builder. With indexed, a large run gets an index for partial reads. It returns nil if there are
+// no messages.
 func (b *runBuilder) take(indexed bool) (*run, []byte) {
 	n := len(b.numbers)
 	if n == 0 {

@@ -130,7 +130,9 @@ func (s *runTable) countDeferred(clock *message.Clock, h *header, from, to uint6
 	return n
 }
 
-// deferredIn yields the messages that countDeferred counts at this moment. The caller may release its locks first.
+// deferredIn yields the messages with sequence numbers in [from, to) that were published with a
+// delay, and are neither due nor dropped. It works on a copy, so the caller may release its locks
+// before it iterates.
 func (s *runTable) deferredIn(clock *message.Clock, h header, from, to uint64) iter.Seq[pending] {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -31,7 +31,8 @@ func (c *Cursor) deliveryOrder() *deliveryOrder {
 	return c.queues()
 }
 
-// queues is deliveryOrder with Topic.mu held.
+// queues returns a copy of the cursor's queues, through which a scan can walk without moving the
+// cursor. Topic.mu is held.
 func (c *Cursor) queues() *deliveryOrder {
 	t := c.topic
 	return &deliveryOrder{

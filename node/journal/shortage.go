@@ -30,7 +30,8 @@ type compactionWait struct {
 	// a shortage.
 	began time.Time
 
-	// written is how many bytes of entries the replica had applied at that time.
+	// written is how many bytes of entries the replica had applied when the wait for compaction
+	// began.
 	written int64
 }
 
@@ -177,7 +178,8 @@ func (p *spacePlan) add(t *Topic, committed *topicState, expendable bool) {
 	}
 }
 
-// freeable returns the bytes that tidying would free of a file.
+// freeable returns the bytes that compacting a file would free. That is 0 if half or more of the
+// file is needed, because such a file is not compacted.
 func (p *spacePlan) freeable(file string) int64 {
 	if !isSparse(p.needed[file], p.size[file]) {
 		return 0

@@ -129,7 +129,8 @@ func decodeHead(b []byte) (h snapshotHead, err error) {
 	return h, nil
 }
 
-// readAnyState reads the output of state.write. Earlier formats lack their index, and have messages in their own file.
+// readAnyState decodes a snapshot of any format. index and file are the snapshot's log index and
+// file name. Only formats 1 and 2 need them, because they store no index and contain messages.
 func readAnyState(in io.Reader, index uint64, file string) (*state, error) {
 	first, err := readBlock(in)
 	if err != nil {

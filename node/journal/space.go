@@ -4,7 +4,7 @@ import "math"
 
 // Space manages the free space of the node's disk, which a journal shares with other journals and with disk queues.
 type Space interface {
-	// HasRoom reports whether the disk has its reserve.
+	// HasRoom reports whether the disk has at least the free space that the node keeps in reserve.
 	HasRoom() bool
 
 	// Free returns the bytes that can be written, those of the reserve included.
@@ -16,10 +16,12 @@ type Space interface {
 	// Lacking returns the bytes for which retained messages may be removed early.
 	Lacking() int64
 
-	// Expendable returns a test for the topics whose messages those may be.
+	// Expendable returns a test for whether a topic's retained messages may be removed early to free
+	// disk space.
 	Expendable() func(topic string) bool
 
-	// Shed calls remove, unless another journal is making room. That returns how many messages each topic has lost.
+	// Shed calls remove to expire retained messages early, unless another journal is making room.
+	// remove returns how many messages each topic has lost.
 	Shed(remove func() map[string]int64)
 }
 

@@ -58,7 +58,7 @@ func (s spanSet) next(number uint64) (_ span, before uint64) {
 	return c.spans[at], c.before + before
 }
 
-// countBefore counts the numbers in the set that are lower than one.
+// countBefore counts the sequence numbers in the set that are lower than number.
 func (s spanSet) countBefore(number uint64) uint64 {
 	if len(s) == 0 {
 		return 0

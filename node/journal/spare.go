@@ -112,7 +112,8 @@ func (s *spare) release(bytes int) bool {
 	return s.resize(max(s.size-int64(bytes)-s.piece, 0)) == nil
 }
 
-// retry repeats a write while the disk is full and the file has space to give.
+// retry calls write. While that finds the disk full, it shrinks the spare file by a little more
+// than bytes and calls write again, up to four times.
 func (s *spare) retry(bytes int, write func() error) error {
 	const tries = 4 // space that does not help, as under another user's quota, is not given up all at once
 	err := write()

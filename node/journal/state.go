@@ -41,8 +41,8 @@ type topicState struct {
 	// skips the topic.
 	swept bool
 
-	// sweptBefore is firstNeeded at that sweep. checkState verifies that no cursor goes back behind
-	// it.
+	// sweptBefore is what firstNeeded returned when the maintainer last looked for messages to free.
+	// Earlier ones may be gone, so checkState verifies that no cursor moves back to them.
 	sweptBefore uint64
 
 	// lost counts the messages that were in damaged entries, for the log line at the start.
@@ -251,7 +251,8 @@ func (t *topicState) endReplay() {
 	}
 }
 
-// firstUnread returns the number of the first message that some cursor, or the topic, has not read.
+// firstUnread returns the sequence number of the first message that some cursor has not read, or
+// that the topic has not released to its channels.
 func (t *topicState) firstUnread() uint64 {
 	first := t.released + 1
 	for _, c := range t.cursors {

@@ -10,7 +10,8 @@ func (t *Topic) End() uint64 {
 	return h.last + 1
 }
 
-// WaitingFrom is Waiting for the messages from a sequence number on.
+// WaitingFrom counts the messages from sequence number first on that wait in the topic, because it
+// has not released them to its channels.
 func (t *Topic) WaitingFrom(first uint64) int64 {
 	h, _ := t.view()
 	return h.countFrom(max(first, h.released+1))

@@ -40,7 +40,8 @@ type Topic struct {
 	// again.
 	rewinds atomic.Uint64
 
-	// gathered is scratch space of byTopic, and 0 at other times. Only the run loop uses it.
+	// gathered lets byTopic merge an entry's batches without a map. It holds the topic's message
+	// count, then its index in the result, and 0 at other times. Only the run loop uses it.
 	gathered int
 
 	// nextExpiry is the earliest time of the next scan for expired messages. Only the run loop uses
@@ -69,6 +70,7 @@ type Topic struct {
 	// Journal.mu held as well, so either lock will do for reading.
 	removed bool
 
+	// frontTime caches when the first message that waits in the topic was published, for OldestTime.
 	frontTime frontTime
 
 	// retention is the one in force. It is zero, and nothing expires, until this leader's first call
@@ -90,6 +92,8 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 	return t.publish(published{topic: t, batch: batch}, ids, from)
 }
 
+// publish adds a batch to the next write, and waits for that write. The same entry finishes the
+// messages with the given ids in the cursors of from.
 func (t *Topic) publish(p published, ids []message.ID, from []*Cursor) error {
 	t.publishing.RLock()
 	w, err := t.start(p, ids, from)
@@ -166,8 +170,9 @@ func (t *Topic) admit(batch []message.Message) (int, error) {
 	return size + 2*len(t.name), nil
 }
 
-// add makes a committed batch visible to the cursors, and wakes the channels. l is nil unless the batch is a restore's,
-// and revoked unless the entry revokes messages of the topic.
+// add makes a committed batch visible to the cursors, and wakes the channels. l moves the cursors
+// for a batch from a backup, and revoked has the topic's messages that the same entry replaces or
+// cancels. Either may be nil.
 func (t *Topic) add(batch []message.Message, l *restorePlan, revoked *revoking) {
 	r := t.journal.replica
 	table := r.runTableOf(t.name)
@@ -199,6 +204,8 @@ func (t *Topic) add(batch []message.Message, l *restorePlan, revoked *revoking) 
 	t.offerReleased(releasedBefore)
 }
 
+// runTableOf returns the table of where a log's committed messages lie on disk, or an empty table
+// if there is no such log.
 func (r *Replica) runTableOf(topic string) *runTable {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -232,7 +239,8 @@ func (t *Topic) lockToPropose() (unlock func()) {
 	}
 }
 
-// propose proposes a record of the topic, unless that is removed. The locks of lockToPropose are held.
+// propose queues a record of the topic for the next log entry, unless the topic is removed. The
+// locks of lockToPropose are held.
 func (t *Topic) propose(kind byte, fields func([]byte) []byte) {
 	if !t.removed {
 		t.journal.propose(kind, t.name, fields)
@@ -251,7 +259,8 @@ func (t *Topic) releaseThrough(last uint64) {
 	t.changeHeader(kindOpen, appendUints(appendBool(nil, open), last))
 }
 
-// firstUnread returns the number of the first message that some channel, or the topic, has not read. t.mu is held.
+// firstUnread returns the sequence number of the first message that some channel has not read, or
+// that the topic has not released to its channels. t.mu is held.
 func (t *Topic) firstUnread() uint64 {
 	first := t.released + 1
 	for _, c := range t.cursors {
@@ -331,10 +340,12 @@ func (t *Topic) Replicated() bool { return t.journal.replica.replicated }
 // Flush returns when the log has all changes of the topic and its cursors.
 func (t *Topic) Flush() error { return t.journal.Flush() }
 
-// Idle reports whether the topic and its channels have no messages.
+// Idle reports whether the topic and its channels have no unfinished messages. Those that are only
+// retained for replay do not count.
 func (t *Topic) Idle() bool { return t.Unfinished() == 0 }
 
-// Unfinished counts the messages of the topic and of each of its channels.
+// Unfinished adds up the messages that wait in the topic and those that each channel has yet to
+// finish. A released message counts once for each such channel.
 func (t *Topic) Unfinished() int64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -53,8 +53,9 @@ func (c *Cursor) ScanTried() func() ([]Tried, error) {
 	}
 }
 
-// Lend passes messages of ScanTried to deliver, out of turn and also while the cursor is halted. It leaves out those that have changed since.
-// They count as the cursor's until Arrived.
+// Lend passes messages that may have been in flight under the last leader (see ScanTried) to
+// deliver, ahead of all others and even while the cursor is halted. It leaves out those that have
+// changed since the scan. Depth includes them until deliver calls Arrived or returns.
 func (c *Cursor) Lend(wanted []Tried, deliver func([]message.Message)) {
 	c.delivering.Lock()
 	defer c.delivering.Unlock()

@@ -51,7 +51,8 @@ type entry struct {
 	// wait for more.
 	group groupcommit.Group
 
-	// moves finishes the originals of the batches that are copies.
+	// moves names the messages to finish in their cursors, because this entry stores their copies;
+	// see Topic.Move.
 	moves []move
 
 	// restores moves cursors for the batches that come from a backup.
@@ -99,8 +100,12 @@ type writer struct {
 	// nextShortageCheck is the earliest time to look again whether history has to make room.
 	nextShortageCheck time.Time
 
-	expiry      expiry
-	compaction  compactionWait
+	// expiry caches when retained messages may next expire, so that an idle journal need not scan.
+	expiry expiry
+
+	// compaction records since when a shortage of disk space has been left to compaction.
+	compaction compactionWait
+
 	shortageLog loglimit.Limiter
 
 	// unwritten has the chunks of records that were taken from Journal.proposed and are not stored
@@ -115,13 +120,16 @@ type writer struct {
 // Write is a write to the log that a batch has joined. Two are equal if they are the same write.
 type Write struct{ entry *entry }
 
-// Wait returns when the write is durable and applied, and with it all that was proposed before.
+// Wait starts the write if necessary, and returns its result. After nil, the batch and all records
+// proposed before it are applied, and as durable as Options.Lazy allows.
 func (w Write) Wait() error {
 	w.entry.journal.await(w.entry.done)
 	return w.entry.err
 }
 
-// join calls add on the last entry. It does not wake the run loop yet, because the caller may have more batches for the same write.
+// join calls add, with j.mu held, on the log entry that is collecting publishes, or on a new one if
+// that is full. It does not wake the run loop yet, because the caller may have more batches for the
+// same write. It fails if the journal has ended.
 func (j *Journal) join(add func(*entry)) (Write, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -144,7 +152,8 @@ func (j *Journal) await(done <-chan struct{}) {
 	<-done
 }
 
-// submit calls add on the last entry, and waits for its write.
+// submit lets add put its data into a log entry that is yet to be written, and waits for that
+// write.
 func (j *Journal) submit(add func(*entry)) error {
 	w, err := j.join(add)
 	if err != nil {
@@ -227,7 +236,8 @@ func startTimer(t *<-chan time.Time, d time.Duration) {
 	}
 }
 
-// end makes the run loop write once more, and waits for it.
+// end closes the journal to new writes. The run loop writes once more and stops, and end waits for
+// that.
 func (j *Journal) end() {
 	j.mu.Lock()
 	j.ended = ErrClosed
@@ -298,7 +308,8 @@ func (j *Journal) markLost(err error) {
 	j.ended = cmp.Or(j.ended, err)
 }
 
-// failWaiting answers those who wait for entries that a journal which has ended will not write.
+// failWaiting fails all unwritten entries with the reason why the journal has ended, which releases
+// the callers that wait for them.
 func (j *Journal) failWaiting() {
 	j.mu.Lock()
 	defer j.mu.Unlock()
