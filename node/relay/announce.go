@@ -12,11 +12,13 @@ import (
 // brings help later.
 const requestGap = 20 * time.Millisecond
 
-// announcer keeps this node's note up to date. Only Run uses it.
+// announcer keeps this node's note up to date. The note tells all nodes which channels have
+// consumers here, and which need more consumers. Only Run uses it.
 type announcer struct {
 	relay *Relay
 
-	// channels has the local channels of wide topics. No others are announced.
+	// channels has the local channels of wide topics, which are on too many nodes to subscribe at
+	// each. No others are announced.
 	channels map[*queue.Channel]*announced
 
 	// upToDate is cleared when a flag changes, and set when the note has been announced again.
@@ -39,7 +41,8 @@ type announced struct {
 	// in a row.
 	behind bool
 
-	// helpFlag is the announced request for help: waiting, queueing or 0.
+	// helpFlag is the announced request that more nodes subscribe. It is waiting if messages find no
+	// consumer, queueing if they queue up at consumers that have room, and otherwise 0.
 	helpFlag channelFlags
 
 	// consumed is set if the channel has local consumers that take relayed messages.

@@ -77,7 +77,7 @@ type choice struct {
 	helpRequests map[string]helpRequest
 }
 
-// lease is the reason for a subscription.
+// lease says for how long a channel stays subscribed at one source node.
 type lease struct {
 	// permanent makes the lease last for as long as choose grants it. The other fields then do not
 	// count.
@@ -98,7 +98,8 @@ type helpRequest struct {
 	// while they cannot.
 	since time.Time
 
-	// delay is how long that must last before this node subscribes, so that nearer nodes help first.
+	// delay is how long the consumers here must have been able to take messages before this node
+	// subscribes. It is longer for a distant node, so that nearer nodes help first.
 	delay time.Duration
 
 	// helpFlag has the source node's flags. For waiting, any room here will do; queueing needs a free

@@ -187,8 +187,9 @@ func (r *Relay) session(node string, upstreamID uint64, subscriptions []uint64, 
 	return s
 }
 
-// closeStreamsOfDead closes the streams of nodes that the mesh has given up. A machine that loses power sends no reset, and TCP takes
-// minutes to notice. A node gets two checks, because a new one may open its stream before it is known here.
+// closeStreamsOfDead closes the streams of nodes that were no live peers at two calls in a row. A
+// machine that loses power sends no reset, and TCP takes minutes to notice. One miss is not enough,
+// because a new node may open its stream before it is known here.
 func (r *Relay) closeStreamsOfDead() {
 	r.downstreamMu.Lock()
 	defer r.downstreamMu.Unlock()
@@ -226,7 +227,9 @@ func (s *session) abandon() {
 	}
 }
 
-// streamLost ends the session unless the node comes back. It leaves ephemeral channels at once, as a consumer does whose connection breaks.
+// streamLost handles a broken stream. The other node gets no more messages, and its session ends
+// unless it reconnects within sessionLife. It leaves ephemeral channels at once, as a consumer does
+// whose connection breaks.
 func (s *session) streamLost(stream *stream) {
 	ephemeral, others := s.detach(stream)
 	for _, rc := range ephemeral {
@@ -422,7 +425,9 @@ type remoteConsumer struct {
 
 	channel      *queue.Channel
 	subscription *queue.Subscription
-	outlet       *outlet
+
+	// outlet offers the channel's waiting messages to other nodes. All their subscriptions share it.
+	outlet *outlet
 
 	// processes is the version of the list of local consumers' processes that the node was last sent.
 	// A new stream resets it to 0.
@@ -434,7 +439,8 @@ type remoteConsumer struct {
 	// pulled is how many messages the node's pending pull asks for, or 0 if none is pending.
 	pulled int
 
-	// since is when that pull arrived. diskWait counts from then.
+	// since is when the other node's pending request for messages arrived. The wait for messages from
+	// disk (diskWait) counts from then.
 	since time.Time
 
 	// batch is the buffer that take reuses.
@@ -490,7 +496,9 @@ func (rc *remoteConsumer) leave() {
 	time.AfterFunc(sessionLife, func() { rc.session.forget(rc) })
 }
 
-// reset cancels the pull and the offer of a stream that broke.
+// reset prepares the subscription for a new stream. It forgets the node's pending request for
+// messages, and what the node was told of waiting messages and local worker processes, so that both
+// are sent again.
 func (rc *remoteConsumer) reset() {
 	rc.mu.Lock()
 	rc.pulled = 0
@@ -572,7 +580,8 @@ func (rc *remoteConsumer) sendBatch(batch []message.Message, more bool, how send
 	})
 }
 
-// take returns up to rc.pulled messages, as many as are available and fit into a frame.
+// take takes up to rc.pulled messages from the channel for the other node, and stops once their
+// bodies reach pullBytes. The next call reuses the slice. rc.mu is held.
 func (rc *remoteConsumer) take() []message.Message {
 	rc.batch = slices.Grow(rc.batch, rc.pulled) // keeps its whole capacity, since the next pull may be larger
 	batch := rc.batch[:0:rc.pulled]

@@ -72,7 +72,7 @@ func recycle(memory *[]byte) {
 	}
 }
 
-// appendLoad encodes a load.
+// appendLoad encodes how busy a channel's consumers are, for the node from which they get messages.
 func appendLoad(b []byte, l queue.Load) []byte {
 	healthy := 0
 	if l.Healthy {

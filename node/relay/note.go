@@ -115,7 +115,8 @@ func changedFlags(before, after map[string]Note) (hashes map[uint32]bool, all bo
 	return hashes, len(before) != len(after)
 }
 
-// addDifferences adds to hashes each channel of this announcement that has other flags in the other announcement.
+// addDifferences adds to hashes the hash of each channel that n lists and whose flags differ in
+// other.
 func (n Note) addDifferences(other Note, hashes map[uint32]bool) {
 	for i := range len(n.Text) / entrySize {
 		hash, mine := n.entry(i)

@@ -14,8 +14,8 @@ import (
 type outlet struct {
 	channel *queue.Channel
 
-	// unoffered counts the consumers that have no offer. It and the other atomic fields spare
-	// Unserved the lock, which a channel's callback must not take.
+	// unoffered counts the subscribed nodes that have not been told that messages wait. It and the
+	// other atomic fields spare Unserved the lock, which a channel's callback must not take.
 	unoffered atomic.Int64
 
 	// asked is set if offers were requested since run last looked.
@@ -27,11 +27,12 @@ type outlet struct {
 	// repeating is set while a call of repeat is scheduled.
 	repeating atomic.Bool
 
-	// repeater is the timer for that call.
+	// repeater is the timer that calls repeat, which tells other nodes how old the backlog is by now.
 	repeater *time.Timer
 
-	// minRepeat is the shortest interval of repeats, in nanoseconds: half the channel's lead at the
-	// last one.
+	// minRepeat is the shortest interval between repeated offers, in nanoseconds. Each repeat sets it
+	// to half the channel's queue.Lead, the margin by which a backlog must be older than another
+	// node's own to share that node's consumers.
 	minRepeat atomic.Int64
 
 	// caughtUp is set if a pull has emptied the channel since needOfHelp last looked, so the
@@ -45,8 +46,9 @@ type outlet struct {
 	// held as well.
 	consumers []*remoteConsumer
 
-	// wasNeedy is set if the backlog was old enough for turns at the last repeat. One more offer then
-	// tells the nodes when that has ended.
+	// wasNeedy is set if, at the last repeated offer, the backlog was old enough to compete with
+	// other nodes' own messages for their consumers. One more offer then tells the nodes when that
+	// has ended.
 	wasNeedy bool
 
 	// isSlowed is set if the next repeat is further away than minRepeat, so that clearOffer must
@@ -65,8 +67,9 @@ const (
 	maxRepeat = 5 * time.Second
 )
 
-// needOfHelp returns the flag that a channel of a wide topic deserves since the last call, and how
-// many nodes have subscribed to it.
+// needOfHelp returns the flag with which a channel should ask more nodes to subscribe, and how many
+// have subscribed. The flag is waiting if messages find no consumer and no pull has emptied the
+// channel since the last call, queueing if they queue up at consumers, and otherwise 0.
 func (r *Relay) needOfHelp(c *queue.Channel) (_ channelFlags, subscribers int) {
 	r.downstreamMu.Lock()
 	o := r.outlets[c]
@@ -147,7 +150,8 @@ func (o *outlet) Unserved() {
 
 func (o *outlet) repeatSoon() { o.repeater.Reset(time.Duration(o.minRepeat.Load())) }
 
-// offerSoon has run make offers in the background, unless every node has one. It never blocks.
+// offerSoon starts a goroutine, unless one runs, that tells subscribed nodes of waiting messages.
+// It does nothing if all have been told, and never blocks.
 func (o *outlet) offerSoon() {
 	if o.unoffered.Load() == 0 || o.asked.Swap(true) {
 		return
@@ -210,7 +214,8 @@ func (o *outlet) offerTo(rc *remoteConsumer) {
 	}
 }
 
-// send sends a node an offer, and reports whether it has a stream. o.mu is held.
+// send offers a node the channel's messages, and reports whether there is a stream to that node.
+// need says how long the backlog has waited. o.mu is held.
 func (o *outlet) send(rc *remoteConsumer, need time.Duration) bool {
 	rc.nameProcesses()
 	sent := rc.session.send((*stream).send, frameOffer, func(b []byte) []byte {
@@ -223,8 +228,9 @@ func (o *outlet) send(rc *remoteConsumer, need time.Duration) bool {
 	return sent
 }
 
-// repeat tells the nodes with an offer how long the backlog has waited by now, so that they can give it turns. It schedules itself for as
-// long as there is one.
+// repeat tells the nodes with an offer how long an old backlog has waited by now, so that they can
+// share their consumers between it and their own messages. It schedules itself again for as long as
+// the backlog lasts.
 func (o *outlet) repeat() {
 	o.repeating.Store(false) // before it looks, so that a backlog that begins meanwhile starts it again
 	need := o.channel.Need()

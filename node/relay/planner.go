@@ -24,10 +24,12 @@ type planner struct {
 	// due has the topics and channels that the next update visits.
 	due dirty.Set
 
-	// topics has only those that have local consumers or are wide, so that all others cost nothing.
+	// topics has a plan for each topic that has local consumers, or is on so many nodes that its
+	// channels are announced (isWide). All other topics cost nothing.
 	topics map[string]*topicPlan
 
-	// pending has the channels whose choice can change by time alone, and so is polled.
+	// pending has the channels for which time alone can change from which nodes they pull, so that
+	// they must be polled.
 	pending map[*channelPlan]bool
 
 	// peers is the last result of Options.Peers: the distance to each other node that relays.
@@ -36,7 +38,8 @@ type planner struct {
 	// notes is the last result of Board.Notes. It is nil while no wide topic needs them.
 	notes map[string]Note
 
-	// needHelp has the hashes of the channels for which one of those notes asks for help.
+	// needHelp has the name hashes of the channels for which some node announces that it needs more
+	// consumers.
 	needHelp map[uint32]bool
 
 	// version is the Board.Version at which the notes were read.
@@ -47,7 +50,8 @@ type topicPlan struct {
 	// nodes lists the other nodes that have the topic and relay it, sorted.
 	nodes []string
 
-	// channels has those with local consumers or, if the topic is wide, all.
+	// channels has a plan for each channel with local consumers, by name. If the topic is on many
+	// nodes (isWide), it has all channels, because all are announced.
 	channels map[string]*channelPlan
 }
 
@@ -58,7 +62,10 @@ type channelPlan struct {
 	// channel tells a channel that was deleted and created again from the one that is subscribed.
 	channel *queue.Channel
 
+	// source pulls other nodes' messages for the channel. It is nil without local consumers.
 	source *source
+
+	// choice decides at which nodes the channel subscribes. It is nil without local consumers.
 	choice *choice
 
 	// nodes lists the source nodes at which the channel is subscribed, sorted.
@@ -263,7 +270,8 @@ func (p *planner) subscribe(c *channelPlan, nodes ring, consumers queue.LocalCon
 	}
 }
 
-// ringOf returns the source nodes of a topic with their notes, which only a wide topic needs.
+// ringOf returns the other nodes with a topic, from which a channel chooses where to subscribe. If
+// they are too many to subscribe at each, the result includes what they announce.
 func (p *planner) ringOf(nodes []string) ring {
 	if !isWide(nodes) {
 		return narrowRing(nodes)
@@ -281,7 +289,8 @@ func (p *planner) unsubscribe(c *channelPlan) {
 	delete(p.pending, c)
 }
 
-// leaveAllBut ends the subscriptions of a channel at the source nodes that are not in a sorted list.
+// leaveAllBut ends a channel's subscriptions at the nodes that are not in chosen, which is sorted,
+// and stores chosen in c.nodes. It makes no new subscriptions.
 func (p *planner) leaveAllBut(c *channelPlan, chosen []string) {
 	for _, node := range c.nodes {
 		_, stays := slices.BinarySearch(chosen, node)

@@ -92,8 +92,11 @@ type Options struct {
 
 	// Changed receives when the results of Owners, Peers or Allowed may have changed. Nil is never.
 	Changed <-chan struct{}
-	// Changes returns which of them have, since its last call. With nil, each signal stands for all.
+
+	// Changes returns which results of Owners, Peers and Allowed may have changed since its last
+	// call. With nil, each signal on Changed stands for all of them.
 	Changes func() Changes
+
 	// Forgotten reports whether a node is gone for good, so that its counters can go too. Nil is never.
 	Forgotten func(node string) bool
 
@@ -160,14 +163,16 @@ type Relay struct {
 	// the lock.
 	upstreams map[string]*upstream
 
-	// sources has one for each channel with consumers, and keeps it while it holds relayed messages.
+	// sources has, for each channel with consumers, the source that pulls other nodes' messages for
+	// it. A source outlasts the consumers while the channel holds relayed messages.
 	sources map[channelName]*source
 
 	// refused has the channels whose subscription a source node has ended, and that are to subscribe
 	// again.
 	refused dirty.Set
 
-	// retry wakes Run for those, refusedDelay after each refusal.
+	// retry wakes Run refusedDelay after another node has refused or ended a subscription, so that
+	// the channels in refused subscribe again.
 	retry chan struct{}
 
 	// downstreamMu guards the side that gives messages: sessions and outlets.
@@ -307,7 +312,8 @@ func (r *Relay) takeRefused() dirty.Set {
 	return r.refused.Take()
 }
 
-// check ends the sources and upstreams that nobody needs.
+// check drops the idle sources of channels without consumers. It also closes the connection to each
+// node from which no channel wants messages, unless that node is still owed answers.
 func (r *Relay) check() {
 	r.mu.Lock()
 	defer r.mu.Unlock()

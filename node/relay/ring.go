@@ -9,11 +9,11 @@ import (
 // first. All channels of the topic share it, so that a channel visits only the source nodes that
 // concern it.
 type ring struct {
-	// nodes has their ids, sorted.
+	// nodes has the ids of the other nodes with the topic, sorted.
 	nodes []string
 
-	// withoutNote lists those at which every node with consumers subscribes: all of a narrow topic,
-	// and otherwise those without a valid note.
+	// withoutNote lists the nodes at which every node with consumers subscribes: all if the topic is
+	// on few nodes, and otherwise those without a valid announcement.
 	withoutNote []string
 
 	notes map[string]Note // nil unless the topic is wide
@@ -121,7 +121,8 @@ func (n Note) areas() [distances]area {
 	return [...]area{{2, n.Region, n.Zone}, {1, n.Region, ""}, {}}
 }
 
-// distanceTo returns the index of the smallest area that two nodes share.
+// distanceTo returns 0 if two nodes are in the same zone, 1 if they share only the region, and
+// otherwise 2. That is the index in areas of the smallest area that they share.
 func (n Note) distanceTo(other Note) int {
 	switch {
 	case n.Region != other.Region:

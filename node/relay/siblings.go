@@ -47,7 +47,9 @@ func readProgress(r *message.Reader) queue.Progress {
 	return queue.Progress{Process: queue.Process(r.Uint()), Took: time.Duration(min(r.Uint(), uint64(maxTook)))}
 }
 
-// nameProcesses tells the node which processes consume here, unless it knows. An offer follows. outlet.mu is held.
+// nameProcesses sends the other node the worker processes that consume the channel here, if the
+// list has changed, so that it can recognize workers that are connected to both nodes. The offer
+// that follows flushes the frame. outlet.mu is held.
 func (rc *remoteConsumer) nameProcesses() {
 	known := rc.processes.Load()
 	all, version := queue.TwinsOf(rc.channel).Processes(known)
@@ -59,16 +61,20 @@ func (rc *remoteConsumer) nameProcesses() {
 // A channel finds this method by type assertion, with an interface that it does not export.
 var _ interface{ Progressed(queue.Progress) } = (*outlet)(nil)
 
-// Progressed is called by the channel when a consumer here has made progress.
+// Progressed tells all subscribed nodes, in the background, of a local worker's progress, such as
+// an answer or a TOUCH. They can then restart the timeouts of messages that wait in that worker.
 func (o *outlet) Progressed(p queue.Progress) { go o.spread(p, nil) }
 
-// progressed takes the progress of one of the node's consumers with a message of this node.
+// progressed handles another node's report of a worker's progress with a message of this node, such
+// as an answer or a TOUCH. It tells the local channel and the other subscribed nodes, which can
+// then restart the timeouts of messages that wait in that worker.
 func (rc *remoteConsumer) progressed(p queue.Progress) {
 	queue.TwinsOf(rc.channel).NoteProgress(p)
 	rc.outlet.spread(p, rc)
 }
 
-// spread passes progress to all subscribed nodes but the one that it is from.
+// spread reports a worker's progress, such as an answer or a TOUCH, to all subscribed nodes except
+// from, which is nil for a local worker.
 func (o *outlet) spread(p queue.Progress, from *remoteConsumer) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -79,7 +85,8 @@ func (o *outlet) spread(p queue.Progress, from *remoteConsumer) {
 	}
 }
 
-// Progressed tells the source node of a message of a consumer's progress with it. It implements
+// Progressed reports a local worker's progress with a relayed message, such as an answer or a
+// TOUCH, to the node that the message came from. tag is the message's RelayTag. It implements
 // queue.ProgressWatcher.
 func (s *source) Progressed(tag uint32, p queue.Progress) {
 	s.mu.Lock()
@@ -88,7 +95,8 @@ func (s *source) Progressed(tag uint32, p queue.Progress) {
 	group.from.sendProgress(group.number, p)
 }
 
-// sendProgress sends progress, if there is a stream.
+// sendProgress reports a worker's progress, such as an answer or a TOUCH, to the source node, for
+// the subscription with this number. Without a stream the report is dropped.
 func (u *upstream) sendProgress(number uint64, p queue.Progress) {
 	u.mu.Lock()
 	defer u.mu.Unlock()

@@ -41,10 +41,12 @@ type source struct {
 	// is idle.
 	inlet *queue.Inlet
 
-	// lead is by how much another node's backlog must be older to get turns, as of the last rank.
+	// lead is by how much another node's backlog must be older than the local one to share the local
+	// consumers with it. rank refreshes it.
 	lead queue.Lead
 
-	// hasTurns is what the inlet was last told with GiveTurns: that some source node is urgent.
+	// hasTurns is set if some other node's backlog is so old that its messages take turns with the
+	// local ones. It is what the inlet was last told with GiveTurns.
 	hasTurns bool
 
 	// retired is set once the relay has dropped this source. It must not attach again, as the channel
@@ -66,7 +68,7 @@ type source struct {
 	// pulling is the node whose answer to a pull is awaited, or nil. Only one is asked at a time.
 	pulling *upstream
 
-	// pulledAt is when that pull was sent.
+	// pulledAt is when the latest request for messages was sent. pullTimeout counts from then.
 	pulledAt time.Time
 
 	// overdue lists the nodes that have not answered a pull within pullTimeout. They get no other
@@ -87,7 +89,7 @@ type source struct {
 	// detaching is set while a call of detach is scheduled.
 	detaching bool
 
-	// watching is set while a call of checkPull is scheduled.
+	// watching is set while the timer runs that checks whether a pull has timed out; see checkPull.
 	watching bool
 
 	// pullDelayed is set while a pull waits for pullDelay.
@@ -145,7 +147,8 @@ func (s *source) isPulling(node *upstream) bool {
 	return s.pulling == node || slices.Contains(s.overdue, node)
 }
 
-// nextSourceNode returns the node to pull from, or nil. A channel without room of its own only wants messages whose turn it is. s.mu is held.
+// nextSourceNode returns the node to pull from, or nil. If the local consumers have no spare room,
+// only a node counts whose backlog is old enough to take turns with the local one. s.mu is held.
 func (s *source) nextSourceNode() *sourceNode { return s.sourceNodes.next(s.load.Room == 0, s.overdue) }
 
 // pull asks for messages. While quick consumers hold more messages than they have room left, it waits a moment: one large batch costs a fraction
@@ -239,8 +242,8 @@ func (s *source) offer(o offer, need time.Duration) {
 	s.pull()
 }
 
-// rank decides which source nodes get turns beside the channel's own backlog, and tells the channel
-// whether any does. s.attaching is held.
+// rank decides which other nodes' backlogs are so old that their messages take turns with the
+// channel's own, and tells the channel whether any is. s.attaching is held.
 func (s *source) rank() {
 	waited := s.inlet.Waited()
 	s.lead = s.inlet.Lead()
@@ -280,7 +283,8 @@ func (s *source) receive(o offer, batch []message.Message, memory *[]byte, more 
 	s.afterPull(from, func() { s.sourceNodes.received(from, len(batch), more) })
 }
 
-// afterPull applies a change of the source nodes, ranks them again, and ends the pull from a node.
+// afterPull handles a node's answer to a pull, or the loss of that node. It calls change with s.mu
+// held to update s.sourceNodes, decides again whose backlogs are urgent, and starts the next pull.
 func (s *source) afterPull(node *upstream, change func()) {
 	s.attaching.Lock()
 	defer s.attaching.Unlock()
@@ -405,7 +409,9 @@ func (s *source) retire() bool {
 	return s.retired
 }
 
-// detachLater disconnects the source if nothing is relayed in a while. s.mu is held.
+// detachLater schedules the source's disconnection from its channel after idleDelay, if nothing is
+// being relayed. If no message is unanswered, it first forgets the nodes that have none to offer
+// and know that the consumers here are idle. s.mu is held.
 func (s *source) detachLater() {
 	if s.unanswered == 0 { // a consumer that is free while it holds messages has more room after it has answered them
 		s.sourceNodes.forgetInformed()

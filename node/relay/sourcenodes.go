@@ -22,8 +22,8 @@ type sourceNode struct {
 	// queue.Channel.Need.
 	need time.Duration
 
-	// urgent is set by rank if that backlog has waited so much longer that its messages take turns
-	// with those of this node and of nearer ones.
+	// urgent is set by rank if the node's backlog has waited so much longer than those of this node
+	// and of nearer ones that its messages take turns with theirs.
 	urgent bool
 
 	// told is the load of this node as the source node believes it: the last one sent, with the
@@ -44,7 +44,8 @@ func (all *sourceNodes) remove(node *upstream) {
 	*all = slices.DeleteFunc(*all, func(l sourceNode) bool { return l.from == node })
 }
 
-// add records an offer. A source node repeats one to update its need.
+// add records that a node offers messages. need says how long its backlog has waited, and a node
+// repeats its offer to update that.
 func (all *sourceNodes) add(o offer, need time.Duration) {
 	l := all.find(o.from)
 	if l == nil {
@@ -70,8 +71,9 @@ func (all *sourceNodes) received(node *upstream, messages int, more bool) {
 	*all = append(*all, l)
 }
 
-// next returns the source node to pull from, or nil: the first that is urgent or among the nearest.
-// It skips the overdue ones.
+// next returns the first node with messages that is urgent, because its backlog is much older, or
+// that is among the nearest. With onlyUrgent, nearness does not count. It skips the nodes in
+// overdue, which have not answered a pull in time, and returns nil if none is left.
 func (all sourceNodes) next(onlyUrgent bool, overdue []*upstream) *sourceNode {
 	canAsk := func(l *sourceNode) bool { return l.hasMessages && !slices.Contains(overdue, l.from) }
 	nearest := distances
@@ -93,8 +95,9 @@ func (all sourceNodes) anyNeedy(lead queue.Lead) bool {
 	return slices.ContainsFunc(all, func(l sourceNode) bool { return l.hasMessages && lead.Outranks(l.need, 0) })
 }
 
-// rank decides which source nodes are urgent, beside a backlog of this node that has waited for the
-// given time.
+// rank marks a node as urgent if its backlog is much older, as lead.Outranks judges, than both the
+// local backlog and those of all nearer nodes. waited is the age of the local backlog. Urgent nodes
+// are pulled from although nearer messages wait.
 func (all sourceNodes) rank(waited time.Duration, lead queue.Lead) {
 	for distance := range distances {
 		longest := waited
@@ -109,8 +112,10 @@ func (all sourceNodes) rank(waited time.Duration, lead queue.Lead) {
 	}
 }
 
-// tell sends the load to the source nodes whose idea of it would mislead them. A source node with
-// messages learns it from the next pull, so it is only told that none will come for now.
+// tell sends the local consumers' load to the nodes whose idea of it would mislead them. A node
+// without messages is told when the load has improved. One with messages learns the load from the
+// next pull, so it is told only while there is no room to pull. Nodes that owe the answer to a pull
+// are skipped.
 func (all *sourceNodes) tell(load queue.Load, isPulling func(*upstream) bool) {
 	for i := range *all {
 		l := &(*all)[i]
@@ -125,7 +130,8 @@ func (all *sourceNodes) tell(load queue.Load, isPulling func(*upstream) bool) {
 	}
 }
 
-// forgetInformed removes the source nodes that have no messages, and nothing more to learn.
+// forgetInformed removes the nodes that have no messages and already take the consumers here to be
+// idle, because they need no further report of the load.
 func (all *sourceNodes) forgetInformed() {
 	*all = slices.DeleteFunc(*all, func(l sourceNode) bool { return !l.hasMessages && l.told.IsIdle() })
 }

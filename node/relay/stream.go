@@ -64,7 +64,8 @@ func newStream(conn net.Conn, linger time.Duration) *stream {
 	return &stream{conn: conn, linger: linger, wake: make(chan struct{}, 1)}
 }
 
-// send sends a frame whose content write appends.
+// send queues a frame whose content write appends, and wakes writeLoop to flush it. It does not
+// wait for the network.
 func (s *stream) send(kind byte, write func([]byte) []byte) {
 	s.add(kind, write)
 	sleep.Signal(s.wake)
@@ -107,7 +108,8 @@ func (s *stream) writeLoop() {
 	}
 }
 
-// flush writes all frames and reports whether the stream is still open.
+// flush writes all queued frames, and returns false if close was called before. A failed write
+// closes the connection, which ends the reader, but does not change the result.
 func (s *stream) flush() bool {
 	s.writing.Lock()
 	defer s.writing.Unlock()

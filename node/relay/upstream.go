@@ -75,7 +75,8 @@ type upstream struct {
 	// repeats them.
 	answers []answerFrame
 
-	// failures wait to go with the next frame of answers.
+	// failures say which workers have failed relayed messages, and why. They wait here to be sent
+	// with the next frame of answers.
 	failures []failure
 
 	// answered is the number of the last frame of answers.
@@ -107,8 +108,8 @@ type subscription struct {
 	// consumers is the number of local consumers, as it is reported to the source node.
 	consumers int
 
-	// processes lists those of the source node's own consumers, by which the channel finds their
-	// sibling connections here. Only receive uses it.
+	// processes lists the worker processes that consume the channel at the source node, so that the
+	// local channel can recognize workers that are connected to both nodes. Only receive uses it.
 	processes []queue.Process
 }
 
@@ -206,7 +207,8 @@ func (sub *subscription) send(s *stream, number uint64) {
 	sub.sendConsumers(s, number)
 }
 
-// sendConsumers reports all consumers as free, which the source node's next offer corrects.
+// sendConsumers tells the source node how many consumers the channel has here, and reports them all
+// as free. If they are not, the reply to that node's next offer has the true load.
 func (sub *subscription) sendConsumers(s *stream, number uint64) {
 	sendLoad(s, number, queue.Load{Room: pullMessages, Consumers: sub.consumers, Free: sub.consumers, Ahead: 1})
 }
@@ -219,7 +221,8 @@ func (f *answerFrame) append(b []byte) []byte {
 	return appendAnswers(binary.AppendUvarint(binary.AppendUvarint(b, f.number), f.channel), f.answers)
 }
 
-// addFailures queues the frames that must precede f.
+// addFailures queues the frames that say who has failed messages and why. They must precede the
+// answers in f, which end those deliveries.
 func (f *answerFrame) addFailures(s *stream) {
 	for i := range f.failures {
 		s.add(frameFailure, f.failures[i].append)
@@ -367,7 +370,8 @@ func returned(batch []message.Message) []queue.Answer {
 	return answers
 }
 
-// pull asks for messages. It reports whether there is a stream.
+// pull asks the source node for up to n messages of the subscription with this number, and tells it
+// the consumers' load. It returns false, and sends nothing, if there is no stream.
 func (u *upstream) pull(number uint64, n int, load queue.Load) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
