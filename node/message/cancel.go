@@ -1,6 +1,7 @@
 package message
 
-// Cancellation is the answer to a cancel. Of several channels, the highest counts. It travels as its number.
+// Cancellation is the result of cancelling a message. If the results of a topic's channels differ,
+// the highest value counts. Nodes exchange it as a number, so the values must not change.
 type Cancellation uint8
 
 const (

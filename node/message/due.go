@@ -37,13 +37,17 @@ func (m *Message) TimeLeft(now int64) int64 {
 	return m.roundLike(m.Due, m.Due-now)
 }
 
-// SetTimeLeft sets Due from a positive result of TimeLeft. Attempts must be set before.
+// SetTimeLeft sets Due to left nanoseconds after now, where left is a positive result of TimeLeft
+// on another node. Attempts must be set before, because only a delivered message keeps the mark
+// that tells a delay from a delivery's timeout.
 func (m *Message) SetTimeLeft(left, now int64) { m.Due = m.roundLike(left, now+left) }
 
 // MaxAhead is how far in the future a timestamp may be, to allow for clock skew between nodes.
 const MaxAhead = int64(time.Minute)
 
-// DueAhead returns by how much the Due of a message is too late, because the clock of its timestamp was ahead of this one.
+// DueAhead returns by how many nanoseconds a deferred message's Due is too late, because the clock
+// that stamped it was ahead of this one. It returns 0 unless the timestamp is more than MaxAhead
+// after now.
 func (m *Message) DueAhead(now int64) int64 {
 	if ahead := m.Timestamp - now; ahead > MaxAhead && m.Due > m.Timestamp {
 		return ahead

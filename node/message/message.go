@@ -39,7 +39,8 @@ type Message struct {
 	// ends.
 	Origin Origin
 
-	// Source is the storage that RelayTag, BodySize and Repeat share. Use those instead.
+	// Source holds one of three values, to keep Message small: a relayed message's tag, the size of a
+	// dropped body, or the result of dedupe. Use RelayTag, BodySize and Repeat to read them.
 	Source uint32
 }
 

@@ -1,7 +1,8 @@
 package message
 
-// Repeat says whether dedupe has left a published message out. A publish that succeeds leaves it in each message of its batch, so the
-// result needs no way of its own through the layers, and costs nothing on other topics. It travels as its number.
+// Repeat says whether dedupe has left a published message out as a duplicate. A successful publish
+// stores it in each message of the caller's batch, so no layer needs a further result. It is sent
+// as a number, so the values must not change.
 type Repeat uint8
 
 const (
@@ -27,7 +28,8 @@ func Repeats(batch []Message) string {
 	return string(digits)
 }
 
-// SetRepeats is the reverse of Repeats.
+// SetRepeats marks the messages of a batch that dedupe has left out as duplicates. digits is a
+// result of Repeats, with one digit for each message.
 func SetRepeats(batch []Message, digits string) {
 	for i := range min(len(batch), len(digits)) {
 		batch[i].SetRepeat(min(Repeat(digits[i]-'0'), OtherBody))

@@ -58,12 +58,14 @@ func (s ClockState) ReachedByAll(timestamp int64) bool {
 	return !slices.ContainsFunc(s.Doubts, func(skew Skew) bool { return s.Now-int64(skew.Lead) < timestamp })
 }
 
-// Earliest returns the lowest timestamp whose Age may be within a limit.
+// Earliest returns the timestamp before which every message is older than limit, even by the
+// slowest clock that may have stamped it.
 func (s ClockState) Earliest(limit time.Duration) int64 {
 	return s.Now - int64(limit) - int64(largestLead(s.Doubts, limit))
 }
 
-// skews is the part of a Clock that judges ages.
+// skews is the part of a Clock that remembers its offsets from other clocks, so that a wrong clock
+// does not expire messages early.
 type skews struct {
 	// unchecked is set while the clock has yet to be compared with other nodes'. Nothing expires
 	// meanwhile.
@@ -75,7 +77,8 @@ type skews struct {
 	// read is when catchUp last ran. Its monotonic reading reveals a jump of the wall clock since.
 	read time.Time
 
-	// state is the clock's state as of that time.
+	// state has the clock's reading, its offsets from other clocks and its unconfirmed downtimes, as
+	// of the last call of catchUp.
 	state ClockState
 }
 

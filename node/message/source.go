@@ -10,7 +10,7 @@ package message
 // RelayTag returns the number by which a relay finds the source node of a message FromRelay.
 func (m *Message) RelayTag() uint32 { return m.Source }
 
-// SetRelayTag sets what RelayTag returns.
+// SetRelayTag stores the number by which a relay finds the node that the message came from.
 func (m *Message) SetRelayTag(tag uint32) { m.Source = tag }
 
 // DropBody frees the body of a durable message, which its journal still has, and remembers its size.
@@ -33,5 +33,5 @@ func (m *Message) BodySize() int {
 // Repeat returns whether dedupe has left out a message that a client has published.
 func (m *Message) Repeat() Repeat { return Repeat(m.Source) }
 
-// SetRepeat sets what Repeat returns.
+// SetRepeat records in a publisher's message whether dedupe has left it out as a duplicate.
 func (m *Message) SetRepeat(r Repeat) { m.Source = uint32(r) }
