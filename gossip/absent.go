@@ -36,7 +36,8 @@ type lastRun struct {
 	confirmed bool
 }
 
-// merge combines two reports of how a member stopped. The one about a later start wins, and equal ones add up.
+// merge combines two reports of how a member stopped. The report about the later start wins. If both
+// are about the same start, the result has every flag that either has.
 func (a lastRun) merge(b lastRun) lastRun {
 	switch {
 	case b.generation < a.generation:
@@ -57,8 +58,9 @@ func (n *node) Expect(id string, since time.Time) {
 	}
 }
 
-// SetLastRun records what the registry says about a missing member: its generation, whether it stopped cleanly, and
-// whether it then held nothing. A member that left empty is not looked for, and is forgotten after ten minutes.
+// SetLastRun records what the registry says about a missing member: its generation, whether it
+// stopped cleanly, and whether it then held nothing. A member that left empty is forgotten after ten
+// minutes, and a node that has other peers does not look for it.
 func (n *node) SetLastRun(id string, generation uint64, left, empty bool) {
 	n.table.setLastRun(id, lastRun{generation: generation, left: left, empty: empty, confirmed: true})
 }
@@ -119,6 +121,8 @@ func (t *table) setLastRun(id string, run lastRun) {
 	t.noteChange()
 }
 
+// missing returns when each absent member went away, by id. The map is cached until the next change,
+// so callers must not modify it.
 func (t *table) missing() map[string]time.Time {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -133,9 +137,10 @@ func (t *table) missing() map[string]time.Time {
 	return t.absentSince
 }
 
-// expireAbsent returns the absent members that the mesh should now forget: those away for too long, and those whose
-// name a live node has taken, as after a restart with a new disk. It scans only after a change, or when an expiry is
-// due. t.mu is held.
+// expireAbsent returns the absent members that the mesh should now forget: those away for too long,
+// and those whose name a live node has taken, as after a restart with a new disk. Members that only
+// this node needs to forget are removed instead of returned. It scans only after a change, or when
+// an expiry is due. t.mu is held.
 func (t *table) expireAbsent(now time.Time) (gone []departure) {
 	if now.Before(t.nextExpiry) || len(t.live) == len(t.sorted) {
 		return nil

@@ -31,7 +31,8 @@ type arrival struct {
 	// resolved is set while every seed has an address.
 	resolved atomic.Bool
 
-	// isSeed is set if this node is among its own seeds, and found no other node when it started.
+	// isSeed is set if this node is among its own seeds, and found no other node when it started. It
+	// may then join an established mesh that contacts it, which a new node otherwise refuses.
 	isSeed atomic.Bool
 
 	// invited is the final id of a mesh that this node has itself dialled, and so may join, or 0.
@@ -41,8 +42,9 @@ type arrival struct {
 	// otherwise.
 	joinErr atomic.Pointer[error]
 
-	// ranAlone is set if Config.Imposes already failed when Run began, so that the cause dates from
-	// an earlier run. It does not change afterwards.
+	// ranAlone is set if this node started with something from an earlier run that could harm another
+	// mesh, such as a policy (Config.Imposes). Its first join is then checked more strictly. Run sets
+	// it once.
 	ranAlone bool
 
 	mu sync.Mutex

@@ -78,7 +78,9 @@ type part struct {
 	body []byte
 }
 
-// callInParts sends a request and calls each for every part of the answer, in order. parts is the number of parts it buffers.
+// callInParts sends a request and calls each for every part of the answer, in order. parts is the
+// number of parts that it buffers; an overflow closes the link. If the call ends before its last
+// part, the peer is asked to cancel the handler.
 func (l *link) callInParts(ctx context.Context, kind string, body []byte, parts int, each func([]byte) error) error {
 	if len(body) > maxBody {
 		return ErrTooLarge
@@ -114,6 +116,8 @@ func (l *link) callInParts(ctx context.Context, kind string, body []byte, parts 
 	}
 }
 
+// queueFor returns the send queue for a frame of this size. Large frames have a queue of their own,
+// so that they do not hold up pings.
 func (l *link) queueFor(frame []byte) chan []byte {
 	if len(frame) > smallFrame {
 		return l.bulk

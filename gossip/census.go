@@ -39,7 +39,8 @@ type target struct {
 
 // census sorts the members by what the joiner does about them. It is taken after a change, so that a round need not visit them.
 type census struct {
-	// version is table.version at takenAt.
+	// version is the member table's change counter when this census was taken. A different value in
+	// the table makes update take the census again.
 	version uint64
 
 	takenAt time.Time
@@ -54,12 +55,13 @@ type census struct {
 	// unlisted holds the live members that memberlist has yet to learn of.
 	unlisted []target
 
-	// recent and old hold the missing members. One is old after recentlyMissing, or if it stopped
-	// cleanly.
+	// recent and old hold the missing members to look for, the recent ones often and the old ones
+	// rarely. A member is old after recentlyMissing, or if it stopped cleanly.
 	recent []target
 	old    []target
 
-	// missedRestarts holds the recent values of record.missedRestartAt.
+	// missedRestarts holds the recent times at which the gossiped state showed a restart of an absent
+	// member that memberlist had not announced. The joiner then asks a live member for its list.
 	missedRestarts []time.Time
 
 	// complete is set if each member with a known address is alive and listed, or has said goodbye.

@@ -110,8 +110,9 @@ type Config struct {
 	Imposes func() error
 	InUse   func() bool
 
-	// PolicyDigest stands for the policies of this node's mesh, or is 0. Fits reports whether this node harms no mesh
-	// with that digest, whatever Imposes says. Both are optional.
+	// PolicyDigest returns a hash of the policies of this node's mesh, or 0, which peers get in the
+	// handshake. Fits reports whether this node would do no harm to a mesh with that hash, and so may
+	// join it even if Imposes fails. Both are optional.
 	PolicyDigest func() uint64
 	Fits         func(digest uint64) bool
 
@@ -190,7 +191,7 @@ type profile struct {
 	// suspicion is memberlist's SuspicionMult, which scales a suspect's time to refute its death.
 	suspicion int
 
-	// spread is the pause between two rounds of spreadLoop.
+	// spread is the pause between two rounds of the extra pings that spread a membership change.
 	spread time.Duration
 
 	// pushPull is the interval at which memberlist exchanges its whole list with one member.

@@ -11,7 +11,9 @@ import (
 	"time"
 )
 
-// acceptLink runs the handshake in its own goroutine, so that a silent peer does not block other connections.
+// acceptLink takes a connection to the link port, and runs its handshake in a new goroutine, so that
+// a silent peer does not block others. It closes the connection if this node is not in the mesh at
+// present, or if too many handshakes are running.
 func (k *linker) acceptLink(conn net.Conn) {
 	membership := k.membership.Load()
 	if membership == nil {
@@ -58,7 +60,9 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 
 var errTakesNoLinks = errors.New("it takes no links")
 
-// dialMember connects to a member by its id, so another node that has its address now refuses the hello.
+// dialMember connects to a member's link port and runs the handshake, for a link or for a stream of
+// the given purpose. The hello names the member's id, so another node at that address refuses it.
+// The outcome is recorded for FailingLinks.
 func (k *linker) dialMember(ctx context.Context, membership *membership, to Member, purpose string) (net.Conn, handshakeResult, error) {
 	if to.LinkAddr == "" {
 		return nil, handshakeResult{}, errTakesNoLinks
@@ -68,7 +72,9 @@ func (k *linker) dialMember(ctx context.Context, membership *membership, to Memb
 	return conn, peer, err
 }
 
-// dialHandshake connects and runs the handshake. to is the id of the node that must answer, or anyNode.
+// dialHandshake connects and runs the handshake. to is the id of the node that must answer, or
+// anyNode. If the peer has this node's name or id, it returns a *rivalError, and the younger of the
+// two nodes leaves the mesh.
 func (k *linker) dialHandshake(ctx context.Context, membership *membership, address, to, purpose string) (net.Conn, handshakeResult, error) {
 	dctx, cancel := context.WithTimeout(ctx, k.profile.dial+k.delays.slack())
 	defer cancel()
@@ -102,8 +108,9 @@ func (k *linker) newHandshake(ms *membership, to, purpose string) handshake {
 	}}
 }
 
-// authenticate runs either side's steps on a new connection, and closes it if one fails. Only the dialler names a
-// recipient and a purpose.
+// authenticate runs TLS, if configured, and the handshake on a new connection, as its dialler or its
+// listener. It returns the connection to use from then on, and closes raw after an error. Only the
+// dialler names a recipient (to) and a purpose.
 func (k *linker) authenticate(ctx context.Context, ms *membership, raw net.Conn, dialler bool, to, purpose string) (net.Conn, handshakeResult, error) {
 	var peer handshakeResult
 	conn, err := k.wrapTLS(ctx, raw, dialler, purpose)

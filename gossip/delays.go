@@ -33,7 +33,8 @@ type delayTracker struct {
 	// goroutine.
 	wait time.Duration
 
-	// extra is by how many nanoseconds wait exceeds profile.probeTimeout. Any goroutine may read it.
+	// extra is the time in nanoseconds that is added to timeouts while answers are late: the amount by
+	// which wait exceeds profile.probeTimeout, or 0. Any goroutine may read it.
 	extra atomic.Int64
 }
 

@@ -65,7 +65,8 @@ type departureSync struct {
 	// is asked at a time.
 	mu sleep.Mutex
 
-	// hasFullList is set once a member has supplied that list.
+	// hasFullList is set once a peer has sent its whole list of departed members, with at least one
+	// forgotten member in it. Later peers are asked only about particular members.
 	hasFullList bool
 }
 

@@ -46,7 +46,8 @@ func (n *node) Forgotten(id string) bool {
 	return n.table.isForgotten(id)
 }
 
-// forget forgets a member and, unless it was already forgotten, passes that on.
+// forget marks a member as gone for good and, if that is news, tells this node's neighbours. from is
+// the link that brought the news, or nil; its peer is not told again.
 func (n *node) forget(d departure, from *link) {
 	was, news := n.table.forget(d)
 	if !news {
@@ -74,7 +75,7 @@ func (n *node) handleForget(l *link, payload []byte) error {
 
 // ownedState is a State that has a part for each member.
 type ownedState interface {
-	// Owners yields the id and the generation of each part in a digest.
+	// Owners yields the id and the generation of each member that has a part in a digest of the state.
 	Owners(digest []byte) iter.Seq2[string, uint64]
 }
 

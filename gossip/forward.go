@@ -33,7 +33,8 @@ func (n *node) queueForward(from *link, frame []byte) {
 	}
 }
 
-// hasUnlinked reports whether there are members that we have no link to, or that may have none to each other.
+// hasUnlinked reports whether news must be forwarded to reach all members: this node lacks a link to
+// a live member, or the mesh is too large to link every pair.
 func (n *node) hasUnlinked() bool {
 	return n.isLarge() || n.links.count() < n.table.countReachable()
 }

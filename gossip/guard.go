@@ -87,7 +87,7 @@ var errStreamRefused = errors.New("gossip stream refused")
 // unencrypted push/pull before memberlist does, because memberlist 0.6 panics on a member without its six version fields and trusts
 // any size in a header. This costs decoding the members twice, a few times a minute.
 type streamGuard struct {
-	// self is this node's id, which an envelope must name.
+	// self is this node's id. A stream that names another id as its recipient is refused.
 	self string
 
 	// plain is set if gossip is not encrypted, so that anybody may have written the stream.
@@ -160,8 +160,9 @@ func (g *streamGuard) open(conn io.Reader) (io.Reader, error) {
 	return io.MultiReader(&head, content), nil
 }
 
-// showsOtherCluster reports whether an accepted stream begins with another label, or a dialled one with
-// otherClusterAnswer. It consumes nothing, and leaves errors to the next read.
+// showsOtherCluster reports whether the peer has another cluster name. An accepted stream shows that
+// by its memberlist label, and a dialled one by the peer's refusal, otherClusterAnswer. It consumes
+// nothing, and leaves errors to the next read.
 func (g *streamGuard) showsOtherCluster(r *bufio.Reader) bool {
 	switch first, err := r.Peek(1); {
 	case err != nil:

@@ -61,10 +61,12 @@ type hello struct {
 	// fields below are sent.
 	counter uint64
 
-	// unused is set if the sender's mesh is still forming, and has no topic.
+	// unused is set if the sender's mesh is still forming, and has no topic. A node may then bring its
+	// own policies into that mesh.
 	unused bool
 
-	// policies is the sender's Config.PolicyDigest, or 0.
+	// policies is a hash of the policies of the sender's mesh (Config.PolicyDigest), or 0. A node that
+	// joins for the first time uses it to check that it would do no harm there.
 	policies uint64
 }
 
@@ -169,8 +171,9 @@ type handshake struct {
 	// admit may refuse a hello that has passed all other checks. It is optional.
 	admit func(hello) error
 
-	// policies completes mine for a link, over which a node may join. It may have to read thousands
-	// of policies, so a stream does without. It may be nil.
+	// policies returns the hash of this node's policies for its hello. It may have to read thousands
+	// of policies, so it is called only for a link, over which a node may join, and not for a stream.
+	// It may be nil.
 	policies func() uint64
 }
 
@@ -291,7 +294,8 @@ func (hs handshake) prove(side string, dialler, listener []byte) []byte {
 	return proof(hs.keys[0], side, dialler, listener)
 }
 
-// provenKey returns the key of the ring that shown was made with, or nil. While keys are rotated, members have different primaries.
+// provenKey returns the gossip key with which the peer made its proof, shown, or nil if no key fits.
+// It tries all keys, because members have different primary keys during a rotation.
 func (hs handshake) provenKey(side string, dialler, listener, shown []byte) []byte {
 	for _, key := range hs.keys {
 		if hmac.Equal(shown, proof(key, side, dialler, listener)) {

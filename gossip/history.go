@@ -14,8 +14,11 @@ import (
 type history interface {
 	// Counter returns the highest counter that this node has seen.
 	Counter() uint64
-	// CheckJoin returns an error if the state has a past that JoinMesh cannot keep away from the mesh of others.
+
+	// CheckJoin returns an error if the state holds earlier changes that would harm another mesh, such
+	// as deletes, and that JoinMesh cannot withdraw.
 	CheckJoin() error
+
 	// JoinMesh prepares the state for a mesh that has counted this far, and returns when that is on disk. A founder
 	// has been alone so far, and is joined by a newcomer.
 	JoinMesh(counter uint64, founder bool) error

@@ -61,10 +61,12 @@ type identity struct {
 	// changed wakes identityLoop, which saves and announces the id.
 	changed chan struct{}
 
-	// seedsAnswer is set while every seed answers, or is this node itself.
+	// seedsAnswer is set while every resolved seed address answers, or is this node's own.
+	// Mesh.Identity uses it to tell a mesh of one from a node that has failed to join.
 	seedsAnswer atomic.Bool
 
-	// seeksOthers is set while this node has seeds, and is not among them.
+	// seeksOthers is set while this node has seeds, and is not among them. Until it has a mesh id, it
+	// then proposes one that loses to its seeds', so that it joins them and not the reverse.
 	seeksOthers atomic.Bool
 
 	// candidate is the id that this node proposes while it has none. It never changes.
@@ -132,7 +134,8 @@ func (i *identity) proposal() meshID {
 // they have restarted while this node waited.
 const joinerBit = 1 << 55
 
-// newCandidate returns an id that rises with the time, so that a newcomer gives way to the nodes that were there first.
+// newCandidate returns the mesh id that a node proposes while it has none. The lower id wins, and
+// this one rises with the clock, so that a newcomer gives way to the nodes that were there first.
 // Its top bits are set, so that it also gives way to the random ids of earlier releases.
 func newCandidate() uint64 {
 	return 0xff<<56 | uint64(time.Now().UnixMilli())<<13 | rand.Uint64N(1<<13)

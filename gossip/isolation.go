@@ -50,7 +50,9 @@ func (r *record) aliveLately(now time.Time) bool {
 	return r.steady() || now.Sub(r.aliveAt) < silenceWindow
 }
 
-// wasStalled reports whether this process got no CPU time recently, so that it still has to read what arrived meanwhile.
+// wasStalled reports whether this process recently got no CPU time, so that silence may only mean
+// unread data. It detects a stall by an overdue sweep, and then extends t.stalledUntil. t.mu is
+// held.
 func (t *table) wasStalled(now time.Time) bool {
 	if !t.sweptAt.IsZero() && now.Sub(t.sweptAt) > t.silence {
 		t.stalledUntil = now.Add(t.silence)

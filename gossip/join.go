@@ -41,10 +41,12 @@ type joiner struct {
 	// lookedUp is when the last look-up of all seeds began.
 	lookedUp time.Time
 
-	// began is when the current membership began.
+	// began is when joinLoop started to look for the mesh. The quick retries of a lone node, and its
+	// wait before it goes on alone, count from then.
 	began time.Time
 
-	// pushPulledAt is when pickPushPullPeer last chose a member.
+	// pushPulledAt is when a live member was last picked for an extra exchange of member lists, to
+	// find a member whose restart this node has missed. It limits how often that happens.
 	pushPulledAt time.Time
 
 	census      census
@@ -119,8 +121,8 @@ func (j *joiner) retriesFast() bool {
 }
 
 // unmetSeeds returns the seed addresses that no live member has, and that are worth a join. It skips
-// those that lately answered without being a member's, such as a load balancer, unless this node has
-// lost its mesh. The company of sidecars does not count then: servers that return on empty disks
+// those that lately answered without being a member's, such as a load balancer, unless this node
+// reaches no member, or is a sidecar whose servers are all gone. Servers that return on empty disks
 // know nobody, and must be found before the id of their new mesh is final.
 func (j *joiner) unmetSeeds(seeds []netip.AddrPort) (unmet []target) {
 	lost := j.table.countReachable() == 0 || (j.cfg.Sidecar && j.census.permanentGone && !j.census.permanentAlive)
@@ -193,7 +195,7 @@ func (j *joiner) join(ms *membership, addr netip.AddrPort, id string) (answered 
 	return answered
 }
 
-// listedAt reports whether memberlist counts a node at that address as alive.
+// listedAt reports whether memberlist lists a member at addr that this node does not count as dead.
 func (j *joiner) listedAt(addr netip.AddrPort) (listed bool) {
 	j.table.each(func(r *record) { listed = listed || (r.shown.listed && r.status != Dead && r.shown.addr == addr) })
 	return listed

@@ -60,7 +60,7 @@ type link struct {
 	// peer.
 	deliberate atomic.Bool
 
-	// lastRead is when data last arrived.
+	// lastRead is when data last arrived, in nanoseconds since created.
 	lastRead atomic.Int64
 
 	// used and users keep a link from being closed as idle. They say when the last call from either
@@ -71,10 +71,12 @@ type link struct {
 	// rtt is the last measured round trip in nanoseconds, or 0.
 	rtt atomic.Int64
 
-	// pinged is when the first ping since the last pong was sent, or 0 if there is none.
+	// pinged is when the first ping since the last pong was sent, in nanoseconds since created. It is
+	// 0 if no ping is unanswered.
 	pinged atomic.Int64
 
-	// checkingSilence is set while confirmSilence runs for this link, so that no second one starts.
+	// checkingSilence is set while this node checks whether the peer of this silent link is dead
+	// (confirmSilence), so that no second check starts.
 	checkingSilence atomic.Bool
 
 	calls calls
@@ -93,7 +95,7 @@ func (l *link) lastReadAt() time.Time { return l.created.Add(time.Duration(l.las
 func (l *link) usedAt() time.Time     { return l.created.Add(time.Duration(l.used.Load())) }
 func (l *link) closed() bool          { return l.ctx.Err() != nil }
 
-// use keeps the link open until done is called, and for a while afterwards.
+// use keeps the link from being closed as idle until done is called. The idle time counts from then.
 func (l *link) use() (done func()) {
 	l.users.Add(1)
 	return func() {
@@ -114,7 +116,8 @@ func (l *link) close() {
 	_ = l.conn.Close()
 }
 
-// closeUnneeded closes a link that this node no longer wants. Nobody suspects its peer then.
+// closeUnneeded closes a link on purpose, so that this node does not take the end of the link for a
+// sign that the peer has crashed.
 func (l *link) closeUnneeded() {
 	l.deliberate.Store(true)
 	l.close()
@@ -303,8 +306,10 @@ func (s *links) get(id string) *link {
 	return s.byID[id]
 }
 
-// add makes l the link to its peer. When two ends dial each other at the same moment, both keep the connection which the
-// lower id dialled; otherwise the newer one wins, as its dialler considers the older one dead.
+// add makes l the link to its peer, and returns the link that it replaces, for the caller to close.
+// If both ends have dialled, both keep the connection that the lower id dialled; self is this node's
+// id. Otherwise the newer one wins, as its dialler considers the older one dead. ok is false if l
+// loses, or if there are too many links.
 func (s *links) add(l *link, self string) (replaced *link, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -323,7 +328,7 @@ func (s *links) add(l *link, self string) (replaced *link, ok bool) {
 	return old, true
 }
 
-// remove reports whether l was still the link to its peer.
+// remove takes l out of the set and returns true, unless l is no longer the link to its peer.
 func (s *links) remove(l *link) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()

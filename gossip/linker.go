@@ -32,7 +32,7 @@ type linker struct {
 	// reach records which members this node fails to dial.
 	reach reach
 
-	// tests is a semaphore for test dials (reach.go).
+	// tests is a semaphore for the dials that only check whether a member can be reached (reach.go).
 	tests chan struct{}
 }
 
@@ -269,7 +269,9 @@ func (k *linker) dialLink(ctx context.Context, to Member) (*link, error) {
 	return k.adopt(membership, conn, peer, asDialler)
 }
 
-// adopt turns a connection into the link to its peer, after the handshake.
+// adopt turns an authenticated connection into the link to its peer: it agrees on the mesh id, and
+// starts the link's reader and writer. If both ends have dialled and the other connection wins, it
+// closes conn and returns the existing link.
 func (k *linker) adopt(membership *membership, conn net.Conn, peer handshakeResult, dialled bool) (*link, error) {
 	k.identity.changeMu.Lock()
 	defer k.identity.changeMu.Unlock()
@@ -316,7 +318,8 @@ func (k *linker) serveLink(l *link) {
 	k.linkEnded(l)
 }
 
-// linkEnded suspects the peer if this node did not close the link on purpose.
+// linkEnded removes a closed link, and wakes the loop that dials a new one. Unless the link was
+// replaced or closed on purpose, it also starts a check of whether the peer's process has ended.
 func (k *linker) linkEnded(l *link) {
 	current := k.links.remove(l)
 	// Without this link the peer would count as dead. A large mesh also closes links to live members, so probe it first.

@@ -92,8 +92,9 @@ type process struct {
 	// left is set for good once it has said goodbye, or turned out to belong to another mesh.
 	left bool
 
-	// ended and endedAt record that its host refused a connection, or that it has no valid key. A new
-	// link clears ended, and so does an answer to a probe after proofDelay.
+	// ended and endedAt record that the process's port refused a connection, or that it has no valid
+	// gossip key. Either makes it count as dead at once. A new link clears ended, and so does an
+	// answer to a probe after proofDelay.
 	ended   bool
 	endedAt time.Time
 
@@ -101,23 +102,25 @@ type process struct {
 	// zero.
 	silentSince time.Time
 
-	// lostAt is when it was found silent, or when memberlist and the link had both given it up. It is
-	// zero otherwise.
+	// lostAt is when the process was confirmed silent, or was first neither listed by memberlist nor
+	// sending on a link. It is zero otherwise. Only answers after that time cast doubt on its death.
 	lostAt time.Time
 
 	link *link
 
-	// postponedUntil is the time until which a report of its death does not count, so that it can be
-	// probed.
+	// postponedUntil is the time until which memberlist's report of the process's death does not
+	// count, so that this node can probe the process first.
 	postponedUntil time.Time
 
-	// answeredAt is when it last answered a probe of this node.
+	// answeredAt is when the process last answered a probe of this node.
 	answeredAt time.Time
 
-	// verifying is set while verifyDeath checks it.
+	// verifying is set while this node probes the process to check a report of its death
+	// (verifyDeath). Meanwhile the report alone does not make it dead.
 	verifying bool
 
-	// lifeSignAt is when memberlist last began to list it, or markPacket saw its address.
+	// lifeSignAt is when memberlist last began to list the process as alive, or a packet came from its
+	// address while a report of its death was checked. Either makes the current probes unnecessary.
 	lifeSignAt time.Time
 }
 
@@ -154,6 +157,7 @@ func (p *process) evaluate(now time.Time, silence time.Duration) Status {
 // met reports whether this node has seen the process running, rather than only read or heard about its member.
 func (p *process) met() bool { return p.instance != 0 }
 
+// receiving reports whether the process has a link on which data arrived less than silence ago.
 func (p *process) receiving(now time.Time, silence time.Duration) bool {
 	return p.link != nil && now.Sub(p.link.lastReadAt()) < silence
 }
@@ -166,39 +170,44 @@ type record struct {
 	// node's neighbours.
 	rank uint64
 
-	// procs holds shown, and any other process that is still listed or linked.
+	// procs holds the process that represents the member (shown), and any other process of the member
+	// that memberlist still lists or that has a link, as after a restart.
 	procs []*process
 
 	// shown is the process with the best status, which represents the member.
 	shown *process
 
-	// latest and previous are the two newest processes, even if they are no longer in procs. previous
-	// may be nil.
+	// latest and previous are the member's two newest processes, even if they are no longer in procs.
+	// They show whether a restart followed a clean stop (Member.AfterGoodbye). previous may be nil.
 	latest   *process
 	previous *process
 
-	// status and since are reported in Member. status is the verdict, corrected for this node's
-	// isolation.
+	// status and since are the member's liveness as Member reports it, and when that began. status
+	// equals verdict, except that silent members are Suspect while this node may itself be cut off.
 	status Status
 	since  time.Time
 
-	// verdict is the status by the evidence alone.
+	// verdict is the status that follows from links, probes, goodbyes and memberlist, without allowing
+	// for this node being cut off itself.
 	verdict Status
 
-	// aliveAt is when the verdict was last Alive. It is not updated while the member is steady.
+	// aliveAt is when the verdict was last found to be Alive. It falls behind for a live member that
+	// the periodic sweep does not visit (see steady).
 	aliveAt time.Time
 
 	// spared is set while silence alone does not make the member dead, because this node may be the
 	// one that is cut off (isolation.go).
 	spared bool
 
-	// watched is set while the record is in roster.watched.
+	// watched is set while time alone can change the member's status, so that each periodic sweep
+	// visits it. The record is then in roster.watched.
 	watched bool
 
 	// lastRun says how an absent member stopped. It is zero while the member is alive.
 	lastRun lastRun
 
-	// missedRestartAt is when the state showed a run that this node has not met, or zero.
+	// missedRestartAt is when the gossiped state showed that this absent member had restarted unseen
+	// by this node, or zero. The joiner then asks a live member for its list of members.
 	missedRestartAt time.Time
 }
 
@@ -282,7 +291,8 @@ func (r *record) reported() (m Member, known bool) {
 	return m, true
 }
 
-// linkAddr takes the host from the gossip address if the member announced only a port.
+// linkAddr returns the address at which a member accepts links, or "" if it accepts none. The host
+// is that of the gossip address if the member announced only a port.
 func (m meta) linkAddr(gossip netip.AddrPort) string {
 	switch ip := m.link.Addr(); {
 	case m.link.Port() == 0:

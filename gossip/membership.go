@@ -62,6 +62,7 @@ type group struct {
 	wg sync.WaitGroup
 }
 
+// start runs f in a new goroutine of the group. Once wait has been called, it returns false instead.
 func (g *group) start(f func()) (started bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -72,7 +73,8 @@ func (g *group) start(f func()) (started bool) {
 	return true
 }
 
-// startIn is start with one of a limited number of slots. It does nothing if none is free.
+// startIn runs f in a new goroutine that holds one slot of the semaphore slots. It never blocks, and
+// returns false without running f if no slot is free or the group is closed.
 func (g *group) startIn(slots chan struct{}, f func()) bool {
 	select {
 	case slots <- struct{}{}:

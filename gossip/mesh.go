@@ -76,8 +76,8 @@ type node struct {
 	advertise     netip.AddrPort
 	linkAdvertise netip.AddrPort
 
-	// membership is nil before Run, after it, and while the node waits for one with its name or id to
-	// go.
+	// membership is this node's current stay in the mesh, from a join to a leave. It is nil before
+	// Run, after it, and while this node waits for another one with its name or id to go.
 	membership atomic.Pointer[membership]
 
 	// forwards queues frames for forwardLoop.
@@ -169,7 +169,9 @@ func (m *Mesh) Listen() error {
 	return nil
 }
 
-// advertised completes a configured address with the host and port of the bound one.
+// advertised returns the address that other nodes should dial. It resolves the configured host, and
+// takes a missing host or port from the bound address. If that is a wildcard, it picks one of this
+// machine's IP addresses.
 func (m *Mesh) advertised(configured string, bound net.Addr) (netip.AddrPort, error) {
 	host, port, err := splitAddress(configured)
 	if err != nil {
@@ -196,9 +198,11 @@ func (m *Mesh) advertised(configured string, bound net.Addr) (netip.AddrPort, er
 	return netip.AddrPortFrom(ip, cmp.Or(port, own.Port())), nil
 }
 
-// Addr returns the advertised gossip address, and LinkAddr the one for links. Both are valid after Listen.
+// Addr returns the advertised gossip address. It is valid after Listen.
 func (n *node) Addr() string { return n.advertise.String() }
 
+// LinkAddr returns the advertised address for links, or "" if this node accepts none. It is valid
+// after Listen.
 func (n *node) LinkAddr() string {
 	if !n.linkAdvertise.IsValid() {
 		return ""
@@ -259,7 +263,7 @@ func (m *Mesh) Members() []Member {
 	return list
 }
 
-// Member returns the one of Members that has an id.
+// Member returns the member with the given id, if Members would list it.
 func (m *Mesh) Member(id string) (_ Member, found bool) {
 	if id == m.cfg.ID {
 		return m.self(), true
@@ -300,6 +304,8 @@ func (m *Mesh) membersChanged() {
 	sleep.Signal(m.wakeJoiner)
 }
 
+// notifyLoop calls Config.OnChange after members have changed, outside the table's lock. It also
+// logs when this node loses or regains contact with all others.
 func (m *Mesh) notifyLoop(ctx context.Context) {
 	isolated := false
 	for sleep.Until(ctx, m.changes) {

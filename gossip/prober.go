@@ -19,13 +19,15 @@ import (
 type prober struct {
 	*node
 
-	// probing is a semaphore for checks of other members' suspicions, and of census.listedDead.
+	// probing is a semaphore for the checks of members that a peer suspects, and of those that this
+	// node counts as dead although memberlist lists them. A check that gets no slot is skipped.
 	probing chan struct{}
 
 	// turn is a semaphore of one, by which the probes of an overloaded node take turns.
 	turn chan struct{}
 
-	// checking is the set of the peer names for which checkSuspicion runs.
+	// checking holds the memberlist names of the processes that are being checked because a peer
+	// suspects them. The same suspicion arrives over many links, and is checked only once at a time.
 	checking sync.Map
 }
 

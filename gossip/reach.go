@@ -37,7 +37,7 @@ type reach struct {
 type dialRecord struct {
 	to Member
 
-	// failedAt is when the first of these dials failed, or zero.
+	// failedAt is when a dial to this process first failed since the last success, or zero.
 	failedAt time.Time
 
 	// testedAt is when the last test dial ended, or zero.
@@ -60,7 +60,8 @@ func (d *dialRecord) testDue() bool {
 	return !d.testing && time.Since(d.failedAt) >= retestAfter && time.Since(d.testedAt) >= retestAfter
 }
 
-// recordOf returns the record of a member, and starts a new one if the member has restarted. r.mu is held.
+// recordOf returns the record of the dials to a member. It starts a new one if there is none, or if
+// the member has restarted. r.mu is held.
 func (r *reach) recordOf(to Member) *dialRecord {
 	d := r.byID[to.ID]
 	if d == nil || d.to.Instance != to.Instance {
@@ -125,7 +126,9 @@ func (k *linker) noteDial(ctx context.Context, to Member, err error) {
 // detection of a crash takes, so a restart does not count.
 func (n *node) unreachableAfter() time.Duration { return 2*n.profile.silence + 2*n.delays.slack() }
 
-// testDials starts the test dials that are due. It runs at each beat.
+// testDials starts the due dials that check whether members can be reached: to those whose last dial
+// failed or whose test was scheduled, and now and then to the next neighbour. It drops the records
+// of members that have stopped or restarted. It runs at each beat.
 func (k *linker) testDials(ms *membership, neighbours []string) {
 	every := testEvery
 	if k.isLarge() {
@@ -160,7 +163,9 @@ func (k *linker) stillRunning(was Member) (Member, bool) {
 	return member, ok && member.Instance == was.Instance && member.Status.Alive()
 }
 
-// testDial opens a stream and closes it. It asks for purposeVouch, because every release serves that and it changes nothing.
+// testDial checks that this node can dial a member, by opening a stream and closing it, and warns if
+// dials have failed for long. It asks for purposeVouch, because every release serves that and it
+// changes nothing.
 func (k *linker) testDial(ms *membership, to Member) {
 	conn, _, err := k.dialMember(ms.ctx, ms, to, purposeVouch)
 	if err == nil {

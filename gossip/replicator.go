@@ -90,8 +90,9 @@ func (rp *replicator) handlePush(l *link, payload []byte) error {
 	return nil
 }
 
-// dropsRepeat records a frame with a pushed change, and reports whether to drop it because it was seen lately. A large
-// mesh delivers each a dozen times, so this comes before the payload is unpacked.
+// dropsRepeat records a frame with a pushed change, and reports whether to drop it because it was
+// seen lately. Only a large mesh drops repeats. It delivers each push a dozen times, so this check
+// comes before the payload is unpacked.
 func (rp *replicator) dropsRepeat(t frameType, payload []byte) bool {
 	if t&^frameCompressed != framePush {
 		return false
@@ -228,7 +229,9 @@ func (rp *replicator) randomLink() *link {
 	return nil
 }
 
-// syncWith pulls missing changes from l's peer and reports whether the states were equal. If not, the peer pulls too (answerHash).
+// syncWith pulls missing changes from l's peer and reports whether the states were equal. If not,
+// the peer pulls too (answerHash). It also returns true if the peer does not answer the comparison,
+// so that the caller does not retry at once.
 func (rp *replicator) syncWith(ctx context.Context, l *link) (equal bool) {
 	digest, err := rp.askDigest(ctx, l)
 	if err != nil {
@@ -254,7 +257,8 @@ func (rp *replicator) setInSync(inSync bool) {
 	rp.stats.inSync.Store(inSync)
 }
 
-// CatchUp returns when the state has everything that a member had before the call.
+// CatchUp pulls the changes that a member had before the call and this node lacks, and returns when
+// they are merged. It also returns nil if a pull changes nothing, or after pullRounds pulls.
 func (m *Mesh) CatchUp(ctx context.Context, id string) error {
 	l, err := m.linkTo(ctx, id)
 	if err != nil {

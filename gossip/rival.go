@@ -69,7 +69,9 @@ func (g handshakeResult) hasOurNameOrID() bool {
 	return g.instance != g.ours.instance && (g.id == g.ours.id || g.name == g.ours.name)
 }
 
-// yields reports whether this node gives way to a rival. It uses only the two hellos, so that both sides decide the same.
+// yields reports whether this node must give way to a peer with the same name or id. The younger
+// node yields, or in a tie the one with the higher instance number. It uses only the two hellos, so
+// that both sides decide the same.
 func yields(mine, peer hello) bool {
 	if mine.uptime != peer.uptime {
 		return mine.uptime < peer.uptime

@@ -171,7 +171,8 @@ func (l *streamListener) closeWaiting() {
 
 func (l *streamListener) Addr() net.Addr { return net.TCPAddrFromAddrPort(l.services.linkAdvertise) }
 
-// deliver passes a stream on, or closes it if nobody takes it. A nil listener was closed meanwhile.
+// deliver queues an incoming stream for Accept, and never blocks. It closes the stream if the
+// backlog is full, or if the listener is closed or nil.
 func (l *streamListener) deliver(s *Stream) {
 	if l == nil {
 		_ = s.Close()

@@ -25,6 +25,7 @@ type sessionID [sha256.Size]byte
 
 // credential is the outcome of a handshake's proofs.
 type credential struct {
+	// session identifies the connection on which the proofs were made. Both ends compute the same id.
 	session sessionID
 
 	// key is the gossip key that the peer has proved to hold. It is nil in a mesh without keys.

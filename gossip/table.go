@@ -39,11 +39,12 @@ type table struct {
 	// byPeer holds all processes by their names in memberlist (meta.peerName).
 	byPeer map[string]*process
 
-	// verifyingByAddr holds the processes that verifyDeath is checking, so that markPacket finds
-	// them.
+	// verifyingByAddr holds, by gossip address, the processes whose reported death is being checked,
+	// so that any packet from such an address can count as a sign of life (markPacket).
 	verifyingByAddr map[netip.AddrPort]*process
 
-	// lastOrder is the order of the process that was added last.
+	// lastOrder counts the processes that were added to the table. Each takes the next number as its
+	// order, which tells the newer of a member's processes from the older.
 	lastOrder uint64
 
 	// removed holds the recently removed processes by their names in memberlist, which may still send
@@ -56,8 +57,8 @@ type table struct {
 	// tidiedAt is when old entries of removed and forgotten were last dropped.
 	tidiedAt time.Time
 
-	// absentSince caches the result of missing. Callers share it, so a change sets it to nil and
-	// never edits it.
+	// absentSince caches when each absent member went away, by id. The callers of missing share the
+	// map, so a change sets it to nil and never edits it.
 	absentSince map[string]time.Time
 
 	// nextExpiry is the earliest time at which an absent member may be forgotten. A change resets it
@@ -71,13 +72,16 @@ type table struct {
 	// (isolation.go).
 	isolated bool
 
-	// graceUntil is the time until which silent members stay spared after an isolation.
+	// graceUntil is the time until which silent members still count as alive after this node was cut
+	// off from all of them, so that they have time to link again.
 	graceUntil time.Time
 
 	// sweptAt is when sweep last ran. A long gap shows that this process was stalled.
 	sweptAt time.Time
 
-	// stalledUntil is the time until which silence may be due to such a stall.
+	// stalledUntil is set when this process has had no CPU time for a while. Until that time, the
+	// silence of all members may only mean unread data, so this node does not conclude that it is cut
+	// off.
 	stalledUntil time.Time
 }
 
@@ -315,7 +319,8 @@ func (t *table) remove(r *record) {
 	t.noteChange()
 }
 
-// unlistAll is called when memberlist has ended and no longer counts anybody as alive.
+// unlistAll records that memberlist lists no process any more, and recomputes each member's status.
+// It is called when this node has left the mesh and shut memberlist down.
 func (t *table) unlistAll() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -390,7 +395,8 @@ func (t *table) countLive() int {
 	return len(t.live)
 }
 
-// countReachable is like countLive, without the members that count as alive only because this node is or was isolated.
+// countReachable returns the number of live members, without those that count as alive only because
+// this node was cut off. It returns 0 while this node hears from no member.
 func (t *table) countReachable() int {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -162,7 +162,8 @@ func (t *transport) extend(timeout time.Duration) time.Duration {
 	return max(timeout, t.profile.probeTimeout) + t.delays.slack()
 }
 
-// DialTimeout caps memberlist's timeout at the profile's: a lost SYN must not delay the next attempt.
+// DialTimeout opens a TCP connection for memberlist. It caps the timeout at the profile's, plus the
+// allowance for a slow network, so that a lost SYN does not delay the next attempt.
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), t.extend(min(timeout, t.profile.dial)))
 	defer cancel()

@@ -23,9 +23,10 @@ var ErrOutdated = fmt.Errorf("%w, from before release 0.8.0: take all nodes to 0
 // is only remembered may have none (0).
 func (m meta) isOutdated() bool { return m.protocol != 0 && m.protocol < OldestProtocol }
 
-// LowestProtocol returns the version that all members speak. One that is down counts with the version of its last known
-// run, also after a restart of this node. One that this node has never met does not count: in a fleet, each
-// new node hears of some that were killed before its time.
+// LowestProtocol returns the version that all members speak, and at least OldestProtocol. A member
+// that is down counts with the version of its last known run, also after a restart of this node,
+// unless it left empty. One that this node has never met does not count: in a fleet, each new node
+// hears of some that were killed before its time.
 func (m *Mesh) LowestProtocol() int {
 	lowest := m.protocol
 	m.table.each(func(r *record) {
