@@ -23,7 +23,9 @@ const (
 	promiseUse  = 10 * time.Second
 )
 
-// eligible returns the servers that would form a group now, sorted, or nil.
+// eligible returns the servers that would form a catalog group now: the Options.Expect lowest ids,
+// sorted, among the live nodes that expect that number. It returns nil if there are too few, or if a
+// live node already has a group.
 func (s *Store) eligible(peers []peer) []string {
 	var servers []string
 	for _, p := range peers {
@@ -57,7 +59,9 @@ func (s *Store) maybeFormGroup(g *group, peers []peer) {
 	}
 }
 
-// formGroup collects the promise of each server, and then bootstraps raft. If one refuses, a later round tries again.
+// formGroup asks each of servers to promise that it will form no other catalog group, and then
+// bootstraps raft with them. If another server refuses, it returns nil without a group, and a later
+// round tries again.
 func (s *Store) formGroup(g *group, servers []string, peers []peer) error {
 	begin := time.Now()
 	if err := s.promise(servers); err != nil {

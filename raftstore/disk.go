@@ -49,8 +49,9 @@ type disk struct {
 	close func() error
 }
 
-// openDisk opens the directory. Its server id is made with the directory and lost with it. bbolt and raft's
-// snapshots open their files themselves.
+// openDisk opens or creates the raft directory of the catalog group, and returns its stores and its
+// server id. A new or wiped directory gets a new id. bbolt and raft's snapshots open their files
+// themselves, not through on.
 func openDisk(on files.Volume, dir string) (d disk, server string, err error) {
 	if err := on.MakeDir(dir); err != nil {
 		return d, "", fmt.Errorf("create the raft directory: %w", err)
@@ -103,6 +104,8 @@ func serverIDFile(on files.Volume, dir string) files.StateFile[[]byte] {
 	}
 }
 
+// checkServerID validates the content of the server-id file, which is one word. A later format would
+// put its number first, so several words mean ErrNewerFormat.
 func checkServerID(text []byte) error {
 	switch words := bytes.Fields(text); {
 	case len(words) == 0 || bytes.IndexByte(text, 0) >= 0:
@@ -113,7 +116,8 @@ func checkServerID(text []byte) error {
 	return nil
 }
 
-// serverID returns the id of the directory's server, and creates it if there is no log yet.
+// serverID returns the raft server id that is saved in dir. If there is none, it creates one, unless
+// the directory already has a log, which is an error.
 func serverID(on files.Volume, dir string) (string, error) {
 	file := serverIDFile(on, dir)
 	if saved, err := file.Load(nil); saved.Found || err != nil {
@@ -149,7 +153,8 @@ type watchedSnapshots struct {
 	// applied returns the index of the last entry that raft has applied here.
 	applied func() uint64
 
-	// fail ends this server for good.
+	// fail takes this server out of its group with an error. It is called if a leader's snapshot
+	// contradicts the local log.
 	fail func(error)
 
 	// count is the number of snapshots that were stored since the start.

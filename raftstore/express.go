@@ -37,7 +37,8 @@ func (g *group) newExpressStream(conn net.Conn, readBuffer, writeBuffer int) *ex
 	return &expressStream{closeWith(g.ctx, conn), bufio.NewReaderSize(conn, readBuffer), bufio.NewWriterSize(conn, writeBuffer)}
 }
 
-// appendEntries sends a request and waits for its answer.
+// appendEntries sends a journal's entries to a follower and waits for the answer, in an encoding
+// that copies less than raft's own. After a success it keeps the stream for the next request.
 func (e *express) appendEntries(to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	s, err := e.take(to)
 	if err != nil {
@@ -82,7 +83,8 @@ func (e *express) take(to raft.ServerAddress) (*expressStream, error) {
 	return s, nil
 }
 
-// serveExpress passes the requests of a stream to raft, until the stream or the group ends.
+// serveExpress reads a leader's AppendEntries requests in the encoding of expresswire.go, passes
+// them to raft and writes its answers back, until the connection or the group ends.
 func (g *group) serveExpress(conn net.Conn) error {
 	s := g.newExpressStream(conn, writeBytes, answerBytes)
 	defer s.conn.Close()

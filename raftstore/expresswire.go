@@ -28,7 +28,7 @@ const (
 
 var errLongField = errors.New("a field is longer than its format allows")
 
-// writeNumbers leaves its error to Flush, as the functions below do with all writes.
+// writeNumbers writes each number as a varint. w reports a failed write at its next Flush.
 func writeNumbers(w *bufio.Writer, all ...uint64) {
 	for _, n := range all {
 		_, _ = w.Write(binary.AppendUvarint(w.AvailableBuffer(), n))

@@ -108,7 +108,7 @@ func (g *group) openDataStream(server string, first dataMessage) (*dataStream, e
 	return d, nil
 }
 
-// Others returns the servers of the other members.
+// Others returns the server ids of the group's other members, with or without a vote.
 func (m *Member) Others() (all []string) {
 	for _, one := range m.servers() {
 		if string(one.ID) != m.o.Server {
@@ -118,7 +118,8 @@ func (m *Member) Others() (all []string) {
 	return all
 }
 
-// Fetch returns what the machine of another member supplies for a request.
+// Fetch asks another member for data, as when the local copy is damaged. It returns a stream of what
+// that member's LogMachine.Supply writes for request. The caller closes the stream.
 func (m *Member) Fetch(server string, request []byte) (io.ReadCloser, error) {
 	d, err := m.openDataStream(server, dataMessage{Request: request})
 	if err != nil {
@@ -127,7 +128,9 @@ func (m *Member) Fetch(server string, request []byte) (io.ReadCloser, error) {
 	return d, nil
 }
 
-// offer gives a snapshot to another member, with the data that it asks for.
+// offer sends the leader's snapshot of a journal to another member. The snapshot only refers to the
+// messages, so offer then supplies those that the member asks for. It returns when the member has
+// sent its raft's response, which goes into resp, or an error.
 func (g *group) offer(server string, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, snapshot io.Reader) error {
 	d, err := g.openDataStream(server, dataMessage{Offer: req})
 	if err != nil {

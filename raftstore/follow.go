@@ -107,7 +107,8 @@ func writeFrame(w *bufio.Writer, kind byte, index uint64, block []byte) {
 	writeField(w, block)
 }
 
-// followLoop follows the group while raft does not feed this node.
+// followLoop copies the committed entries of the catalog from a live member of its group, whenever
+// this node does not receive them through a raft server of its own. It runs until ctx is done.
 func (s *Store) followLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := s.changed.next()
@@ -153,7 +154,8 @@ func (s *Store) findMember() (peer, bool) {
 	return slices.MaxFunc(all, func(a, b peer) int { return cmp.Compare(a.Generation, b.Generation) }), true
 }
 
-// follow applies entries from a member until the stream ends, or raft feeds this node itself.
+// follow streams the catalog's committed entries from the member p and applies them, until the
+// stream fails or this node's own raft server receives them.
 func (s *Store) follow(ctx context.Context, p peer) error {
 	dial, cancel := context.WithTimeout(ctx, attemptTimeout)
 	defer cancel()

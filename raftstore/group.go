@@ -33,7 +33,8 @@ type group struct {
 	// it.
 	hasTransport chan struct{}
 
-	// lease caches the last positive result of Confirmed. It is nil before the first.
+	// lease caches until when a majority's answers prove that this server leads, so that Confirmed
+	// need not count them at each call. It is nil until Confirmed first returns true.
 	lease atomic.Pointer[lease]
 
 	// started is nil until raft is set, and then equals it. Raft's own goroutines use it, because
@@ -70,7 +71,7 @@ const hungAfter = 10
 
 var errHung = errors.New("the disk of raft's log does not answer")
 
-// startGroup starts raft on a disk, which it closes if it fails.
+// startGroup starts a raft server on the stores in o.disk. If that fails, it closes the stores.
 func startGroup(o groupOptions) (*group, error) {
 	g := &group{o: o, disk: &guardedDisk{LogStore: o.disk.logs, StableStore: o.disk.stable, snaps: o.disk.snaps, changed: o.Changed}}
 	g.disk.raft, g.disk.room = &g.started, o.Room
@@ -148,7 +149,8 @@ func (g *group) Found() error {
 	return cmp.Or(g.Failure(), err)
 }
 
-// HasState reports whether this member belongs to a group.
+// HasState reports whether this member has a log entry or a snapshot, which shows that it belongs to
+// a group or once did. It is false for a nil group.
 func (g *group) HasState() bool { return g != nil && g.raft.LastIndex() > 0 }
 
 // Failure returns why this member cannot continue, or nil. For example, its disk may fail to store a vote. After ErrDamaged its
@@ -201,7 +203,8 @@ func (g *group) hung() bool {
 	return since != nil && time.Since(*since) > hungAfter*g.o.Timeout
 }
 
-// Leads reports whether this member leads its group, as far as it knows. A nil group has no leader here.
+// Leads reports whether this member leads its group, as far as it knows, and its disk has neither
+// hung nor failed. It is false for a nil group.
 func (g *group) Leads() bool {
 	return g != nil && g.raft.State() == raft.Leader && !g.hung() && g.disk.failure() == nil
 }
@@ -227,7 +230,8 @@ func (g *group) hasVoter(server string) bool {
 	return slices.ContainsFunc(g.servers(), func(one raft.Server) bool { return string(one.ID) == server && one.Suffrage == raft.Voter })
 }
 
-// sendsTo reports whether raft still has entries to send to a member, as the leader of a term.
+// sendsTo reports whether this server still leads in term and id is still a member of the group, so
+// that a request to id that was held back is still worth sending.
 func (g *group) sendsTo(id raft.ServerID, term uint64) bool {
 	r := g.started.Load()
 	return r != nil && r.State() == raft.Leader && r.CurrentTerm() == term && g.hasMember(string(id))

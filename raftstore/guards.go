@@ -25,7 +25,8 @@ type guardedDisk struct {
 	raft.StableStore
 	snaps raft.SnapshotStore
 
-	// changed tells the owner of the group that failed has been set.
+	// changed is called once, when the first fatal error is recorded, so that the owner of the group
+	// notices the failure. It must not block.
 	changed func()
 
 	// sendEarly sends a leader's entry to the followers while it is written here (timing.go).
@@ -34,20 +35,23 @@ type guardedDisk struct {
 	// room reports whether this member should store some more bytes from its leader. Nil means yes.
 	room func(bytes int64) bool
 
-	// writeBegan is when the current write to the log began, or nil if there is none. group.hung
-	// reads it.
+	// writeBegan is when the current write to the log began, or nil if there is none. A write that
+	// lasts too long keeps this server out of the group (group.hung). While a failed write is retried
+	// it is the zero time, which has that effect at once.
 	writeBegan atomic.Pointer[time.Time]
 
 	// failed holds the first error after which this server cannot continue. It is never cleared.
 	failed atomic.Pointer[error]
 
-	// writeFailed is set if the last write to the log failed, which may pass.
+	// writeFailed is set if the last write to the log failed. Unlike failed it is not final: the next
+	// successful write clears it. While it is set, the server tests its log before it seeks election.
 	writeFailed atomic.Bool
 
 	// last is the index of the newest stored entry.
 	last atomic.Uint64
 
-	// lastChange is an index after which no entry changes the group's members.
+	// lastChange is an index after which no entry changes the group's members. It shows whether such a
+	// change may still be uncommitted, or may be among the entries that raft overwrites.
 	lastChange atomic.Uint64
 
 	// accepted is the index of the last command that the machine has applied without an error.
@@ -232,6 +236,8 @@ func (d *guardedDisk) SetUint64(key []byte, value uint64) error {
 	return nil
 }
 
+// close waits for a write of raft's term that is under way, and prevents later ones, so that the
+// caller can close the files. It closes no file itself.
 func (d *guardedDisk) close() {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -70,8 +70,8 @@ type MemberOptions struct {
 type Member struct {
 	*group
 
-	// ledTerm is the term in which CatchUp last passed its barrier. Append refuses entries in any
-	// other term.
+	// ledTerm is the last term in which this member, as the leader, had applied all entries of earlier
+	// leaders (CatchUp). Append refuses entries in any other term, as they may rest on outdated state.
 	ledTerm atomic.Uint64
 }
 
@@ -226,13 +226,14 @@ type ReplicaStatus struct {
 	// Behind is the number of entries that the member lacks.
 	Behind uint64
 
-	// Lag says for how long, at most, it has lacked an entry.
+	// Lag says for how long, at most, the member has lacked an entry of the leader's log.
 	Lag time.Duration
 
-	// Silent is the time since its last answer, once that exceeds the timeout. Until then it is 0.
+	// Silent is the time since the member last answered the leader, once that exceeds
+	// MemberOptions.Timeout. Until then it is 0.
 	Silent time.Duration
 
-	// Refuses is set while it cannot write entries.
+	// Refuses is set if the member failed to write the last entries, or had no room for a snapshot.
 	Refuses bool
 
 	// InStep is set for the leader, and for a member that answers, can write, and has all but the

@@ -80,7 +80,8 @@ type announcement struct {
 	Spares []string `json:"spares,omitempty"`
 }
 
-// newer reports whether n knows a later election than o, or leads in the same term.
+// newer reports whether n describes the catalog group more recently than o: n has a later
+// generation, or a later term in the same generation, or is the leader of the same term.
 func (n announcement) newer(o announcement) bool {
 	later := cmp.Or(cmp.Compare(n.Generation, o.Generation), cmp.Compare(n.Term, o.Term))
 	return later > 0 || (later == 0 && n.Role == roleLeader)

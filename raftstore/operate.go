@@ -44,7 +44,8 @@ func (s *Store) Remove(ctx context.Context, name string) error {
 	return s.askAboutServer(ctx, askRemove, name)
 }
 
-// Release turns the catalog off for the whole mesh, or on again.
+// Release turns the catalog off for the whole mesh if off is true, and on again otherwise. While it
+// is off, the catalog group does not decide on creates, deletes and pauses (see Active).
 func (s *Store) Release(ctx context.Context, off bool) error {
 	if !s.groupExists() {
 		return ErrNoGroup
@@ -124,8 +125,9 @@ func (s *Store) TransferLeadership() {
 	s.Look()
 }
 
-// successor returns the voter that answered most recently, or "" if none did lately. Raft by itself might choose a dead voter that had
-// every entry when it died.
+// successor chooses the voter that should take over the leadership: of those that are alive, caught
+// up and not leaving, the one that accepted the latest request. It returns "" if there is none. Raft
+// by itself might choose a dead voter that had every entry when it died.
 func (s *Store) successor(g *group) (server string) {
 	var latest time.Time
 	for _, p := range s.peers() {

@@ -16,7 +16,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-// checkPages reads a file of bbolt, if there is one. Opening a damaged one for writing would end the process, in a goroutine of bbolt's own.
+// checkPages opens a bbolt file read-only and returns an error if it is damaged. A missing file is
+// no error. Opening a damaged one for writing would end the process, in a goroutine of bbolt's own.
 func checkPages(path string) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {

@@ -31,11 +31,12 @@ type progress struct {
 	// logIsPrefix is set while the member is known to have no entries that the leader lacks.
 	logIsPrefix bool
 
-	// early is the request of sendEarly whose answer raft has yet to take, or nil.
+	// early is a request that carried an entry to the member while the leader was still writing it
+	// (sendEarly), or nil. When raft comes to send that entry, it gets this request's answer instead.
 	early *earlyRequest
 
-	// delayedUntil is the time until which the next entries wait, so that they share a sync
-	// (timing.go).
+	// delayedUntil is the time until which the leader holds back this member's next entries, so that
+	// they share one disk sync. It is set when a majority had the last entries without this member.
 	delayedUntil time.Time
 
 	// Lag is measured in time, because entries have any size and rate. The leader notes the end of its log as a target.
@@ -43,13 +44,14 @@ type progress struct {
 	targetIndex uint64 // 0 is none
 	targetSetAt time.Time
 
-	// caughtUpAt is a time such that the member has all that the leader had then. It is zero until
-	// the first target is reached.
+	// caughtUpAt is the latest time for which the member is known to have every entry that the leader
+	// had then. The member's lag counts from it. It is zero until the member first catches up.
 	caughtUpAt time.Time
 }
 
-// setTarget makes last, the end of the leader's log, the index that the member has to reach, unless it has yet to reach
-// an earlier target. The leader calls it before it sends entries.
+// setTarget starts a measurement of the member's lag, unless one is running. It notes the time and
+// last, the end of the leader's log. Once the member has that index, it counts as caught up to that
+// time. The leader calls it before it sends entries.
 func (p *progress) setTarget(last uint64) {
 	if p.targetIndex == 0 {
 		p.targetIndex, p.targetSetAt = last, time.Now()
@@ -158,7 +160,8 @@ type catchUp struct {
 	// announced is the commit index in the leader's last request, or 0 if it is unknown.
 	announced atomic.Uint64
 
-	// done is set for good once this member has reached such an index.
+	// done is set for good once this follower's commit index has reached one that its leader
+	// announced.
 	done atomic.Bool
 }
 

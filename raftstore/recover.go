@@ -27,9 +27,10 @@ type Recovered struct {
 // ErrNothingToRecover means that a directory holds no state of a group.
 var ErrNothingToRecover = errors.New("the raft directory holds no group")
 
-// Recover makes the server of a directory the only one of its group, for when the quorum is lost for good. Entries that only the lost
-// servers had are lost. The node must not run; the machine is thrown away afterwards. All other servers of the group have to remove
-// their directories.
+// Recover makes the server in dir the only one of its catalog group, for when the quorum is lost for
+// good. Entries that only the lost servers had are lost. It replays the log into m, which the caller
+// then discards, and removes the file cache, if given. The node must not run. All other servers of
+// the group have to remove their directories.
 func Recover(dir, cache string, m Machine) (Recovered, error) {
 	if _, err := files.On(nil).Stat(filepath.Join(dir, fileLog)); err != nil {
 		return Recovered{}, fmt.Errorf("%w: %w", ErrNothingToRecover, err)
@@ -93,6 +94,8 @@ type recoveryFSM struct {
 	lastIndex uint64
 }
 
+// Snapshot raises the group's generation, by which nodes tell the recovered group from the old one,
+// and then captures the state. raft.RecoverCluster calls it after it has replayed the log.
 func (f recoveryFSM) Snapshot() (raft.FSMSnapshot, error) {
 	r := f.replica
 	r.mu.Lock()

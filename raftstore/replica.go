@@ -58,13 +58,14 @@ type replica struct {
 	answers answers
 	recent  recent
 
-	// advanced wakes those who wait for the position to change.
+	// advanced wakes the goroutines that wait for an entry to be applied or a snapshot to be restored.
 	advanced signal
 
 	// cacheStale is set if the state has changed since the cache was written.
 	cacheStale bool
 
-	// size is the length of the last result of bytes, by which it sizes its next buffer.
+	// size is the length in bytes of the last snapshot that was encoded in memory. The method bytes
+	// uses it to size the buffer for the next one.
 	size atomic.Int64
 }
 
@@ -195,7 +196,9 @@ func (r *replica) applyEarly(ctx context.Context, done reply, data []byte) {
 // errNeedSnapshot means that only a snapshot brings a follower up to date.
 var errNeedSnapshot = errors.New("too far behind for single entries")
 
-// since returns up to 256 entries above a position. If there is none, it returns a channel that is closed when there is.
+// since returns up to 256 entries after a follower's position. If the follower is up to date, it
+// returns a channel that the next change closes instead. It returns errNeedSnapshot if the entries
+// are no longer kept, or if p is ahead of this node or from another group or generation.
 func (r *replica) since(p position) ([]recentEntry, <-chan struct{}, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -126,7 +126,9 @@ func (s *Store) Apply(ctx context.Context, cmd []byte) ([]byte, error) {
 	return b.answers[index], nil
 }
 
-// addToBatch adds a command to the batch that waits, or begins one.
+// addToBatch adds a command to the batch that waits to go to the leader as one log entry. If none
+// has room, it begins a batch, and a goroutine that sends it. index is the command's position in the
+// batch, and that of its answer.
 func (s *Store) addToBatch(cmd []byte) (b *batch, index int) {
 	o := &s.outbox
 	o.mu.Lock()
@@ -166,8 +168,9 @@ func (s *Store) ReadBarrier(ctx context.Context) error {
 	return err
 }
 
-// askLeader sends a request to the leader, retrying while there is none, and returns when this node has applied what the
-// reply refers to. After at most 4.5 s it returns ErrNoQuorum.
+// askLeader sends a request to the leader, retrying after any error, and returns when this node has
+// applied what the reply refers to. After at most 4.5 s it returns ErrNoQuorum, unless the request
+// was a write that the leader has reported as committed.
 func (s *Store) askLeader(ctx context.Context, kind byte, body []byte) (r reply, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
@@ -229,7 +232,8 @@ func (s *Store) ask(ctx context.Context, node string, kind byte, body []byte) (r
 	return r, nil
 }
 
-// Answer answers the request of another store. It never asks a third one.
+// Answer handles a call of CallKind from another node's Store. It never forwards the call: if the
+// request needs the leader and this node does not lead, the reply says so.
 func (s *Store) Answer(ctx context.Context, _ string, body []byte) ([]byte, error) {
 	if len(body) == 0 {
 		return nil, errEntry

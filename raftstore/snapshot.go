@@ -29,7 +29,8 @@ const fromRaft, notFromRaft = true, false
 
 var errSnapshotFormat = errors.New("not a snapshot of the catalog")
 
-// snapshot returns quickly. The function that it returns writes the state of this moment.
+// snapshot captures the catalog, and returns its position and a function that writes it, with the
+// results of recent requests. Capturing is quick, and entries may be applied during the write.
 func (r *replica) snapshot() (position, func(io.Writer) error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -151,7 +151,9 @@ func (s *Store) Status() Status {
 	return st
 }
 
-// announcedServers returns the group as its last leader described it, alive or not, or else as the candidate with the latest term did.
+// announcedServers returns the servers of the catalog group, and the number of voters that it should
+// have, as gossip reports them. It uses the announcement with the latest generation and term,
+// preferably the leader's, even if that node is dead.
 func announcedServers(peers []peer, at position) (all []Server, wanted int) {
 	var latest announcement
 	for _, p := range peers {

@@ -90,10 +90,12 @@ type Store struct {
 	// leaving is set once this node has begun to leave the group for good.
 	leaving atomic.Bool
 
-	// targetIndex is the index in the last heartbeat from the member that this node follows.
+	// targetIndex is the index in the last heartbeat from the member that this node copies the catalog
+	// from. The copy has caught up once it has applied that index.
 	targetIndex atomic.Uint64
 
-	// caughtUp is set for good once the replica has reached targetIndex. See Current.
+	// caughtUp is set for good once this node, copying the catalog from a member of the group, has
+	// applied all that the member had reported (targetIndex). Current is true from then on.
 	caughtUp atomic.Bool
 
 	outbox outbox
@@ -103,7 +105,8 @@ type Store struct {
 	// announced is the last announcement in JSON, so that an equal one is not gossiped again.
 	announced string
 
-	// hung is the last result of group.hung, so that only its changes are logged.
+	// hung is set if a write to raft's log was stuck at the last check, so that only the beginning and
+	// the end of such a stall are logged.
 	hung bool
 
 	// eligibleServers and eligibleSince are the servers that could form a group, and since when that
@@ -111,7 +114,8 @@ type Store struct {
 	eligibleServers []string
 	eligibleSince   time.Time
 
-	// since records since when each server is dead or in step, as long as this one leads.
+	// since records, while this node leads, since when each server has been dead or caught up. That
+	// decides when a voter is replaced, and when a spare may get a vote.
 	since Times
 
 	// loggedForeign is the set of the nodes of other groups that were logged, by node id and cluster.

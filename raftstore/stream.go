@@ -117,7 +117,7 @@ type requestStream struct {
 	// timeout is what each read or write may take beyond the time for its bytes.
 	timeout time.Duration
 
-	// sent counts the bytes of the current request so far.
+	// sent counts the bytes of the current request so far. A larger request gets longer deadlines.
 	sent int64
 }
 
@@ -143,7 +143,8 @@ func (s *requestStream) SetDeadline(time.Time) error {
 	return nil
 }
 
-// extendDeadline extends the deadline by the time that so many bytes take on the slowest link.
+// extendDeadline sets the deadline to s.timeout from now, plus the time that the given number of
+// bytes takes at the rate slowestLink.
 func (s *requestStream) extendDeadline(bytes int64) error {
 	return s.Conn.SetDeadline(time.Now().Add(s.timeout + time.Duration(bytes/(slowestLink/1000))*time.Millisecond))
 }

@@ -48,7 +48,8 @@ type transport struct {
 
 	express express
 
-	// admitMu is held by admit, so that raft gets requests in the order in which they were corrected.
+	// admitMu is held while an incoming request is adjusted and passed to raft (admit), so that raft
+	// gets requests in the order in which they were adjusted.
 	admitMu sleep.Mutex
 
 	catchUp catchUp
@@ -265,9 +266,10 @@ func commitsUncompared(req *raft.AppendEntriesRequest) bool {
 	return req.LeaderCommitIndex > lastCompared(req)
 }
 
-// fill adds entries to a request, up to index last or requestBytes. Raft can limit only their number, and no number
-// suits both small entries over a long distance and large ones. Raft reads req.Entries again after the call, so it
-// counts the added entries as replicated.
+// fill adds entries to a request, up to index last or requestBytes, unless the member may refuse the
+// request. Raft can limit only their number, and no number suits both small entries over a long
+// distance and large ones. Raft reads req.Entries again after the call, so it counts the added
+// entries as replicated.
 func (t *transport) fill(id raft.ServerID, req *raft.AppendEntriesRequest, last uint64) {
 	p := t.progress(id, req.Term)
 	logsMayDiffer := p.matched != req.PrevLogEntry || (len(req.Entries) == 0 && !p.logIsPrefix)
@@ -286,7 +288,8 @@ func (t *transport) fill(id raft.ServerID, req *raft.AppendEntriesRequest, last 
 	req.Entries = entries
 }
 
-// InstallSnapshot sends a snapshot, and notes if the other server has no room for it. Of its error only the text arrives.
+// InstallSnapshot sends a snapshot, and records whether the other server had no room for it. It
+// recognizes that error by its text, because only the text crosses the network.
 func (t *transport) InstallSnapshot(id raft.ServerID, at raft.ServerAddress, req *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) (err error) {
 	if t.group.isJournal() { // its snapshot lacks the messages, so the member asks for those that it needs
 		err = t.group.offer(string(id), req, resp, data)

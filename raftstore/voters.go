@@ -24,11 +24,11 @@ type ServerState struct {
 	// Leaving is set if another server is to replace this one.
 	Leaving bool
 
-	// Gone is set if it will not come back, so that it is removed without waiting for a spare.
+	// Gone is set if the server will not come back, so that it is removed without waiting for a spare.
 	Gone bool
 
-	// Overdue is set if it has been dead for longer than the grace, or leaves for good. Such a voter
-	// is removed once it can be replaced.
+	// Overdue is set if the server has been dead for longer than its grace period, or leaves for good.
+	// Such a spare is removed at once, and such a voter once it can be replaced.
 	Overdue bool
 
 	// Ready is set for a spare that may get a vote.
@@ -136,7 +136,8 @@ const (
 	promoteDelay = 10 * time.Second
 )
 
-// lead performs the leader's tasks for the catalog group: it names the group and makes one change of members.
+// lead performs the leader's tasks for the catalog group. It commits a cluster id if the group has
+// none, and then adds, promotes or removes at most one server.
 func (s *Store) lead(g *group, peers []peer) {
 	if s.ensureIdentity(g); !s.replica.isConfirmed() {
 		return
@@ -177,7 +178,8 @@ func (s *Store) nextSpare(g *group, peers []peer) (first string) {
 	return first
 }
 
-// serverState combines what raft, the mesh and the leader's memory know of a server.
+// serverState describes a server of the catalog group for Roster.Decide, from raft's configuration
+// and the mesh's gossip. It also records in s.since how long the server has been dead or caught up.
 func (s *Store) serverState(g *group, one raft.Server, peers []peer) ServerState {
 	server := string(one.ID)
 	p, known := byServer(peers, server)
