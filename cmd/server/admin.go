@@ -15,7 +15,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/history"
 )
 
-// hasPages reports whether the node serves the admin pages. Without them it keeps no history and no events, and still answers commands.
+// hasPages reports whether the node serves the web UI. Without it the node keeps no history and no
+// event log, but still serves the admin API on its other HTTP ports.
 func (s *Server) hasPages() bool { return s.listeners.admin != nil }
 
 // events returns the recorder of the event log, or nil if the node has no web UI and so keeps no events.

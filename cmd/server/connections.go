@@ -31,7 +31,8 @@ type connections struct {
 	// lowest free one, so its number shows how many are in use.
 	forClients int
 
-	// maxReserve limits the length of reserve.
+	// maxReserve is how many HTTP connections of probes and operators may stay open once clients have
+	// used up their file descriptors. One more closes the oldest.
 	maxReserve int
 
 	log      *slog.Logger

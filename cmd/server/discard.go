@@ -31,13 +31,16 @@ func DiscardJournals(dataPath string, names []string) error {
 	return discard(dataPath, dirs...)
 }
 
-// DiscardRaftServer makes a stopped node join the catalog group as a new server.
+// DiscardRaftServer deletes the raft directory of a stopped node, with its log, votes and server id,
+// so that the node joins the catalog group as a new server. Its cached catalog stays.
 func DiscardRaftServer(dataPath string) error { return discard(dataPath, raftDir) }
 
 // DiscardCatalog makes a stopped node forget the catalog and its group.
 func DiscardCatalog(dataPath string) error { return discard(dataPath, raftDir, catalogCache) }
 
-// DiscardMesh makes a stopped node forget its mesh and what that has decided, so that it can join another one.
+// DiscardMesh deletes what a stopped node knows of its mesh, so that it can join another one: the
+// mesh id, the members, the catalog with its raft directory, and the registry. The node keeps its
+// messages and the registry's policies.
 func DiscardMesh(dataPath string) error {
 	return whileStopped(dataPath, func() error {
 		if err := registry.ForgetMesh(nil, dataPath); err != nil {
@@ -58,7 +61,8 @@ func discard(dataPath string, names ...string) error {
 	return whileStopped(dataPath, func() error { return removeAtomically(dataPath, names...) })
 }
 
-// whileStopped makes a change with the lock of a node's data directory.
+// whileStopped calls change while it holds the lock of a node's data directory. It fails if the node
+// is running, or if dataPath is not such a directory.
 func whileStopped(dataPath string, change func() error) error {
 	if !slices.ContainsFunc([]string{"nsqmesh.id", "nsqd.dat"}, func(name string) bool { return existsIn(dataPath, name) }) {
 		return fmt.Errorf("%s is not the data directory of a node", dataPath)

@@ -10,7 +10,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// withMeshAPI adds the API for the whole mesh to a port of the nsqd or lookup API, so that commands need no other port.
+// withMeshAPI returns a handler that serves the admin API, which covers the whole mesh, under
+// nodehttp.API and passes all other paths to own. The CLI then needs only an nsqd or lookup port.
 func (s *Server) withMeshAPI(own http.Handler, port admin.APIPort) http.Handler {
 	mesh := s.admin.APIHandler(port)
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {

@@ -25,7 +25,8 @@ func (s *Server) handOverEvents() {
 	s.node.Witnesses.TellAll(s.graceCtx)
 }
 
-// drainOnSignal starts a drain with the node's own options.
+// drainOnSignal handles a call of Server.Drain. It starts a drain with the configured wait and
+// timeout, and records it in the event log as caused by a signal.
 func (s *Server) drainOnSignal() {
 	drain := func() error { return s.drainer.Drain(s.drainer.Defaults()) }
 	if err := s.events().RecordDrain(context.Background(), "a signal", drain); err != nil {

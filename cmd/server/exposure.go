@@ -19,7 +19,8 @@ func (o *Options) guardsClients() bool {
 	return o.TLSClientAuthPolicy != "" || len(o.AuthHTTPAddresses) > 0 || o.AuthClients
 }
 
-// meshIsOpen reports whether the node guards its clients, but would link to any node.
+// meshIsOpen reports whether the node authenticates its clients but not other nodes: gossip is on,
+// with neither a gossip key nor a cluster certificate.
 func (o *Options) meshIsOpen() bool {
 	return o.guardsClients() && o.GossipAddress != "" && o.GossipKeyFile == "" && o.ClusterTLSCert == ""
 }
@@ -54,8 +55,9 @@ func (o *Options) exposureOn(disk files.System) (text string, exposed bool) {
 	return "clients are checked but nodes are not: anybody who reaches the gossip port can join and read all messages; " + howToGuardMesh, true
 }
 
-// guardMesh warns if anybody could join the mesh. On a standalone node it also binds the extra ports to nsqd's host, so
-// that the node is no more exposed than the nsqd that it replaces.
+// guardMesh warns if the node authenticates clients but not other nodes, and sets s.exposure and
+// s.standalone. On a standalone node it moves the default lookup, admin and mesh addresses to nsqd's
+// host, so that the node is no more exposed than the nsqd that it replaces. It never fails.
 func (s *Server) guardMesh() error {
 	o := s.opts
 	warning, exposed := o.exposureOn(s.volume)
@@ -72,9 +74,10 @@ func (s *Server) guardMesh() error {
 	return nil
 }
 
-// bindToNsqdHost binds the default lookup, admin and mesh listeners to the host that nsqd listens on, so that they
-// expose no more than nsqd does. The lookup ports follow the TCP port alone, because its consumers need them, and they are
-// restricted where the HTTP port is private. If clients must log in but nodes need not, the mesh ports go to loopback.
+// bindToNsqdHost changes the default lookup, admin and mesh addresses to the host that nsqd listens
+// on, so that they expose no more than nsqd does. It opens no socket. The lookup ports take the host
+// of the TCP port, because consumers need both; limitAt restricts them where the HTTP port is
+// private. If clients must log in but nodes need not, the mesh ports go to loopback.
 func (o *Options) bindToNsqdHost() {
 	host, tcpHost := hostOf(o.HTTPAddress), hostOf(o.TCPAddress)
 	if host == "" || nodehttp.IsLoopback(tcpHost) {
@@ -108,7 +111,8 @@ func hostOf(address string) string {
 	return host
 }
 
-// narrowed moves an address from all interfaces to a host, if there is one.
+// narrowed returns address with its wildcard host, such as 0.0.0.0, replaced by host. It returns
+// address unchanged if host is empty, or if address has no port or already names a host.
 func narrowed(address, host string) string {
 	_, port, err := net.SplitHostPort(address)
 	if err != nil || host == "" || hostOf(address) != "" {

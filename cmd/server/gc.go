@@ -70,7 +70,8 @@ func newGCTuner() *gcTuner {
 
 func (g *gcTuner) signal() { sleep.Signal(g.wake) }
 
-// onOverflow is called whenever a queue starts or stops overflowing to disk.
+// onOverflow counts a queue that starts or stops overflowing to disk. The first one to start wakes
+// the tuner, which then allows less garbage.
 func (g *gcTuner) onOverflow(begins bool) {
 	if !begins {
 		g.overflowing.Add(-1)

@@ -28,8 +28,8 @@ const (
 
 // securityMonitor publishes this node's security settings, and compares them with those of the other nodes.
 type securityMonitor struct {
-	// fixed holds the settings that follow from the options. It never changes; note adds those that
-	// follow from files.
+	// fixed holds the security settings that follow from the options, and never changes. The method
+	// note adds those that follow from the files of users, keys and certificates.
 	fixed guards.Note
 
 	secrets  *secrets
@@ -39,10 +39,13 @@ type securityMonitor struct {
 	// mu guards the fields below, and keeps the calls of publish in order.
 	mu sync.Mutex
 
-	// published is the text that the registry last got, so that an equal one is not gossiped again.
+	// published is the encoding of this node's security settings that was last written to the
+	// registry, so that an equal one is not gossiped again.
 	published string
 
-	// users and usersChanged are the digest of the users in that text, and when it last changed.
+	// users and usersChanged are the last published digest of this node's users, and when it changed.
+	// Just after a change, a difference from other nodes is not reported, as it may still be
+	// spreading.
 	users        string
 	usersChanged time.Time
 }

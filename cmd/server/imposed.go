@@ -11,8 +11,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// checkImposed returns an error, with the remedy, if this node would bring a mesh a policy that can remove its messages,
-// or a catalog group on which all its changes would depend.
+// checkImposed returns an error, with the remedy, if this node would harm a mesh by joining it: it
+// has a policy that could remove that mesh's messages, or a catalog group of its own, on which the
+// mesh's creates, deletes and pauses would then depend.
 func (s *Server) checkImposed() error {
 	var problems []string
 	if s.raft.Active() {
@@ -60,7 +61,9 @@ func adviceToJoin(rules policy.Rules) string {
 		"and set them after the join if the mesh should have them"
 }
 
-// policyDigest stands for the policies of this node's mesh. It is 0 unless a joining node can rely on it.
+// policyDigest returns a hash of this mesh's policies, by which a joining node checks that its own
+// would do no harm here. It returns 0, for unknown, until this node has synced with its mesh. It
+// also does so if the registry has no policy, but a deleted one or a config file could still matter.
 func (s *Server) policyDigest() uint64 {
 	if s.hasOthers && !s.ready.joined.Load() {
 		return 0
@@ -76,7 +79,8 @@ func (s *Server) policyDigest() uint64 {
 // versionedDigest is the digestOf the policies at one of their versions in the registry.
 type versionedDigest struct{ version, digest uint64 }
 
-// storedDigest returns the digestOf the registry's policies. Each link between nodes needs it, and there may be thousands of policies.
+// storedDigest returns a hash of the policies in the registry. It is cached until they change,
+// because the handshake of each link needs it, and there may be thousands of policies.
 func (s *Server) storedDigest() uint64 {
 	version := s.registry.PolicyVersion()
 	last := s.lastDigest.Load()
@@ -87,16 +91,17 @@ func (s *Server) storedDigest() uint64 {
 	return last.digest
 }
 
-// digestOf hashes encoded policies by their patterns. Nodes compare the result, so it must be the
-// same in every release.
+// digestOf hashes a set of policies, given as encoded texts by topic pattern. Nodes compare the
+// result, so it must be the same in every release.
 func digestOf(policies map[string]string) uint64 {
 	h := fnv.New64a()
 	fmt.Fprintf(h, "%q", policies) // sorted by pattern
 	return h.Sum64()
 }
 
-// fitsMesh reports whether this node's policies remove nothing in a mesh with that policyDigest: the mesh has the same
-// ones, or it has none and they merely retain messages.
+// fitsMesh reports whether this node can safely join a mesh whose policies have the given hash. It
+// can if the mesh has the same policies, or has none and this node's merely retain messages. A node
+// with an active catalog group never fits.
 func (s *Server) fitsMesh(digest uint64) bool {
 	if s.raft.Active() {
 		return false

@@ -37,8 +37,9 @@ func (s *Server) limitAt(l net.Listener, ip net.IP, hasCertificate bool) access.
 	return access.NoLimit
 }
 
-// reaches reports whether a client that reaches this host at ip also reaches a listener. A nil ip is a Unix socket.
-// A listener that is off counts as one on localhost, so that the node can still be managed from its host.
+// reaches reports whether a client that has connected to this host's address ip could also connect
+// to l. A nil ip means a client on a Unix socket, which reaches all listeners. A nil l, which is
+// off, counts as one on localhost, so that the node can still be managed from its host.
 func reaches(ip net.IP, l net.Listener) bool {
 	localhost := ip.Equal(net.IPv4(127, 0, 0, 1)) || ip.Equal(net.IPv6loopback)
 	switch {
@@ -52,7 +53,7 @@ func reaches(ip net.IP, l net.Listener) bool {
 	return bound != nil && (localhost || bound.IsUnspecified() || bound.Equal(ip))
 }
 
-// ipOf returns nil for a Unix socket.
+// ipOf returns the IP of a TCP address, or nil for any other kind, such as a Unix socket.
 func ipOf(a net.Addr) net.IP {
 	if tcp, ok := a.(*net.TCPAddr); ok {
 		return tcp.IP

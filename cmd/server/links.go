@@ -8,7 +8,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// linkVitals describes this node's connections to the other members.
+// linkVitals returns the part of GET /vitals that explains trouble with the mesh: the members that
+// this node fails to dial, missing or refusing seeds, and an advertised IP that the host has lost.
 func (s *Server) linkVitals() *api.Links {
 	links := &api.Links{
 		Failing: s.mesh.FailingLinks(), Addresses: map[string]string{},

@@ -134,7 +134,8 @@ type Addresses struct {
 	LookupHTTPS string `json:"lookup_https,omitempty"`
 }
 
-// Addresses returns where the node listens, with real ports. Call it after Ready.
+// Addresses returns where the node listens, with real ports. Gossip and Cluster are the addresses
+// that it advertises to other nodes. Call it after Ready.
 func (s *Server) Addresses() Addresses {
 	l := s.listeners
 	a := Addresses{

@@ -15,7 +15,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// startLookupd starts the nsqlookupd role: it answers lookups, and stock nsqds register there.
+// startLookupd starts the nsqlookupd role: it answers lookups, and stock nsqds register there. It
+// then starts gossip and the catalog group, which therefore stop before the lookup ports do.
 func (s *Server) startLookupd() {
 	tcp := lookupd.New(lookupd.Options{Log: s.log, Daemon: lookupd.Daemon{
 		BroadcastAddress: s.opts.BroadcastAddress, Hostname: s.host, Version: cli.StockVersion,

@@ -35,7 +35,8 @@ const (
 
 func (s *Server) hasSeeds() bool { return s.opts.GossipAddress != "" && len(s.opts.GossipSeeds) > 0 }
 
-// readKeys reads the gossip keys, if the node has any use for them.
+// readKeys reads the gossip keys from --gossip-key-file into s.keys, unless gossip is off. It warns
+// if other users can read the file.
 func (s *Server) readKeys() (err error) {
 	o := s.opts
 	if o.GossipAddress == "" {
@@ -59,7 +60,8 @@ func (s *Server) meshConfig() gossip.Config {
 	}
 }
 
-// bindMesh binds the gossip and link ports, and sets s.mesh unless the node does without them.
+// bindMesh binds the gossip and link ports, and sets s.mesh. If a port is in use and the node is
+// standalone, it turns gossip off instead, and returns no error.
 func (s *Server) bindMesh(mesh *gossip.Mesh) error {
 	s.ipsAtStart = hostIPs()
 	switch err := mesh.Listen(); {

@@ -81,8 +81,9 @@ func (s *Server) openRegistry() error {
 	return nil
 }
 
-// chooseNodeID picks the initial node id if none was given. A node with seeds does not derive it from its host name, which other nodes
-// may share.
+// chooseNodeID picks the number that this node puts into message ids, unless the user gave one. It
+// prefers the number saved by an earlier run. Without one, a node with seeds derives it from its
+// mesh identity and not from its host name, which other nodes may share.
 func (s *Server) chooseNodeID(identity registry.Identity) {
 	s.nodeIDOrigin = registry.GivenNodeID
 	if s.opts.NodeIDGiven {

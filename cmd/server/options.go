@@ -80,7 +80,8 @@ type Options struct {
 	// if another program has its port. Unless it is part of a mesh, it moves them to the host of HTTPAddress or TCPAddress.
 	OptionalAddresses []string
 
-	// RestrictLookups gives a stranger at the lookup ports only what an nsqlookupd would, as if clients were checked.
+	// RestrictLookups limits clients without a login at the lookup HTTP ports to what a stock
+	// nsqlookupd offers. Otherwise that limit applies only if nsqd's own ports are private or guarded.
 	RestrictLookups bool
 
 	// Admin pages
@@ -110,10 +111,12 @@ type Options struct {
 
 	// Mesh
 
-	// MeshGiven says that an option of the mesh was set, if only to its default. See Exposure.
+	// MeshGiven says that an option of the mesh was set, if only to its default. The node then counts
+	// as part of a mesh, and does not restrict its ports like one that only replaces an nsqd.
 	MeshGiven bool
 
-	// Sidecar marks a node that comes and goes, so that it gets no replica, home or vote.
+	// Sidecar marks a node that comes and goes with its application. The mesh gives it no replica,
+	// makes it no topic's home node, and gives it no vote in the catalog group.
 	Sidecar bool
 
 	GossipAddress    string
@@ -156,7 +159,7 @@ type Options struct {
 	DefaultScope string
 
 	// NamedNsqd says that the program runs under nsqd's name. Without a DefaultScope, the node then
-	// logs a warning once it has peers.
+	// warns, once it has peers, that a delete at the nsqd port applies to the whole mesh.
 	NamedNsqd bool
 
 	// Queues

@@ -18,8 +18,9 @@ type policyReloader struct {
 
 	log *slog.Logger
 
-	// inForce and lastRead are the policies that were last applied, and those of the previous poll.
-	// Only poll uses them.
+	// inForce and lastRead are the policies that were last applied, and those of the previous poll. A
+	// change is applied only when two polls agree, as the file may be half written. Only poll uses
+	// them.
 	inForce, lastRead []policy.Rule
 
 	// failing is set while the file cannot be read or is invalid. Vitals and metrics show it.

@@ -80,8 +80,9 @@ func (s *Server) runRaft() {
 	s.life.run("raft", store.Run)
 }
 
-// transferLeadershipOnStop registers the leadership transfer. It is the last step of a start, so that it runs first at a stop. A drained node
-// leaves the catalog group instead.
+// transferLeadershipOnStop makes a stopping node hand the leadership of the catalog group to another
+// voter, which saves an election. A drained node leaves the group instead. It is called at the end
+// of a start, because the steps of a stop run in reverse order.
 func (s *Server) transferLeadershipOnStop() {
 	if store := s.raft; store != nil {
 		s.life.onStop("raft leadership", func() {
@@ -181,7 +182,8 @@ func (g catalogGroup) ReadBarrier(ctx context.Context) error {
 	return quorumError(g.Store.ReadBarrier(ctx))
 }
 
-// RecoverRaft makes the stopped node with this data directory the only voter of its group.
+// RecoverRaft makes the stopped node with this data directory the only voter of its catalog group,
+// for when the quorum is lost for good. Changes that only the other voters had are lost.
 func RecoverRaft(dataPath string) (raftstore.Recovered, error) {
 	// The catalog does not depend on the node, so any identity will do.
 	machine := registry.New(registry.Options{ID: strings.Repeat("0", 32), Generation: 1}, nil).Catalog()

@@ -77,7 +77,8 @@ type Server struct {
 	// quiesced is set once the stop has waited for consumers, so that it does not wait twice.
 	quiesced bool
 
-	// reload, drain and checkConfig each hold at most one pending request of Reload or Drain.
+	// reload, drain and checkConfig each hold at most one pending request. Drain signals drain. Reload
+	// signals reload for certificates, keys and users, and checkConfig for the config file.
 	reload, drain chan struct{}
 	checkConfig   chan struct{}
 
@@ -92,12 +93,14 @@ type Server struct {
 	// external is Options.ExternalAddresses in parsed form.
 	external httpapi.ExternalAddresses
 
-	// scopeWarningDue is set while warnAboutScope has yet to log its warning.
+	// scopeWarningDue is set while a node that runs under nsqd's name has yet to warn that its deletes
+	// apply to the whole mesh. It warns once, when another node is alive.
 	scopeWarningDue atomic.Bool
 
 	ready readiness
 
-	// standalone is set if nothing suggests that the node is meant to be part of a mesh.
+	// standalone is set if nothing suggests that the node is meant to be part of a mesh. It then
+	// exposes no more than a stock nsqd would, and runs without gossip if the mesh ports are in use.
 	standalone bool
 
 	// exposure says why anybody can read the messages although the node checks its clients. It is
@@ -125,7 +128,8 @@ type Server struct {
 
 	raft *raftstore.Store // nil without a mesh
 
-	// catalog is raft as an interface, and is likewise nil without a mesh.
+	// catalog is the raft field as the interface through which the node commits creates, deletes and
+	// pauses. It is nil without a mesh.
 	catalog node.Catalog
 
 	node *node.Node
@@ -133,22 +137,24 @@ type Server struct {
 	// registrar registers this node's topics with stock nsqlookupds.
 	registrar *lookupd.Registrar
 
-	// seedTimeout is defaultSeedTimeout, except in tests.
+	// seedTimeout is how long a starting node waits for other nodes before it delivers messages
+	// anyway. It is defaultSeedTimeout, except in tests.
 	seedTimeout time.Duration
 
-	// hasOthers is set if the node had seeds or remembered members when it started, and so runs
-	// firstSync.
+	// hasOthers is set if the node had seeds or remembered members when it started. It then waits for
+	// a sync with them (firstSync) before it delivers messages or reports itself ready.
 	hasOthers bool
 
-	// lastDigest caches the result of storedDigest.
+	// lastDigest caches the hash of the registry's policies, which the handshake of each link needs,
+	// with the version of the policies that it was computed from.
 	lastDigest atomic.Pointer[versionedDigest]
 
 	// markSynced releases the requests that wait for the first sync with the mesh. It is called after
 	// that sync or its timeout, and again at a stop.
 	markSynced func()
 
-	// lookupsOpen is closed after that sync or its timeout. A stop does not close it, as lookups
-	// might then omit nodes.
+	// lookupsOpen is closed when lookups may be answered: after the first sync with the mesh or its
+	// timeout, or at once on a lone node. A stop does not close it, as lookups might then omit nodes.
 	lookupsOpen chan struct{}
 
 	// arrived and markArrived make a new node hold publishes until it knows its mesh: markArrived
@@ -166,8 +172,8 @@ type Server struct {
 
 	history *history.Keeper // nil when the admin pages are off
 
-	// memberChanges rises with each change of the members, so that the admin API can skip unchanged
-	// ones.
+	// memberChanges rises each time that gossip reports a change of the members, so that the admin API
+	// can tell whether its list of nodes is still current.
 	memberChanges atomic.Uint64
 
 	users *access.Users // nil without a users file
@@ -239,7 +245,8 @@ func (s *Server) stop() error {
 // Ready returns a channel that is closed once the node serves clients. It stays open if the start fails, so also wait for Run.
 func (s *Server) Ready() <-chan struct{} { return s.announced }
 
-// Hurry makes a stop skip the wait for consumers. Messages in memory are still written to disk.
+// Hurry makes a stop skip its waits for consumers, and for other nodes to take over replicated
+// journals. It does not begin a stop. Messages in memory are still written to disk.
 func (s *Server) Hurry() { s.cancelGrace() }
 
 // Reload reloads certificates, gossip keys and users in the background, and checks the config file. It never blocks,
@@ -320,8 +327,9 @@ func (s *Server) serve() error {
 	return nil
 }
 
-// announce writes AddressFile and logs the listen addresses. It marks the node as started first, so that a script that finds the
-// addresses also finds the node ready.
+// announce writes AddressFile, logs the listen addresses, reports the state Serving and closes the
+// channel of Ready. It marks the node as started first, so that a script that finds the addresses
+// also finds the node ready.
 func (s *Server) announce() {
 	s.ready.started.Store(true)
 	a := s.Addresses()

@@ -24,7 +24,8 @@ type tlsConfigs struct {
 	outgoing *tls.Config
 	peers    *tls.Config
 
-	// secure makes a transport for such requests trust the CAs of --tls-root-ca-file.
+	// secure makes an HTTP transport, for requests to authorization servers or to other nodes, trust
+	// the CAs of --tls-root-ca-file.
 	secure func(*http.Transport)
 
 	// logins holds the CAs of --auth-client-ca-file. It is nil without that option.
@@ -45,7 +46,8 @@ func loadTLS(o *Options) (c tlsConfigs, err error) {
 	return c, err
 }
 
-// open reads files and registers them for reloading.
+// open reads a certificate, its key and its CAs, as far as files names them, and registers them for
+// reloading. The two option names identify the files in logs and warnings.
 func (c *tlsConfigs) open(files certs.Files, certOption, authoritiesOption string) (*certs.Source, error) {
 	source, err := certs.Open(files)
 	if err == nil && files != (certs.Files{}) {

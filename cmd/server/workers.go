@@ -9,8 +9,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 )
 
-// guardWorkers gives the routes of workers the guards of the TCP port that the rest of the nsqd API lacks: TLS where
-// only that port requires it, and a private address in a mesh too.
+// guardWorkers protects the routes for consuming over HTTP as the TCP port is protected. It demands
+// TLS if the TCP port does. If a client cannot reach the TCP port's address, then without a login it
+// gets only what a stock nsqd's HTTP port offers. Other routes pass unchanged.
 func (s *Server) guardWorkers(api http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch tcp := s.listeners.tcp; {
@@ -44,13 +45,15 @@ func (s *Server) clients() []nsqd.ClientStats {
 	return all
 }
 
-// disconnect ends the connections or the worker with an address of those statistics, and returns how many there were.
+// disconnect ends the TCP connections and HTTP workers with the given address, as the client
+// statistics show it, and returns how many there were.
 func (s *Server) disconnect(address string) int {
 	return s.tcp.Disconnect(address) + s.node.Workers.Disconnect(address)
 }
 
-// quiesceInMesh begins --stop-grace early if workers hold receipts. A load balancer sends their answers to other nodes,
-// which can pass them on only while this node is a member.
+// quiesceInMesh makes a stopping node wait for its consumers before it leaves the mesh, instead of
+// afterwards, if HTTP workers have unanswered messages. A load balancer may send their answers to
+// other nodes, which can pass them on only while this node is a member.
 func (s *Server) quiesceInMesh() {
 	if s.node.Workers.HasUnanswered() {
 		s.quiesce()
