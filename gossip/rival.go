@@ -25,8 +25,11 @@ const (
 	rivalRetry    = 2 * time.Second
 )
 
-// rivalError ends the membership of the younger of two nodes with the same name or id.
+// rivalError reports another live node with this node's name or id. Both nodes get one from their
+// handshake, but it ends only the membership of the younger.
 type rivalError struct {
+	// peer and address identify the other node, which may be the older or the younger one. While
+	// this node stands by, it dials address to find out whether the other still runs.
 	peer    meta
 	address string
 }

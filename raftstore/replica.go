@@ -56,7 +56,10 @@ type replica struct {
 	at uint64
 
 	answers answers
-	recent  recent
+
+	// recent holds the last applied entries, so that a follower can catch up without a snapshot.
+	// Restoring a snapshot empties it.
+	recent recent
 
 	// advanced wakes the goroutines that wait for an entry to be applied or a snapshot to be restored.
 	advanced signal

@@ -292,8 +292,10 @@ func appendMissing(wants []wantedRange, topic string, offered, have []*run) []wa
 	return wants
 }
 
-// fetchInto stores the runs (batches of messages) that another replica sends in answer to q, and adds them to s. It
-// saves its progress after each file's worth and at the end, even after an error, so that a retry can resume.
+// fetchInto stores the runs (batches of messages) that another replica sends in answer to q, and
+// adds them to s. It saves its progress after each file's worth and at the end, so that a retry can
+// resume. After an error it does so only if an output file is still open, which is not the case
+// once this disk has failed.
 func (k *maintainer) fetchInto(s *state, q request, answer io.Reader) (err error) {
 	fresh, unstagedBytes := map[*runTable][]*run{}, int64(0)
 	for i := 0; i < len(q.wants) && err == nil; i++ {

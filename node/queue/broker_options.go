@@ -62,7 +62,9 @@ type Options struct {
 	// MaxMsgTimeout is how long TOUCH may keep one delivery in flight.
 	MaxMsgTimeout time.Duration
 
-	// MaxReqTimeout is the longest delay of a requeue, unless a policy sets another.
+	// MaxReqTimeout is the longest delay that a REQ may ask for. A policy may lower that limit, but
+	// raises it only for messages that a journal or another node stores. The retry delay that a policy
+	// itself imposes may be longer.
 	MaxReqTimeout time.Duration
 
 	MaxChannelConsumers int // 0 is no limit

@@ -12,7 +12,10 @@ import (
 // not change is shared with the views before and after. Its JSON methods return the answers of an nsqlookupd, each encoded at
 // most once. Names of topics and channels need no escaping.
 type View struct {
-	revision  uint64
+	// revision rises by one with each view of this process, and means nothing on other nodes.
+	// Watchers pass it to Since to find out what has changed after this view.
+	revision uint64
+
 	topics    nameMap[*TopicView]
 	producers *producerSet
 

@@ -50,7 +50,8 @@ type ringPosition struct {
 	// first.
 	nodesAhead int
 
-	// isPermanent is set if this node is one of the source node's permanent subscribers.
+	// isPermanent is set if this node is one of the few that stay subscribed at the source node even
+	// while it asks for no help. walk chooses them.
 	isPermanent bool
 }
 
