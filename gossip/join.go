@@ -49,7 +49,10 @@ type joiner struct {
 	// find a member whose restart this node has missed. It limits how often that happens.
 	pushPulledAt time.Time
 
-	census      census
+	// census sorts the known members by their state, so that a round can pick the addresses to join
+	// without visiting every member.
+	census census
+
 	membersFile membersFile
 
 	// nonMembers holds the addresses that answered a join but are no member's, and when they did.

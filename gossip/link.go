@@ -79,6 +79,8 @@ type link struct {
 	// (confirmSilence), so that no second check starts.
 	checkingSilence atomic.Bool
 
+	// calls holds the open requests on this link: those that wait for the peer's answer, and those
+	// that this node is serving.
 	calls calls
 }
 

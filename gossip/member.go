@@ -54,7 +54,9 @@ type Member struct {
 	// Empty is set if the member has left, and holds nothing that the mesh would miss.
 	Empty bool
 
-	Self   bool
+	Self bool
+
+	// Linked is set if this node has a link, which is a direct connection, to the member.
 	Linked bool
 
 	// RoundTrip is measured over the link. It is 0 if it is unknown.

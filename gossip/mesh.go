@@ -52,24 +52,35 @@ type Mesh struct {
 
 // node holds the state that all parts of a Mesh share.
 type node struct {
-	cfg      Config
-	profile  profile
+	cfg Config
+
+	// profile holds the intervals and timeouts that suit the mesh's network.
+	profile profile
+
 	log      *slog.Logger
 	logLimit loglimit.Limiter
 	started  time.Time
 	keyring  *memberlist.Keyring
 	framer   *framer
 	identity *identity
-	arrival  arrival
-	table    *table
-	links    *links
+
+	// arrival tracks this node's start, until it has joined its mesh or found that it is the first
+	// node.
+	arrival arrival
+
+	table *table
+	links *links
+
+	// sessions tracks which key or certificate each open connection was authenticated with.
 	sessions *sessions
 
 	// protocol is the version that this node announces. It is Protocol, except in tests.
 	protocol uint8
 
+	// delays tracks how late answers come, so that timeouts grow on a slow network or a busy CPU.
 	delays delayTracker
-	stats  counters
+
+	stats counters
 
 	// advertise and linkAdvertise are the addresses that others dial for gossip and for links. Listen
 	// sets them. linkAdvertise is invalid if this node accepts no links.

@@ -47,6 +47,7 @@ type session struct {
 	// peer is the id of the member at the other end.
 	peer string
 
+	// set holds the node's open sessions. This one removes itself from it when it is closed.
 	set *sessions
 }
 

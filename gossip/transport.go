@@ -203,7 +203,9 @@ func (t *transport) Shutdown() error {
 type memberlistConn struct {
 	net.Conn
 	transport *transport
-	guard     streamGuard
+
+	// guard checks the incoming bytes and strips their envelope before memberlist reads them.
+	guard streamGuard
 }
 
 // track wraps a memberlist connection, so that its input is validated and Shutdown can close it.

@@ -21,6 +21,8 @@ type Queues struct {
 	*queue.Broker
 	Journals *durable.Journals
 
+	// hooks lets the broker and the journals ask the Node, which is created after them, about
+	// policies and the mesh.
 	hooks queueHooks
 
 	// dir and volume are the path of the data directory, and the file system that has it.

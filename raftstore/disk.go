@@ -148,6 +148,8 @@ func promiseFile(on files.Volume, dir string) files.StateFile[promise] {
 // could not continue from.
 type watchedSnapshots struct {
 	raft.SnapshotStore
+
+	// log is raft's log, which is read to find out whether a leader's snapshot contradicts it.
 	log raft.LogStore
 
 	// applied returns the index of the last entry that raft has applied here.

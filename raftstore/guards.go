@@ -23,6 +23,9 @@ import (
 type guardedDisk struct {
 	raft.LogStore
 	raft.StableStore
+
+	// snaps lets GetLog find the term of an entry that is not in the log, if the latest snapshot ends
+	// with that entry.
 	snaps raft.SnapshotStore
 
 	// changed is called once, when the first fatal error is recorded, so that the owner of the group
@@ -247,6 +250,8 @@ func (d *guardedDisk) close() {
 // guardedMachine applies and saves nothing after a failure.
 type guardedMachine struct {
 	raft.FSM
+
+	// disk records whether this server has failed. The machine reports its own errors there too.
 	disk *guardedDisk
 }
 

@@ -21,6 +21,7 @@ type Recovered struct {
 	Cluster    string
 	Generation uint64
 
+	// Index is the log index of the last entry that the recovered state includes.
 	Index uint64
 }
 

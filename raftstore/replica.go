@@ -46,6 +46,7 @@ type replica struct {
 	// group.
 	empty []byte
 
+	// id says which raft group the machine's state belongs to.
 	id identity
 
 	// confirmed is set once the group's first entry or a snapshot of raft's has shown which group the
@@ -55,6 +56,8 @@ type replica struct {
 	// at is the index of the last entry that is in the state.
 	at uint64
 
+	// answers remembers the results of the last commands, so that one which is sent again is not
+	// applied twice.
 	answers answers
 
 	// recent holds the last applied entries, so that a follower can catch up without a snapshot.

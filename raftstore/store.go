@@ -98,6 +98,7 @@ type Store struct {
 	// applied all that the member had reported (targetIndex). Current is true from then on.
 	caughtUp atomic.Bool
 
+	// outbox gathers this node's concurrent commands, so that they share one entry of the log.
 	outbox outbox
 
 	// Only the goroutine of reconcileLoop uses the fields from here to loggedForeign.

@@ -46,12 +46,15 @@ type transport struct {
 	// heartbeats holds at most one heartbeat that is already answered, and that raft has yet to see.
 	heartbeats chan raft.RPC
 
+	// express sends a journal's entries to followers, in an encoding that copies less than raft's
+	// own.
 	express express
 
 	// admitMu is held while an incoming request is adjusted and passed to raft (admit), so that raft
 	// gets requests in the order in which they were adjusted.
 	admitMu sleep.Mutex
 
+	// catchUp tracks whether this server, as a follower, has reached its leader's commit index.
 	catchUp catchUp
 
 	mu sync.Mutex

@@ -9,6 +9,7 @@ import (
 // requeued holds the messages that have gone to the end of a cursor's queue, in that order: those that came back, and parked ones that
 // became due. If they went to the front, a few that keep failing could block all others.
 type requeued struct {
+	// turns holds the messages in the order of their delivery, singly or in blocks.
 	turns []turn
 
 	// count is the number of messages in all turns.

@@ -28,7 +28,9 @@ type Revoker interface {
 
 // Revocation names a message to revoke. The journal adds where it has found it.
 type Revocation struct {
-	Log    *Topic
+	Log *Topic
+
+	// Number is the message's sequence number in Log.
 	Number uint64
 
 	// Why says whether the message is replaced or cancelled.

@@ -30,6 +30,8 @@ const (
 // spare is the file system of a journal, which falls back on the spare file.
 type spare struct {
 	files.System
+
+	// path is the path of the spare file.
 	path string
 
 	// piece is how many bytes the spare file gives up beyond the size of a write that found the disk

@@ -106,6 +106,8 @@ type writer struct {
 	// compaction records since when a shortage of disk space has been left to compaction.
 	compaction compactionWait
 
+	// shortageLog limits how often the journal warns that retained messages stay on a nearly full
+	// disk.
 	shortageLog loglimit.Limiter
 
 	// unwritten has the chunks of records that were taken from Journal.proposed and are not stored

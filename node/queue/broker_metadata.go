@@ -54,7 +54,9 @@ type (
 // snapshot and writes it. So a change never waits for the disk, all changes during a write share the
 // next one, and an old snapshot never overwrites a newer one.
 type metadata struct {
-	file    files.StateFile[metaFile]
+	file files.StateFile[metaFile]
+
+	// version is the program's version, which is written into the file. It does not count changes.
 	version string
 
 	// snapshot returns the topics and channels that the file should list now.

@@ -71,6 +71,8 @@ type Subscription struct {
 	// keeps all.
 	sampleRate int16
 
+	// zone says how near the consumer is to this node. It is remote if the subscriber is another
+	// node, which relays the messages to its own consumers.
 	zone zone
 
 	// noRelay keeps messages of other nodes out of the channel while this consumer is subscribed.

@@ -111,7 +111,10 @@ type contents struct {
 
 	deferred   memqueue.Deferred
 	quarantine *quarantine // nil without suspects
-	timer      channelTimer
+
+	// timer wakes the channel for timed work, such as a deferred message that becomes due or a
+	// delivery that times out.
+	timer channelTimer
 
 	// order holds the messages that are parked behind others of their key. Without keys it is
 	// keyed.FIFO.

@@ -35,6 +35,7 @@ type throttle struct {
 	// remoteStraysUntil, by when the next leader should count them.
 	remoteStrays int
 
+	// remoteStraysUntil is the monotonic time at which remoteStrays stop counting for max-in-flight.
 	remoteStraysUntil int64
 
 	// limitedBy names the setting that last held waiting messages back, at the monotonic time

@@ -30,7 +30,10 @@ type Topic struct {
 	name    string
 	options *Options
 	ids     *message.IDSource
-	health  *spool.Health
+
+	// health holds the last error of a disk queue. All topics and channels of the broker share it.
+	health *spool.Health
+
 	durable Durable
 
 	// changed tells the broker that a channel, or the topic for "", was created, deleted or paused,
@@ -64,6 +67,7 @@ type Topic struct {
 	// route is read without a lock, and replaced under mu. It is never nil.
 	route atomic.Pointer[route]
 
+	// queue keeps the topic's messages while its channels cannot take them.
 	queue topicQueue
 
 	// enforcing is held while a policy is applied, so that an older one does not win. It is taken

@@ -33,7 +33,9 @@ const (
 
 // subject is a parsed key.
 type subject struct {
-	kind           byte
+	// kind is the key's first byte, such as kindCreate, which says what sort of entry it names.
+	kind byte
+
 	topic, channel string
 
 	// owner and nsqd identify a producer. Only a tombstone has an owner, which is a node's id. nsqd

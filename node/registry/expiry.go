@@ -7,10 +7,14 @@ import (
 
 // expiry says when an entry expires, unless it is replaced before.
 type expiry struct {
-	doc     *document
-	key     string
+	doc *document
+	key string
+
+	// version is the entry's version when the expiry was scheduled. If the entry has another one by
+	// now, it was replaced and this expiry is ignored.
 	version uint64
-	at      instant
+
+	at instant
 }
 
 // replaced reports whether the entry has changed or gone since this expiry was scheduled.

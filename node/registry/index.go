@@ -17,8 +17,12 @@ type index struct {
 	// itself. review writes it, and it is read without a lock.
 	paused sync.Map
 
-	clock   *clock
-	own     *document
+	clock *clock
+
+	// own is this node's own document.
+	own *document
+
+	// catalog holds the intents and policies that were agreed by raft, and not gossiped.
 	catalog *catalog
 
 	// mesh identifies this node's mesh. Intents of the catalog that name another do not count.

@@ -14,8 +14,11 @@ type producer struct {
 	Producer
 	producerKey
 	draining bool
-	relays   bool
-	sidecar  bool
+
+	// relays is set if the producer is a node that relays messages to the consumers of other nodes.
+	relays bool
+
+	sidecar bool
 
 	// silent is set for a registered nsqd that has stopped pinging. Lookups leave it out.
 	silent bool

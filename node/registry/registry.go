@@ -171,6 +171,7 @@ type Registry struct {
 	// oldest first. Several such times suggest that another process runs under this node's id.
 	refuted []instant
 
+	// store holds the registry's files, and the changes that have yet to be saved in them.
 	store store
 
 	// nodesVersion rises whenever a node comes, goes, restarts or changes its description.

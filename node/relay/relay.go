@@ -184,6 +184,7 @@ type Relay struct {
 	// outlets has one for each channel to which another node is subscribed.
 	outlets map[*queue.Channel]*outlet
 
+	// traffic counts, for each channel, the messages received from and sent to each other node.
 	traffic traffic
 }
 

@@ -25,6 +25,8 @@ type traffic struct {
 
 type trafficKey struct {
 	channelName
+
+	// node is the other node, which the channel's messages came from or went to.
 	node string
 }
 
