@@ -254,3 +254,18 @@ func heapInUse() int64 {
 	runtime.ReadMemStats(&m)
 	return int64(m.HeapAlloc)
 }
+
+func TestMessageThatIsDueForTheTimerIsNotDeferredAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testChannel(t, testOptions(t))
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		wall, _ := c.contents.clock()
+		c.contents.clockDiff += timerPrecision / 2 // as after a drift that is too small to count as a jump
+		batch := numbered(1, 2)
+		batch[0].Due, batch[1].Due = wall+timerPrecision/4, wall+timerPrecision
+		if due := c.contents.deferNotDue(batch); len(due) != 1 || due[0].ID != 1 {
+			t.Errorf("the messages %v are due, want only the first", message.IDs(due))
+		}
+	})
+}

@@ -23,6 +23,9 @@ func (q *contents) pushLoaded(batch []message.Message) {
 // deferNotDue defers the messages that are not due yet and returns the others.
 func (q *contents) deferNotDue(batch []message.Message) []message.Message {
 	wall, now := q.clock()
+	// Timers go by clockDiff, which may be slightly ahead. A message that is due for them must be due
+	// here too, or its key would be woken and evicted again and again.
+	wall = max(wall, now+q.clockDiff)
 	var others []message.Message
 	for _, m := range batch {
 		m.Due -= m.DueAhead(wall) // corrects a due time that was set by a clock ahead of this one
