@@ -3,8 +3,11 @@ package node
 import (
 	"context"
 	"errors"
+	"strings"
 	"testing"
+	"testing/synctest"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
@@ -110,6 +113,84 @@ func TestCopyOfAChannelDoesNotSurviveADeleteOnItsWay(t *testing.T) {
 	b.ApplyIntents()
 	if err := b.intents.Local.Find("t", "c"); !errors.Is(err, queue.ErrChannelNotFound) {
 		t.Errorf("after the delete has arrived: %v, want the topic without the channel", err)
+	}
+}
+
+// stalledDisk opens the files of the channel "stalled" only once resume is closed.
+type stalledDisk struct {
+	files.System
+	resume chan struct{}
+}
+
+func (d stalledDisk) Open(path string, flags int) (files.Handle, error) {
+	if strings.Contains(path, "stalled") {
+		<-d.resume
+	}
+	return d.System.Open(path, flags)
+}
+
+func TestAChannelStaysDeletedThoughANodeIsStillOpeningItsTopic(t *testing.T) {
+	for name, open := range map[string]func(n *testNode){
+		"for a client":               func(n *testNode) { _, _ = n.Topic("t") },
+		"for a replica of the topic": func(n *testNode) { n.intents.Missing.Copy("t", "") },
+		"for a replica of a cursor":  func(n *testNode) { n.intents.Missing.Copy("t", "c") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := stalledDisk{files.OS{}, make(chan struct{})}
+				a, b := newNode(t, 1), newNodeOn(t, disk, 2, t.TempDir(), nil)
+				a.neighbour, b.neighbour = b, a
+				a.channel(t, "t", "c")
+				a.channel(t, "t", "stalled")
+				synctest.Wait()
+				syncRegistries(t, a, b)
+				go open(b)
+				wantChannels(t, a, b, "c")
+				noError(t, a.DeleteChannel(t.Context(), "t", "c"))
+				close(disk.resume)
+				wantChannels(t, a, b, "stalled")
+			})
+		})
+	}
+}
+
+func TestANewTopicGetsADeletedChannelOnlyIfItMayExistAgain(t *testing.T) {
+	for name, c := range map[string]struct {
+		afterDelete func(t *testing.T, n *testNode, g *fakeCatalog)
+		want        string
+	}{
+		"the neighbour has not heard of the delete": {func(*testing.T, *testNode, *fakeCatalog) {}, "d"},
+		"the neighbour has created it again": {func(t *testing.T, n *testNode, _ *fakeCatalog) {
+			wantChannels(t, n, n.neighbour, "d")
+			n.neighbour.channel(t, "t", "c")
+		}, "c d"},
+		"the neighbour falls silent": {func(_ *testing.T, n *testNode, _ *fakeCatalog) {
+			n.neighbour.mesh.handlers["register"] = func(context.Context, string, []byte) ([]byte, error) {
+				return nil, errors.New("cut off")
+			}
+		}, "c d"},
+		"the catalog has a later create": {func(_ *testing.T, n *testNode, g *fakeCatalog) {
+			g.log = append(g.log, n.registry.Proposal(registry.Intent{Kind: registry.Create, Topic: "t", Channel: "c"}))
+		}, "c d"},
+		"the catalog has no quorum": {func(_ *testing.T, _ *testNode, g *fakeCatalog) { g.noQuorum = true }, "c d"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				g := &fakeCatalog{}
+				a, b := newNode(t, 1), newNode(t, 2, func(o *Options) { o.Catalog = g })
+				g.n, b.neighbour = b, a
+				a.channel(t, "t", "c")
+				a.channel(t, "t", "d")
+				synctest.Wait()
+				syncRegistries(t, a, b)
+				b.registry.Intend(registry.Intent{Kind: registry.Delete, Topic: "t", Channel: "c"})
+				c.afterDelete(t, b, g)
+				b.put(t, "t", "x")
+				if got := strings.Join(b.channels("t"), " "); got != c.want {
+					t.Errorf("got channels %q, want %q", got, c.want)
+				}
+			})
+		})
 	}
 }
 

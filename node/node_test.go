@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
@@ -36,12 +37,19 @@ func newNode(t *testing.T, number int, edits ...func(*Options)) *testNode {
 // newJoiningNode returns a node that has the state of the mesh once synced is closed.
 func newJoiningNode(t *testing.T, number int, dir string, synced <-chan struct{}, edits ...func(*Options)) *testNode {
 	t.Helper()
+	return newNodeOn(t, nil, number, dir, synced, edits...)
+}
+
+// newNodeOn is like newJoiningNode, with the queues on disk unless that is nil.
+func newNodeOn(t *testing.T, disk files.System, number int, dir string, synced <-chan struct{}, edits ...func(*Options)) *testNode {
+	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	n := &testNode{}
 	n.mesh = &testMesh{t: t, of: n, handlers: map[string]gossip.Handler{}}
 	queues := NewQueues(queue.Options{
 		DataPath: dir, NodeID: int64(number), MemQueueSize: 100, MaxBytesPerFile: 1 << 20, SyncEvery: 100, SyncTimeout: time.Second,
 		MaxMsgSize: 1 << 20, MsgTimeout: time.Minute, MaxMsgTimeout: time.Hour, MaxReqTimeout: time.Hour, Log: log, Synced: synced,
+		Disk: disk,
 	}, nil)
 	n.broker = queues.Broker
 	if err := n.broker.Load(); err != nil {

@@ -249,7 +249,8 @@ func (b *Broker) topic(name string, limit int) (*Topic, error) {
 	}
 	t.Enforce() // Broker.Enforce misses a topic while it is being opened
 	if b.options.Channels != nil {
-		for _, channel := range b.options.Channels(name) {
+		// A repeated name would bring back a channel that is deleted while the others are opened.
+		for _, channel := range slices.Compact(slices.Sorted(slices.Values(b.options.Channels(name)))) {
 			if names.ValidChannel(channel) && !names.Ephemeral(channel) {
 				_, _ = t.addOrMarkMissing(channel, noLimit) // after a failure, the topic refuses messages until it has the channel
 			}

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -28,13 +29,14 @@ var errChannelDeleted = errors.New("the channel was deleted")
 // ChannelKeeper gives each topic of this node the non-ephemeral channels that the mesh wants it to have (see missing). It compares states, so a
 // node that was busy, hung or away catches up as soon as its registry does. It deletes nothing and creates no topic.
 type ChannelKeeper struct {
-	broker     *queue.Broker
-	registry   *registry.Registry
-	neighbours neighbours
-	policyOf   func(topic string) policy.Limits
-	local      *Applier
-	log        *slog.Logger
-	logLimit   loglimit.Limiter
+	broker       *queue.Broker
+	registry     *registry.Registry
+	neighbours   neighbours
+	policyOf     func(topic string) policy.Limits
+	awaitCatalog func(ctx context.Context, topic string) error
+	local        *Applier
+	log          *slog.Logger
+	logLimit     loglimit.Limiter
 
 	joined         atomic.Bool     // the node expects others, and has looked for them
 	createdOffline sync.Map        // names of the topics that were created while no other node answered
@@ -178,14 +180,14 @@ func (k *ChannelKeeper) addCopies(t *queue.Topic, channels []string) error {
 // waiveDeleted stops a topic from waiting for channels that it failed to create, if they have been deleted since.
 func (k *ChannelKeeper) waiveDeleted(t *queue.Topic) {
 	for _, channel := range t.Owed() {
-		if k.isDeleted(t, channel) {
+		if k.isDeleted(t.Name(), channel) {
 			t.Waive(channel)
 		}
 	}
 }
 
-func (k *ChannelKeeper) isDeleted(t *queue.Topic, channel string) bool {
-	_, deleted := k.registry.Deleted(t.Name(), channel)
+func (k *ChannelKeeper) isDeleted(topic, channel string) bool {
+	_, deleted := k.registry.Deleted(topic, channel)
 	return deleted
 }
 
@@ -208,7 +210,7 @@ func (k *ChannelKeeper) catchUpBeforeFirstChannel(t *queue.Topic) {
 // lead next, or if it was created while no other node answered. It needs those in deleted only for its next message: they
 // were deleted on this node alone, and live on others.
 func (k *ChannelKeeper) missing(t *queue.Topic) (wanted, deleted []string) {
-	wanted = slices.DeleteFunc(t.Owed(), func(channel string) bool { return k.isDeleted(t, channel) })
+	wanted = slices.DeleteFunc(t.Owed(), func(channel string) bool { return k.isDeleted(t.Name(), channel) })
 	have := slices.Clone(wanted)
 	// The topic is read before the registry, which a delete changes first, so that a deleted channel never looks missing.
 	for _, c := range t.Channels() {
@@ -246,12 +248,16 @@ func (k *ChannelKeeper) Need(t *queue.Topic, channel string) error {
 	}
 	k.catchUpBeforeFirstChannel(t)
 	defer k.beginCopy(t.Name())()
-	wasDeleted := k.isDeleted(t, channel) || k.registry.RecentlyDeleted(t.Name())
+	if t.FindChannel(channel) != nil { // another copy was first
+		return nil
+	}
+	wasDeleted := k.isDeleted(t.Name(), channel) || k.registry.RecentlyDeleted(t.Name())
 	if wasDeleted && !k.registry.Known(t.Name(), channel) { // a known channel has been created again
 		return errChannelDeleted
 	}
 	wanted, _ := k.missing(t)
-	err := t.AddChannels(append([]string{channel}, wanted...))
+	others := slices.DeleteFunc(wanted, func(name string) bool { return name == channel })
+	err := t.AddChannels(append([]string{channel}, others...))
 	if t.FindChannel(channel) != nil {
 		return nil // Run retries the other channels
 	}
@@ -283,6 +289,10 @@ func (k *ChannelKeeper) ForRelay(topic, channel string) (*queue.Channel, error) 
 
 // beginCopy locks a topic for creating queues that other nodes already have. Until end is called, new queues keep their
 // logical creation times from those nodes. With new times they would survive a delete that is on its way.
+//
+// A queue that is created for the second time does get a new time, because a client may have asked
+// for it after a delete. So the caller creates each queue at most once, and only if it has found,
+// in this order, that the queue is missing and that the registry knows no delete.
 func (k *ChannelKeeper) beginCopy(topic string) (end func()) {
 	lock := k.copyLock(topic)
 	lock.Lock()
@@ -306,10 +316,26 @@ func (k *ChannelKeeper) OfNewTopic(topic string) []string {
 	}
 	theirs, answered := k.neighbours.channels(topic)
 	// A node that expects or knows others may have missed their channels, so it asks again later.
-	if !answered && (k.joined.Load() || len(k.neighbours.peers.Members()) > 1) {
+	if len(answered) == 0 && (k.joined.Load() || len(k.neighbours.peers.Members()) > 1) {
 		k.retryLater(&k.createdOffline, topic)
 	}
-	return append(theirs, k.registry.Channels(topic)...)
+	return append(k.withoutDeleted(topic, theirs, answered), k.registry.Channels(topic)...)
+}
+
+// withoutDeleted removes the deleted channels from those that some nodes have named. Such a node
+// has either not applied the delete yet, or has the channel again, and only its registry tells
+// which. If that cannot be fetched, the channel stays, so that it misses no message.
+func (k *ChannelKeeper) withoutDeleted(topic string, channels []string, namedBy peers.Members) []string {
+	isDeleted := func(channel string) bool { return k.isDeleted(topic, channel) }
+	if !slices.ContainsFunc(channels, isDeleted) || k.neighbours.catchUp(namedBy, topic) != nil {
+		return channels
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), peers.ChangeTerms.Timeout)
+	defer cancel()
+	if slices.ContainsFunc(channels, isDeleted) && k.awaitCatalog(ctx, topic) != nil { // it may hold a later create
+		return channels
+	}
+	return slices.DeleteFunc(channels, isDeleted)
 }
 
 func hasNames(topics *sync.Map) bool {

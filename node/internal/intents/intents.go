@@ -70,7 +70,7 @@ func New(o Options) *Intents {
 	in.Local = &Applier{broker: o.Broker, registry: o.Registry, policies: o.Policies, dropCounts: in.dropCounts, log: o.Log}
 	in.Channels = &ChannelKeeper{
 		broker: o.Broker, registry: o.Registry, neighbours: in.neighbours, policyOf: o.Policies.For,
-		local: in.Local, log: o.Log, unfinished: make(chan struct{}, 1),
+		awaitCatalog: in.awaitCatalog, local: in.Local, log: o.Log, unfinished: make(chan struct{}, 1),
 	}
 	in.IdleTopics = &IdleTopics{broker: o.Broker, registry: o.Registry, policies: o.Policies, local: in.Local}
 	in.Missing = &MissingQueues{
@@ -166,13 +166,19 @@ func (in *Intents) ApplyCreate(ctx context.Context, topic, channel string) error
 
 // Obey applies the mesh's deletes and pauses to a local topic now, after catching up with Raft if that is in use.
 func (in *Intents) Obey(ctx context.Context, topic string) error {
-	if in.inCatalog(topic, "") {
-		if err := in.o.Catalog.ReadBarrier(ctx); err != nil {
-			return err
-		}
+	if err := in.awaitCatalog(ctx, topic); err != nil {
+		return err
 	}
 	in.Local.applyIntentsOf(topic)
 	return nil
+}
+
+// awaitCatalog catches up with Raft, if the changes to a topic go through it.
+func (in *Intents) awaitCatalog(ctx context.Context, topic string) error {
+	if !in.inCatalog(topic, "") {
+		return nil
+	}
+	return in.o.Catalog.ReadBarrier(ctx)
 }
 
 // Delete deletes a topic or channel in the whole mesh. NSQ's tools repeat a delete on every lookup and nsqd, so repeats

@@ -114,14 +114,22 @@ func (m *MissingQueues) Copy(topic, channel string) bool {
 	}
 	m.broker.AwaitSync() // before beginCopy, whose lock the first sync needs
 	defer m.channels.beginCopy(topic)()
-	if !m.registry.Known(topic, channel) || m.registry.RecentlyDeleted(topic) || m.isDeclined(topic, channel) {
-		return false
+	if !m.local.has(topic, "") && m.mayCopy(topic, channel) {
+		if _, err := m.broker.Topic(topic); err != nil {
+			return false
+		}
 	}
-	t, err := m.broker.Topic(topic)
-	if err == nil && channel != "" {
-		_, err = t.Channel(channel)
+	// A new topic may have waited for its journal, so the channel may have been deleted meanwhile.
+	if t := m.broker.FindTopic(topic); t != nil && channel != "" && t.FindChannel(channel) == nil && m.mayCopy(topic, channel) {
+		_, err := t.Channel(channel)
+		return err == nil
 	}
-	return err == nil
+	return m.local.has(topic, channel)
+}
+
+// mayCopy reports whether the registry lists a queue, and no delete keeps it off this node.
+func (m *MissingQueues) mayCopy(topic, channel string) bool {
+	return m.registry.Known(topic, channel) && !m.registry.RecentlyDeleted(topic) && !m.isDeclined(topic, channel)
 }
 
 func (m *MissingQueues) isDeclined(topic, channel string) bool {

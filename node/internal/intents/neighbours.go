@@ -82,16 +82,17 @@ func (in *Intents) answerNeighbours() {
 	})
 }
 
-// channels returns the channels of a topic that the linked nodes know at this moment, and whether any has answered.
-func (nb neighbours) channels(topic string) (all []string, answered bool) {
+// channels returns the channels of a topic that the linked nodes know at this moment, and the nodes that have answered.
+func (nb neighbours) channels(topic string) (all []string, answered peers.Members) {
 	answers, missing := channelsCall.AskAll(context.Background(), nb.peers, nb.peers.Near(), topic)
 	if missing != nil {
 		nb.log.Debug("failed to query node for channels", "topic", topic, "err", missing.Err())
 	}
 	for _, a := range answers {
 		all = append(all, strings.Fields(a.Value)...)
+		answered = append(answered, a.From)
 	}
-	return all, len(answers) > 0
+	return all, answered
 }
 
 // catchUp makes members register the current state of a topic, if one is named, and then pulls their registries. It
