@@ -114,6 +114,10 @@ func TestDeletingAChannelNodeByNode(t *testing.T) {
 			publish(t, first, last)
 			subscribe(t, first.channel(t, "t", "c"))
 		}, true},
+		"spares a channel whose new consumer has left again": {"cd", func(t *testing.T, first, last *testNode) {
+			publish(t, first, last)
+			first.visit(t, "c", queue.Terms{})
+		}, true},
 		"spares it while a node is silent": {"cd", func(t *testing.T, first, last *testNode) {
 			publish(t, first, last)
 			third := newNode(t, 3)

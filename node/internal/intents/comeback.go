@@ -206,13 +206,17 @@ func (in *Intents) answerCopy(ctx context.Context, name api.QueueName) (string, 
 	switch d := in.Channels.comebacks.deleteBefore(c); {
 	case d == nil:
 		return "", nil
-	case d.cameBack.Load() == c && c.LocalConsumers().Count == 0 && !in.holdsBacklog(t, c):
+	case d.cameBack.Load() == c && !isConsumed(c) && !in.holdsBacklog(t, c):
 		return copyCameBack, nil
 	case d.wasPaused:
 		return copyNeeded, nil
 	}
 	return "", nil
 }
+
+// isConsumed reports whether a channel has a consumer on this node, or has had one that expects the
+// messages of all nodes when it returns.
+func isConsumed(c *queue.Channel) bool { return c.LocalConsumers().Count > 0 || c.Shared() }
 
 // holdsBacklog reports whether a channel has messages that would wait in its topic if it had stayed deleted.
 func (in *Intents) holdsBacklog(t *queue.Topic, c *queue.Channel) bool {
