@@ -63,15 +63,12 @@ func (r *Registry) ChannelsBeyond(topic string, have []string) (list []MeshChann
 // isOnOtherNode reports whether a node other than the owner of own has a channel, even one that is down.
 func (s topicState) isOnOtherNode(channel string, own *document) bool {
 	for stmt := range s.holders(channel) {
-		if d := stmt.from.doc; stmt.from.nsqd == nodeItself && d != own && !d.isGoneForGood() {
+		if d := stmt.from.doc; stmt.from.nsqd == nodeItself && d != own && !d.status().GoneForGood() {
 			return true
 		}
 	}
 	return false
 }
-
-// isGoneForGood reports whether the owner is a sidecar that has stopped empty. Its consumers went with it.
-func (d *document) isGoneForGood() bool { return d.node.Sidecar && d.leftEmpty() }
 
 // isLeftOver reports whether a channel was deleted node by node, and is listed only because departed
 // nodes had it. The next node that gets the topic must not create it, or it would spread again.
@@ -80,7 +77,7 @@ func (s topicState) isLeftOver(channel string) bool {
 		return false
 	}
 	for stmt := range s.listing(s.name(channel)) {
-		if !stmt.inherited() && !stmt.from.doc.isGoneForGood() {
+		if !stmt.inherited() && !stmt.from.doc.status().GoneForGood() {
 			return false
 		}
 	}

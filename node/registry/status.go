@@ -28,6 +28,9 @@ type DocumentStatus struct {
 	Remembered bool
 }
 
+// GoneForGood reports whether the node is a sidecar that has stopped empty. Its consumers went with it.
+func (d DocumentStatus) GoneForGood() bool { return d.Empty && d.Node.Sidecar }
+
 // Documents returns the state of all documents that this node has, sorted by owner.
 func (r *Registry) Documents() []DocumentStatus {
 	r.mu.Lock()
@@ -138,14 +141,18 @@ func statusesOf(docs []*document) []DocumentStatus {
 	slices.SortFunc(docs, func(a, b *document) int { return strings.Compare(a.owner, b.owner) })
 	list := make([]DocumentStatus, len(docs))
 	for i, d := range docs {
-		left, empty := d.left()
-		list[i] = DocumentStatus{
-			Owner: d.owner, Node: d.node,
-			Generation: d.generation, Version: d.version,
-			Entries: d.live, Alive: d.alive, Left: left, Empty: empty,
-		}
+		list[i] = d.status()
 	}
 	return list
+}
+
+func (d *document) status() DocumentStatus {
+	left, empty := d.left()
+	return DocumentStatus{
+		Owner: d.owner, Node: d.node,
+		Generation: d.generation, Version: d.version,
+		Entries: d.live, Alive: d.alive, Left: left, Empty: empty,
+	}
 }
 
 // Rejected returns how many chunks were malformed, and how many records and chunks were of unknown types.

@@ -182,12 +182,9 @@ func (in *Intents) askForCopies(ctx context.Context, i registry.Intent) (copies 
 // isOnAbsentNode reports whether a node that is down, and not gone for good, has the channel of i.
 func (in *Intents) isOnAbsentNode(i registry.Intent) bool {
 	return slices.ContainsFunc(in.registry.Documents(), func(d registry.DocumentStatus) bool {
-		return !d.Alive && !isGoneForGood(d) && in.registry.Lacks(d.Owner, i.Topic, []string{i.Channel}) == nil
+		return !d.Alive && !d.GoneForGood() && in.registry.Lacks(d.Owner, i.Topic, []string{i.Channel}) == nil
 	})
 }
-
-// isGoneForGood reports whether a node is a sidecar that has stopped empty. Its consumers went with it.
-func isGoneForGood(d registry.DocumentStatus) bool { return d.Empty && d.Node.Sidecar }
 
 // answerCopy handles copyCall. It first learns of the asker's delete, so that an absent channel stays absent.
 func (in *Intents) answerCopy(ctx context.Context, name api.QueueName) (string, error) {

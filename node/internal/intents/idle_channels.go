@@ -139,7 +139,7 @@ func (ic *IdleChannels) allAgree(ctx context.Context, c *queue.Channel, name api
 func (ic *IdleChannels) toAsk() peers.Members {
 	gone := map[string]bool{}
 	for _, d := range ic.intents.registry.Documents() {
-		gone[d.Owner] = isGoneForGood(d)
+		gone[d.Owner] = d.GoneForGood()
 	}
 	return ic.intents.peers.WithLeavers().Where(func(m peers.Member) bool { return !gone[m.ID] })
 }
