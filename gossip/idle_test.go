@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -44,4 +45,38 @@ func TestIdleNodeWakesRarely(t *testing.T) {
 			})
 		})
 	}
+}
+
+// TestPingsLeaveWithProbes also notices if a new memberlist shifts its ticker against the beat.
+func TestPingsLeaveWithProbes(t *testing.T) {
+	simulate(t, 1, func(s *sim) {
+		s.net.SetLatency(10 * time.Millisecond)
+		a := s.add("a")
+		time.Sleep(130 * time.Millisecond) // so that the nodes' timers do not fire together
+		b := s.add("b")
+		time.Sleep(2 * time.Minute)
+		synctest.Wait()
+		l := a.links.get(b.cfg.ID)
+		// memberlist skips a probe now and then, so this compares the moments within a beat.
+		pings, packets := map[time.Duration]bool{}, map[time.Duration]bool{}
+		for at := time.Duration(0); at < 2*measureRTTEvery*lan.beat; at += time.Millisecond {
+			pinged, sent := l.pinged.Load(), a.host.Traffic().Packets
+			time.Sleep(time.Millisecond)
+			synctest.Wait()
+			if l.pinged.Load() > pinged {
+				pings[at%lan.beat] = true
+			}
+			if a.host.Traffic().Packets > sent {
+				packets[at%lan.beat] = true
+			}
+		}
+		if len(pings) == 0 {
+			s.t.Error("the link was never pinged")
+		}
+		for at := range pings {
+			if !packets[at] {
+				s.t.Errorf("a ping left %v into the beat, but packets at %v", at, packets)
+			}
+		}
+	})
 }

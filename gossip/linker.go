@@ -40,16 +40,14 @@ type linker struct {
 // trip.
 const measureRTTEvery = 16
 
-// maintainLoop does everything that is due once per beat: it pings, dials, sweeps the table, closes links that are dead or not needed, and
-// starts comparisons of the state. Wake-ups are the main cost of an idle node, so it does all of this at once, and at the moment when
-// memberlist is awake anyway because a probe was answered.
-func (k *linker) maintainLoop(ms *membership) {
-	ticker := time.NewTicker(k.profile.beat)
-	defer ticker.Stop()
+// maintainLoop does everything that is due once per beat: it pings, dials, sweeps the table, closes
+// links that are dead or not needed, and starts comparisons of the state. Wake-ups are the main cost
+// of an idle node, so it does all of this at once.
+func (k *linker) maintainLoop(ms *membership, beats <-chan time.Time) {
 	ms.beatAt = time.Now()
 	tried := make(map[string]*dialBackoff)
 	for {
-		tick, wake := ticker.C, k.wakeLinker
+		tick, wake := beats, k.wakeLinker
 		switch {
 		case k.table.count() == 0 && ms.list.NumMembers() <= 1:
 			tick = nil // this node is alone; wakeLinker announces the first other one
@@ -62,11 +60,6 @@ func (k *linker) maintainLoop(ms *membership) {
 		case <-wake:
 			if tick == nil {
 				ms.beatAt = time.Now() // no beat was due, so the next is not late
-			}
-		case <-k.probed:
-			ticker.Reset(k.profile.beat)                  // align the beats with memberlist's probes
-			if time.Since(ms.beatAt) > k.profile.beat/8 { // unless a beat has just run
-				k.beat(ms)
 			}
 		case <-tick:
 			k.beat(ms)
@@ -113,7 +106,7 @@ func (k *linker) beat(ms *membership) {
 func (k *linker) adaptTimeouts(links []*link, sinceBeat time.Duration) {
 	var delay time.Duration
 	if k.isLarge() {
-		delay = max(commonDelay(links), sinceBeat-k.profile.beat*9/8) // aligning with probes may add 1/8 beat
+		delay = max(commonDelay(links), sinceBeat-k.profile.beat*9/8) // a beat may be 1/8 late
 	}
 	k.delays.observe(delay, sinceBeat, &k.profile)
 	k.table.setSilence(k.profile.silence + k.pingPause() + k.delays.slack())

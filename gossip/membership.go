@@ -110,13 +110,17 @@ func (m *Mesh) runMembership(ctx context.Context) error {
 	if ms.list, err = memberlist.Create(m.listConfig(ms)); err != nil {
 		return fmt.Errorf("start membership: %w", err)
 	}
+	// memberlist has just started its tickers, with the same period. Tickers do not drift, so its
+	// probes and the pings of the links leave together, and wake an idle node once.
+	beats := time.NewTicker(m.profile.beat)
+	defer beats.Stop()
 	m.serveStreams(ms, purposeVouch, m.sessions.vouch)
 	m.serveStreams(ms, purposeLastWord, func(s *Stream) { m.hearLastWord(ms, s) })
 	m.membership.Store(ms)
 	for _, loop := range []func(context.Context){m.antiEntropyLoop, m.mergeLoop, m.forwardLoop, m.notifyLoop} {
 		ms.group.start(func() { loop(ms.ctx) })
 	}
-	ms.group.start(func() { m.maintainLoop(ms) })
+	ms.group.start(func() { m.maintainLoop(ms, beats.C) })
 	ms.group.start(func() { m.spreadLoop(ms) })
 	ms.group.start(func() { m.identityLoop(ms) })
 	ms.group.start(func() { m.joinLoop(ctx, ms) })
@@ -252,10 +256,9 @@ func (d delegate) delayLateProbe(string) (skipTCP bool) {
 // AckPayload returns nil, to keep acks small.
 func (d delegate) AckPayload() []byte { return nil }
 
-// NotifyPingComplete records the answer to one of memberlist's probes, and aligns the beat with it.
+// NotifyPingComplete records the answer to one of memberlist's probes.
 func (d delegate) NotifyPingComplete(n *memberlist.Node, _ time.Duration, _ []byte) {
 	d.mesh.table.markAnswered(n.Name)
-	sleep.Signal(d.mesh.probed)
 }
 
 func nodeAddr(n *memberlist.Node) netip.AddrPort {

@@ -102,9 +102,6 @@ type node struct {
 
 	// wakeSpreader tells spreadLoop that memberlist has something to gossip.
 	wakeSpreader chan struct{}
-
-	// probed tells maintainLoop that a member has answered one of memberlist's probes.
-	probed chan struct{}
 }
 
 // New returns a mesh. It does no I/O; Listen reports errors in the configuration.
@@ -118,7 +115,7 @@ func New(cfg Config) *Mesh {
 		},
 		arrival:  arrival{attempts: map[netip.AddrPort]attempt{}},
 		protocol: Protocol,
-		forwards: make(chan forward, maxForwards), wakeLinker: signal(), wakeJoiner: signal(), wakeSpreader: signal(), probed: signal(),
+		forwards: make(chan forward, maxForwards), wakeLinker: signal(), wakeJoiner: signal(), wakeSpreader: signal(),
 	}
 	m := &Mesh{node: n, configErr: cfg.check(), changes: signal()}
 	verifyTime := (verifyProbes + 1) * n.profile.probeTimeout
