@@ -96,6 +96,10 @@ type cacheEntry struct {
 	err   error
 }
 
+// expiryTick is the tick at which cache entries expire, up to that much early. The answers to a
+// periodic poll then expire while the node is awake for other checks, not a moment after them.
+const expiryTick = cacheTTL / 20
+
 // cached returns the cached value for key, or calls produce once for all concurrent callers and keeps the result for
 // ttl, an error only briefly. If ctx ends first, produce keeps running for the other callers.
 func cached[T any](ctx context.Context, c *cache, key cacheKey, ttl time.Duration, produce func() (T, error)) (T, error) {
@@ -110,7 +114,7 @@ func cached[T any](ctx context.Context, c *cache, key cacheKey, ttl time.Duratio
 			if entry.err != nil {
 				ttl = min(ttl, cacheTTL)
 			}
-			time.AfterFunc(ttl, func() {
+			time.AfterFunc(ttl-expiryTick+sleep.ToTick(expiryTick), func() {
 				c.mu.Lock()
 				defer c.mu.Unlock()
 				if c.values[key] == entry {

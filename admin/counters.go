@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"maps"
@@ -121,7 +122,10 @@ const maxCountersAge = 10 * time.Second
 
 // fetchCounters asks all members for the counters that changed since their last answer. If a node that supports such
 // incremental updates times out, its recent answer stands in.
-func (a *Admin) fetchCounters(ctx context.Context, members memberList) replies[statsAnswer] {
+//
+// A node stops the world to read its memory statistics. With reuseIdleMemory, an idle one is not
+// asked for them, and keeps those of its last answer.
+func (a *Admin) fetchCounters(ctx context.Context, members memberList, reuseIdleMemory bool) replies[statsAnswer] {
 	return ask(members, func(m *member) (*statsAnswer, error) {
 		last, target := a.lastKnown.get(m.Address), statsTarget+"&since="
 		if freshCacheOf(ctx) != nil { // the request forbids cached answers
@@ -129,6 +133,9 @@ func (a *Admin) fetchCounters(ctx context.Context, members memberList) replies[s
 		}
 		if last != nil {
 			target += last.Cursor
+			if reuseIdleMemory && last.isIdle() {
+				target += "&include_mem=false"
+			}
 		}
 		value, err := fetch[statsAnswer](ctx, a, m, a.nsqd(m), target)
 		switch {
@@ -141,10 +148,13 @@ func (a *Admin) fetchCounters(ctx context.Context, members memberList) replies[s
 	})
 }
 
+// isIdle reports whether no topic has changed between the node's previous answer and s.
+func (s *statsAnswer) isIdle() bool { return s.Since != "" && s.Since == s.Cursor }
+
 // withUpdate returns the counters of s with an incremental update applied. s is not modified.
 func (s *statsAnswer) withUpdate(update *statsAnswer) *statsAnswer {
 	merged := &statsAnswer{Stats: update.Stats, at: update.at}
-	merged.Topics = s.Topics
+	merged.Topics, merged.Memory = s.Topics, cmp.Or(update.Memory, s.Memory)
 	if len(update.Topics)+len(update.Deleted) == 0 {
 		return merged
 	}

@@ -33,13 +33,14 @@ func (a *Admin) followNeighbours(ctx context.Context, checked <-chan struct{}, n
 	historyAt := time.Now()
 	for pause := time.Duration(0); sleep.For(ctx, pause) && sleep.Until(ctx, checked); {
 		pause = 0
-		for m, counters := range a.fetchCounters(ctx, neighbours()).answered() {
+		onlyCounters := time.Since(historyAt) < historyInterval
+		for m, counters := range a.fetchCounters(ctx, neighbours(), onlyCounters).answered() {
 			a.lastKnown.store(m.Address, counters)
 			if needed := followPause(counters.Topics); needed > memberInterval {
 				pause = max(pause, needed)
 			}
 		}
-		if time.Since(historyAt) < historyInterval {
+		if onlyCounters {
 			continue
 		}
 		historyAt = time.Now()

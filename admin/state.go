@@ -116,7 +116,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget+"?refusals=true") })
 	asked.Go(func() { s.safeties = a.fetchSafeties(ctx, s.members, "") })
 	asked.Go(func() { a.fetchRateBase(ctx, s.members) })
-	counters := a.fetchCounters(ctx, s.members)
+	counters := a.fetchCounters(ctx, s.members, false)
 	asked.Wait()
 
 	replied := time.Now()
