@@ -97,10 +97,11 @@ type conn struct {
 func newConn(s *Server, raw net.Conn) *conn {
 	c := &conn{
 		server: s, raw: raw,
-		out:        writer{conn: raw, dst: raw},
+		out:        writer{conn: raw},
 		negotiated: defaultSettings(&s.o),
 	}
 	c.in.init(c)
+	c.out.dst = writerFor(raw, c.in.socket)
 	c.consumer.out, c.consumer.socket, c.consumer.lastRun = &c.out, c.in.socket, time.Now()
 	c.consumer.pool = &c.server.deliveries
 	host, _, _ := net.SplitHostPort(raw.RemoteAddr().String()) // empty for Unix sockets

@@ -9,22 +9,28 @@ import (
 	"time"
 )
 
-func TestAnIdleConsumerHasLeftOnceAllItsInputIsRead(t *testing.T) {
+// socketPair returns both ends of a TCP connection.
+func socketPair(t *testing.T) (conn, client net.Conn) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	client, err := net.Dial("tcp", l.Addr().String())
+	client, err = net.Dial("tcp", l.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
-	conn, err := l.Accept()
+	conn, err = l.Accept()
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer conn.Close()
+	t.Cleanup(func() { conn.Close(); client.Close() })
 	conn.SetDeadline(time.Now().Add(time.Minute))
+	return conn, client
+}
+
+func TestAnIdleConsumerHasLeftOnceAllItsInputIsRead(t *testing.T) {
+	conn, client := socketPair(t)
 	hasLeft := func() bool { return (&consumer{socket: newWaiter(conn)}).hasLeft() }
 	if hasLeft() {
 		t.Error("a client that is connected has left")
