@@ -302,7 +302,7 @@ func (s *Store) Check(pause func(bytes int) bool) {
 	first, last := s.Range()
 	for index := max(first, 1); index <= last; index++ {
 		var l raft.Log
-		if _ = s.GetLog(index, &l); !pause(len(l.Data) + EntryOverhead) {
+		if _ = s.readFromDisk(index, &l); !pause(len(l.Data) + EntryOverhead) {
 			return
 		}
 	}

@@ -374,6 +374,19 @@ func (s *Store) cacheRecent(logs []*raft.Log) {
 	s.recent = slices.Delete(s.recent, 0, firstKept)
 }
 
+// trimRecent frees the cached entries, except a small last one. An idle leader reads that entry for
+// its term several times a second.
+func (s *Store) trimRecent() {
+	const maxBytes = 64 << 10
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := len(s.recent); n > 0 && len(s.recent[n-1].Data) <= maxBytes {
+		s.recent = []*raft.Log{s.recent[n-1]}
+	} else {
+		s.recent = nil
+	}
+}
+
 // find returns the segment with an entry, and where it is there. s.mu is held.
 func (s *Store) find(index uint64) (*segment, *entryAt) {
 	i := sort.Search(len(s.segments), func(i int) bool { return s.segments[i].Last >= index })
@@ -396,16 +409,33 @@ func (s *Store) PlaceOf(index uint64) (Place, error) {
 
 // GetLog implements raft.LogStore. An entry that is not what was written is ErrDamaged.
 func (s *Store) GetLog(index uint64, l *raft.Log) error {
+	if cached := s.findRecent(index); cached != nil {
+		*l = *cached
+		return nil
+	}
+	return s.readFromDisk(index, l)
+}
+
+// findRecent returns an entry of the log if it is cached, and otherwise nil.
+func (s *Store) findRecent(index uint64) *raft.Log {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if _, at := s.find(index); at == nil || len(s.recent) == 0 {
+		return nil
+	}
+	if i := index - s.recent[0].Index; i < uint64(len(s.recent)) { // an older index wraps around
+		return s.recent[i]
+	}
+	return nil
+}
+
+// readFromDisk reads an entry from its file, and reports damage when it first finds it.
+func (s *Store) readFromDisk(index uint64, l *raft.Log) error {
 	s.mu.RLock()
 	seg, at := s.find(index)
 	if at == nil {
-		defer s.mu.RUnlock()
+		s.mu.RUnlock()
 		return raft.ErrLogNotFound
-	}
-	if len(s.recent) > 0 && index-s.recent[0].Index < uint64(len(s.recent)) { // an older index wraps around
-		defer s.mu.RUnlock()
-		*l = *s.recent[index-s.recent[0].Index]
-		return nil
 	}
 	segCopy, atCopy := *seg, *at
 	s.mu.RUnlock()

@@ -133,6 +133,29 @@ func TestFailedReadIsNotDamage(t *testing.T) {
 	}
 }
 
+func TestIdleMemberKeepsItsLastEntryInMemoryAndChecksItOnDisk(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk()
+		s := open(t, d, Options{Member: true})
+		s.append(t, 1, 2)
+		time.Sleep(2 * syncDelay)
+		at, _ := s.PlaceOf(2)
+		d.Damage(func(path string, content []byte) bool {
+			if filepath.Ext(path) == ".log" {
+				content[at.Offset]++
+			}
+			return filepath.Ext(path) == ".log"
+		})
+		if s.unreadable(t, 2) != nil {
+			t.Error("the last entry was read from the disk")
+		}
+		s.Check(func(int) bool { return true })
+		if s.damaged != 1 {
+			t.Errorf("the check found %d damaged entries, want 1", s.damaged)
+		}
+	})
+}
+
 func TestLogOpensOnAFullDiskAfterAKill(t *testing.T) {
 	d := newDisk()
 	open(t, d, Options{}).append(t, 1, 5)

@@ -407,9 +407,7 @@ func (s *Store) syncAndMark() {
 	if s.closed {
 		return
 	}
-	s.mu.Lock()
-	s.recent = nil // frees the cache of entries that raft reads back right after writing them
-	s.mu.Unlock()
+	s.trimRecent()
 	if err != nil {
 		s.o.Log.Error("failed to sync the log", "dir", s.dir, "err", err)
 	} else if t != nil && t.appendable {
