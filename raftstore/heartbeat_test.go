@@ -30,6 +30,52 @@ func TestIdleHeartbeatsShareTicksAndComeInTime(t *testing.T) {
 	})
 }
 
+func TestIdleFollowerGetsNoRequestJustAfterAnother(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(2)
+		time.Sleep(3 * memberTimeout)
+		leader, follower := all[0], raft.ServerID(all[1].id)
+		var last time.Time
+		for range 3000 {
+			time.Sleep(memberTimeout / 100)
+			p := leader.transport.progress(follower, leader.raft.CurrentTerm())
+			const overlap = memberTimeout / 20 // a request may leave before the answer to the last has come
+			if gap := p.acceptedAt.Sub(last); gap > overlap && gap < leader.o.heartbeatEvery {
+				t.Fatalf("a request followed another after %v", gap)
+			}
+			if lag := p.lag(leader.raft.LastIndex() + 1); lag >= maxLag*memberTimeout {
+				t.Fatalf("the next entry would put the follower out of step, with a lag of %v", lag)
+			}
+			last = p.acceptedAt
+		}
+	})
+}
+
+func TestIdleFollowerLearnsTheCommitIndexInTime(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change func(leader, follower *memberHost)
+		within time.Duration
+	}{
+		"after an entry":    {func(leader, _ *memberHost) { leader.append("more") }, memberTimeout},
+		"after its restart": {func(_, follower *memberHost) { follower.close(); follower.open() }, 5 * memberTimeout / 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			simulateMembers(t, func(c *memberSim) {
+				all := c.formed(3)
+				leader, follower := all[0], all[1]
+				for range 20 { // raft's timers are random
+					time.Sleep(3 * memberTimeout)
+					tc.change(leader, follower)
+					time.Sleep(tc.within + memberTimeout/5)
+					if got, want := follower.raft.CommitIndex(), leader.raft.CommitIndex(); got != want {
+						t.Fatalf("the follower's commit index is %d, want %d", got, want)
+					}
+				}
+			})
+		})
+	}
+}
+
 func TestHeldHeartbeatIsDroppedWhenNoLongerNeeded(t *testing.T) {
 	for name, meanwhile := range map[string]func(leader, follower *memberHost) error{
 		"the leader closes":     func(leader, _ *memberHost) error { leader.close(); return nil },

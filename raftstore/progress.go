@@ -25,6 +25,9 @@ type progress struct {
 	// matched is the index of the newest entry that both logs have, or 0 if that is unknown.
 	matched uint64
 
+	// committed is the commit index that the member has learned from the last request that it accepted.
+	committed uint64
+
 	// refuses is set if the member could not write the last entries, or had no room for a snapshot.
 	refuses bool
 
@@ -73,6 +76,7 @@ func (p *progress) record(sent time.Time, req *raft.AppendEntriesRequest, resp *
 		return
 	}
 	p.matched = lastCompared(req)
+	p.committed = min(req.LeaderCommitIndex, p.matched)
 	p.logIsPrefix = resp.LastLog <= p.matched
 	if p.matched >= p.targetIndex {
 		p.targetIndex, p.caughtUpAt = 0, p.targetSetAt

@@ -122,27 +122,6 @@ func (t *transport) pass(rpc raft.RPC) {
 	}
 }
 
-// SetHeartbeatHandler implements raft.Transport, without raft's handler. That would raise the term while the main loop still leads, which
-// then writes entries with the term of another leader.
-func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {
-	t.NetworkTransport.SetHeartbeatHandler(t.receiveHeartbeat)
-}
-
-// receiveHeartbeat passes a heartbeat to the main loop. If it changes neither term nor role it is answered at once, so that a follower's slow
-// disk does not cost the leader its majority.
-func (t *transport) receiveHeartbeat(rpc raft.RPC) {
-	r, term := t.group.started.Load(), rpc.Command.(*raft.AppendEntriesRequest).Term
-	if r == nil || r.State() != raft.Follower || r.CurrentTerm() != term {
-		t.pass(rpc)
-		return
-	}
-	select {
-	case t.heartbeats <- raft.RPC{Command: rpc.Command, RespChan: make(chan raft.RPCResponse, 1)}:
-	default: // an earlier one still waits
-	}
-	rpc.Respond(&raft.AppendEntriesResponse{RPCHeader: t.header(), Term: term, LastLog: r.LastIndex(), Success: true}, nil)
-}
-
 func (t *transport) header() raft.RPCHeader { return headerOf([]byte(t.group.o.Server)) }
 
 func headerOf(server []byte) raft.RPCHeader {
@@ -174,11 +153,12 @@ func (t *transport) Close() error {
 	return t.NetworkTransport.Close()
 }
 
-// AppendEntries implements raft.Transport. It skips surplus heartbeats, and entries that sendEarly has sent already.
+// AppendEntries implements raft.Transport. It skips surplus requests (heartbeat.go), and entries
+// that sendEarly has sent already.
 func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if isHeartbeat(req) && !t.awaitHeartbeat(id, req.Term) {
+	if (isHeartbeat(req) && !t.awaitHeartbeat(id, req.Term)) || t.skipRepeat(id, req) {
 		resp.Term, resp.Success = req.Term, true
-		return nil // raft sends ten heartbeats in the time that a follower waits for one, even if entries flow
+		return nil
 	}
 	if e := t.takeEarly(id, req); e != nil {
 		req.Entries, *resp = e.req.Entries, e.resp
@@ -190,23 +170,6 @@ func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *
 		}
 	}
 	return t.send(id, at, req, resp)
-}
-
-// awaitHeartbeat holds a heartbeat back until it is due, and reports whether it is still needed
-// then. Raft's timer for that follower rests meanwhile. The heartbeats of all groups are due at the
-// same ticks, which are as far apart as that timer's longest wait.
-func (t *transport) awaitHeartbeat(id raft.ServerID, term uint64) (needed bool) {
-	g := t.group
-	if g.o.heartbeatEvery == 0 {
-		return true
-	}
-	neededAt := func() time.Time { return t.progress(id, term).acceptedAt.Add(g.o.heartbeatEvery) }
-	wait := time.Until(sleep.TickAfter(neededAt(), g.o.Timeout/5))
-	if wait <= 0 {
-		return true
-	}
-	// A heartbeat from a leader that has stepped down meanwhile would delay the election.
-	return sleep.For(g.ctx, wait) && g.sendsTo(id, term) && time.Now().After(neededAt())
 }
 
 // send sends a request, in our cheaper encoding if it has a journal's entries, and records the follower's progress. If
@@ -332,10 +295,6 @@ func (t *transport) awaitAnswer(id raft.ServerID, term uint64) error {
 }
 
 var errSilent = errors.New("that server has stopped answering")
-
-func isHeartbeat(req *raft.AppendEntriesRequest) bool {
-	return req.PrevLogEntry == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
-}
 
 // notWritten reports whether a follower has failed to store entries. For a log mismatch raft would set NoRetryBackoff.
 func notWritten(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) bool {
