@@ -31,8 +31,8 @@ const (
 	// hold it for longer. Smaller ones mean more files and more snapshots.
 	fileBytes = 64 << 20
 
-	// roundPause is the least pause between rounds. Every entry wakes the maintainer, so a shorter
-	// one costs CPU. A longer one frees space later.
+	// roundPause is the time between the ticks at which the rounds of all journals begin. Every entry
+	// wakes the maintainer, so a shorter one costs CPU. A longer one frees space later.
 	roundPause = 250 * time.Millisecond
 
 	// pauseFactor is the pause after a scan as a multiple of its duration, which bounds the share of
@@ -127,7 +127,7 @@ type maintainer struct {
 
 // run works in rounds as long as there is something to do, until ctx is done.
 func (k *maintainer) run(ctx context.Context) {
-	for sleep.For(ctx, roundPause) {
+	for sleep.For(ctx, sleep.ToTick(roundPause)) {
 		pause, next := k.round(ctx)
 		if next.IsZero() {
 			k.idle(ctx)
