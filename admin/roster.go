@@ -13,7 +13,7 @@ import (
 const rosterLife = time.Second
 
 // roster finds the members for one action after another. The list of producers names every topic of
-// every node, so later actions reuse it, and look up only who has their own topic.
+// every node, so later actions reuse it, and look up only which nodes have their own topic.
 type roster struct {
 	*Admin
 	listed   []api.Producer

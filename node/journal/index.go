@@ -22,7 +22,7 @@ import (
 // from the end of a run without one.
 const (
 	// sectionBytes limits a section, unless it is one message. With larger ones, a reader of one
-	// message reads more in vain. Smaller ones make the index longer.
+	// message reads more than it needs. Smaller ones make the index longer.
 	sectionBytes = 4 << 10
 
 	// indexedRun is the size of messages from which a run gets an index. Readers rely on it too.

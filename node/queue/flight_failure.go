@@ -16,9 +16,9 @@ import (
 // Failure says who failed a delivery, and why.
 type Failure = delivery.Failure
 
-// FailureWatcher is a Source that tells the source nodes of messages who has failed them.
+// FailureWatcher is a Source that tells the source nodes of messages which worker has failed them.
 type FailureWatcher interface {
-	// Failed reports who has failed a relayed message, before the answer for that message. tag is its
+	// Failed reports which worker has failed a relayed message, before the answer for that message. tag is its
 	// RelayTag. The channel is locked, so Failed must not block or call it.
 	Failed(tag uint32, id message.ID, f Failure)
 }
@@ -26,7 +26,7 @@ type FailureWatcher interface {
 // disconnected is the error of an abandoned message.
 const disconnected = "the consumer disconnected"
 
-// Explain says who is about to fail a message in flight to this consumer, and why. An empty ID or
+// Explain says which worker is about to fail a message in flight to this consumer, and why. An empty ID or
 // Worker stands for this consumer's. If why.Outcome is a verdict, the Requeue that follows applies
 // it.
 func (s *Subscription) Explain(id message.ID, why Failure) {

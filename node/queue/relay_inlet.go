@@ -253,7 +253,7 @@ func (c *Channel) answerRelay(m *message.Message, outcome Outcome, delay time.Du
 	return true
 }
 
-// explainToRelay tells the relay who has failed m, if m came through one. c.mu is held.
+// explainToRelay tells the relay which worker has failed m, if m came through one. c.mu is held.
 func (c *Channel) explainToRelay(m *message.Message, why Failure) {
 	if m.Origin != message.FromRelay || c.inlet == nil || m.RelayTag() == noSourceNode {
 		return

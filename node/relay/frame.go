@@ -96,7 +96,7 @@ func readLoad(r *message.Reader) queue.Load {
 	return l
 }
 
-// failure says who has failed a relayed message, and why.
+// failure says which worker has failed a relayed message, and why.
 type failure struct {
 	// channel is the number of the subscription through which the message came.
 	channel uint64

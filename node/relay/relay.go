@@ -13,7 +13,7 @@
 //	               ◀───────────────  offer       there are messages for you; repeated while they wait, with how long they have
 //	    pull n     ───────────────▶              with the load of the consumers
 //	               ◀───────────────  messages    up to n, and whether there are more
-//	    answers    ───────────────▶              FIN, REQ, TOUCH; before those of failed messages, who has failed them and why
+//	    answers    ───────────────▶              FIN, REQ, TOUCH; before those of failed messages, which worker has failed them and why
 //	               ◀───────────────  received    so answers are sent again when a stream breaks in between
 //	    load       ───────────────▶              in place of a pull if there is no room, and when the load has fallen much
 //	               ◀───────────────  processes   before an offer, if those of the source node's consumers have changed
@@ -218,7 +218,7 @@ func New(o Options) *Relay {
 
 const (
 	// checkPeriod is how often unused streams and those of dead nodes are closed. A shorter one makes
-	// a consumer that reconnects open them anew, and leaves a new node less time to become known.
+	// a consumer that reconnects open them again, and leaves a new node less time to become known.
 	checkPeriod = 5 * time.Second
 
 	// refusedDelay is the pause before a subscription that a source node has ended is tried again.

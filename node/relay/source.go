@@ -16,7 +16,7 @@ const (
 	pullDelay = time.Millisecond
 
 	// idleDelay is how long an idle source stays attached. An inlet slows its channel down, but with
-	// a shorter time each burst would attach anew.
+	// a shorter time each burst would attach again.
 	idleDelay = time.Second
 
 	// pullTimeout is how long an unanswered pull keeps other nodes from being asked. With a longer
@@ -337,7 +337,7 @@ func (s *source) recycle() {
 	s.spent = nil
 }
 
-// Failed tells the source node of a message who has failed it, and why. It implements
+// Failed tells the source node of a message which worker has failed it, and why. It implements
 // queue.FailureWatcher.
 func (s *source) Failed(tag uint32, id message.ID, why queue.Failure) {
 	s.mu.Lock()

@@ -48,7 +48,7 @@ type upstream struct {
 	node  string
 
 	// id is sent with each hello, and lets the source node tell a reconnect from a new upstream,
-	// whose numbers begin anew.
+	// whose numbers start over.
 	id uint64
 
 	// distance is that of Options.Peers when the upstream was made. Nearer nodes are pulled from
@@ -121,7 +121,7 @@ type answerFrame struct {
 
 	answers []queue.Answer
 
-	// failures say who has failed messages, and why. They are sent before the frame each time.
+	// failures say which worker has failed messages, and why. They are sent before the frame each time.
 	failures []failure
 }
 
@@ -221,7 +221,7 @@ func (f *answerFrame) append(b []byte) []byte {
 	return appendAnswers(binary.AppendUvarint(binary.AppendUvarint(b, f.number), f.channel), f.answers)
 }
 
-// addFailures queues the frames that say who has failed messages and why. They must precede the
+// addFailures queues the frames that say which worker has failed messages and why. They must precede the
 // answers in f, which end those deliveries.
 func (f *answerFrame) addFailures(s *stream) {
 	for i := range f.failures {

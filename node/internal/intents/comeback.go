@@ -17,7 +17,7 @@ import (
 // consumers rely on the relay, so they may never connect to that node, and would miss the message.
 //
 // On a busy topic, a script that deletes a channel node by node would therefore never finish. So the
-// delete on the last node also removes what is left of the channel: the copies that have only just
+// delete on the last node also removes the remains of the channel: the copies that have only just
 // come back, and its pause.
 
 // The answers to copyCall. Any other means that the node keeps the channel as it is.
@@ -116,7 +116,7 @@ func (k *ChannelKeeper) BringBack(topic string) {
 }
 
 // deleteChannelLocally deletes a non-ephemeral channel on this node alone. If all other nodes have done so
-// too, it removes what is left of the channel.
+// too, it removes the remains of the channel.
 func (in *Intents) deleteChannelLocally(ctx context.Context, i registry.Intent) error {
 	t, c := in.findChannel(i.Topic, i.Channel)
 	if c == nil {
