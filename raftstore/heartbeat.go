@@ -16,18 +16,26 @@ func isHeartbeat(req *raft.AppendEntriesRequest) bool {
 	return req.PrevLogEntry == 0 && len(req.Entries) == 0 && req.LeaderCommitIndex == 0
 }
 
-// awaitHeartbeat holds a heartbeat back until it is due, and reports whether it is still needed
-// then. Raft's timer for that follower rests meanwhile. The heartbeats of all groups are due at the
-// same ticks, which are as far apart as that timer's longest wait.
+// awaitHeartbeat holds a heartbeat back until a tick, and reports whether to send it then. All groups
+// share the ticks, which are as far apart as the longest wait between two of raft's heartbeats.
+//
+// Raft counts a skipped heartbeat as contact with the follower. So one that comes early is skipped
+// just one tick before the next is due. If it were held any longer, the leader would step down
+// during a shorter stall of its followers.
 func (t *transport) awaitHeartbeat(id raft.ServerID, term uint64) (needed bool) {
 	g := t.group
 	if g.o.heartbeatEvery == 0 {
 		return true
 	}
 	neededAt := func() time.Time { return t.progress(id, term).acceptedAt.Add(g.o.heartbeatEvery) }
-	wait := time.Until(sleep.TickAfter(neededAt(), g.o.Timeout/5))
-	if wait <= 0 {
+	tick := g.o.Timeout / 5
+	wait := time.Until(sleep.TickAfter(neededAt(), tick))
+	switch {
+	case wait <= 0:
 		return true
+	case time.Now().Before(neededAt()):
+		sleep.For(g.ctx, wait-tick)
+		return false
 	}
 	// A heartbeat from a leader that has stepped down meanwhile would delay the election.
 	return sleep.For(g.ctx, wait) && g.sendsTo(id, term) && time.Now().After(neededAt())

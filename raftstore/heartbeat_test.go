@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 func TestIdleHeartbeatsShareTicksAndComeInTime(t *testing.T) {
@@ -26,6 +28,26 @@ func TestIdleHeartbeatsShareTicksAndComeInTime(t *testing.T) {
 		}
 		if len(atTicks) < timeouts {
 			t.Errorf("%d requests left at a tick in %d timeouts", len(atTicks), timeouts)
+		}
+	})
+}
+
+func TestIdleLeaderOutlastsAStallOfItsFollower(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(2)
+		leader, follower := all[0], all[1]
+		for i := range 100 {
+			if i%2 == 0 {
+				leader.append("more")
+			}
+			time.Sleep(time.Duration(i) * memberTimeout / 37) // so that stalls begin at any time between two requests
+			follower.host.Freeze()
+			time.Sleep(3 * memberTimeout / 4)
+			if !leader.Leads() {
+				t.Fatalf("the leader has stepped down in stall %d", i)
+			}
+			follower.host.Thaw()
+			time.Sleep(memberTimeout)
 		}
 	})
 }
@@ -92,13 +114,15 @@ func TestHeldHeartbeatIsDroppedWhenNoLongerNeeded(t *testing.T) {
 			simulateMembers(t, func(c *memberSim) {
 				all := c.formed(2)
 				leader, follower := all[0], all[1]
+				time.Sleep(sleep.ToTick(memberTimeout / 5))
 				leader.append("first")
+				time.Sleep(leader.o.heartbeatEvery) // a heartbeat is needed now, and due at the next tick
 				transport, term := leader.transport, leader.raft.CurrentTerm()
 				needed := make(chan bool, 1)
 				go func() { needed <- transport.awaitHeartbeat(raft.ServerID(follower.id), term) }()
 				synctest.Wait()
 				if len(needed) > 0 {
-					t.Fatal("a heartbeat just after an entry was not held back")
+					t.Fatal("a heartbeat between two ticks was not held back")
 				}
 				if err := meanwhile(leader, follower); err != nil {
 					t.Fatal(err)
