@@ -3,17 +3,13 @@
 package nsqd
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"net"
 	"runtime"
 	"syscall"
 )
-
-// maxQuickReads is how many reads in a row are quick system calls (quick_linux.go): one that gets a
-// lone command, and one that finds no more. A connection that keeps finding input must wake the
-// runtime's monitor, which alone can make it yield to other goroutines.
-const maxQuickReads = 2
 
 // waiter waits for input without holding a buffer. net.Conn.Read needs one for the whole wait; waiter takes one from the pool for each
 // read system call and returns it if there is no input yet. The system calls, deadlines and Close are the same as with net.Conn.Read. So
@@ -31,9 +27,6 @@ type waiter struct {
 
 	// lowWater is the low-water mark that read has yet to set on the socket, in bytes, or 0.
 	lowWater int
-
-	// streak counts the reads since the socket was last found empty.
-	streak int
 
 	// b, n and err carry the result of read back to wait: the buffer, the bytes in it, and the error.
 	b   *buffer
@@ -84,18 +77,13 @@ func (w *waiter) read(fd uintptr) bool {
 		}
 	}
 	b := buffers.Get().(*buffer)
-	read := quickRead
-	if w.streak++; w.streak > maxQuickReads {
-		read = syscall.Read
-	}
 	for {
-		n, err := read(int(fd), b.b)
+		n, err := quickRead(int(fd), b.b)
 		switch {
-		case err == syscall.EINTR:
+		case errors.Is(err, syscall.EINTR):
 			continue
-		case err == syscall.EAGAIN:
+		case errors.Is(err, syscall.EAGAIN):
 			buffers.Put(b)
-			w.streak = 0
 			return false
 		case err != nil:
 			w.err = fmt.Errorf("read: %w", err)
