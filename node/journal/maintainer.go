@@ -132,7 +132,7 @@ func (k *maintainer) run(ctx context.Context) {
 		if next.IsZero() {
 			k.idle(ctx)
 		} else if sleep.For(ctx, pause-roundPause) {
-			k.awaitWork(ctx, time.Until(next)-roundPause)
+			k.awaitWork(ctx, time.Until(next))
 		}
 	}
 }
@@ -186,7 +186,8 @@ func (k *maintainer) close() {
 }
 
 // round does one pass of background upkeep: it repairs unreadable messages, frees disk space and refills the spare
-// file. It returns when the next round is due if nothing wakes the maintainer, or zero, and the least pause before such a round.
+// file. It returns when the next round is due if nothing wakes the maintainer, or zero, and the pause before such a
+// round, which may be cut short to meet a tick.
 func (k *maintainer) round(ctx context.Context) (pause time.Duration, next time.Time) {
 	k.work.Lock()
 	defer k.work.Unlock()
