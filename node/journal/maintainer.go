@@ -31,8 +31,8 @@ const (
 	// hold it for longer. Smaller ones mean more files and more snapshots.
 	fileBytes = 64 << 20
 
-	// roundPause is the time between the ticks at which the rounds of all journals begin. Every entry
-	// wakes the maintainer, so a shorter one costs CPU. A longer one frees space later.
+	// roundPause is the least pause between rounds. Every entry wakes the maintainer, so a shorter
+	// one costs CPU. A longer one frees space later.
 	roundPause = 250 * time.Millisecond
 
 	// pauseFactor is the pause after a scan as a multiple of its duration, which bounds the share of
@@ -127,12 +127,12 @@ type maintainer struct {
 
 // run works in rounds as long as there is something to do, until ctx is done.
 func (k *maintainer) run(ctx context.Context) {
-	for sleep.For(ctx, sleep.ToTick(roundPause)) {
+	for sleep.For(ctx, roundPause) {
 		pause, next := k.round(ctx)
 		if next.IsZero() {
 			k.idle(ctx)
 		} else if sleep.For(ctx, pause-roundPause) {
-			k.awaitWork(ctx, time.Until(next))
+			k.awaitWork(ctx, time.Until(next)-roundPause)
 		}
 	}
 }
@@ -186,8 +186,7 @@ func (k *maintainer) close() {
 }
 
 // round does one pass of background upkeep: it repairs unreadable messages, frees disk space and refills the spare
-// file. It returns when the next round is due if nothing wakes the maintainer, or zero, and the pause before such a
-// round, which may be cut short to meet a tick.
+// file. It returns when the next round is due if nothing wakes the maintainer, or zero, and the least pause before such a round.
 func (k *maintainer) round(ctx context.Context) (pause time.Duration, next time.Time) {
 	k.work.Lock()
 	defer k.work.Unlock()
