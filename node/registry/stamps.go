@@ -91,6 +91,10 @@ func (r *Registry) newStamp(name subject) Stamp {
 	stamp, known := original.stamps[name.channel]
 	if !known { // the original's stamp has not arrived, so take the oldest that no known delete covers
 		stamp = Stamp{original.deletes.latest(name.channel).Counter + 1, r.own.owner}
+		// An unknown delete that spares the topic must spare its channel too. Otherwise the channel
+		// would stay, while its journal takes it for deleted and drops its messages.
+		topic, _ := r.registered(registrationKey(name.topic, ""))
+		stamp = later(stamp, topic.stamp)
 	}
 	r.observeStamp(stamp)
 	return stamp
