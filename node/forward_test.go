@@ -158,3 +158,16 @@ func TestLostAnswerOfAnotherNodeIsNotCalledARefusal(t *testing.T) {
 		t.Errorf("got %v, and the other node has %q", err, b.contents())
 	}
 }
+
+func TestWriteInDoubtIsNotCalledARefusalWhenADrainBegins(t *testing.T) {
+	a, b := newNode(t, 1), newNode(t, 2)
+	syncRegistries(t, a, b)
+	a.reach(b)
+	a.put(t, "t", "first")
+	a.broker.Refuse(queue.ErrDraining)
+	b.broker.Refuse(queue.ErrDraining)
+	err := a.Forward("t", []message.Message{{Body: "x"}}, queue.ErrNoQuorum) // the followers may have that entry
+	if !errors.Is(err, queue.ErrDraining) || !strings.HasPrefix(err.Error(), "another node may have stored it") {
+		t.Errorf("got %v, want an error that leaves the outcome open", err)
+	}
+}

@@ -51,6 +51,9 @@ func (s *Sender) Forward(topic string, batch []message.Message, reason error) er
 		case leaderless && queue.Refused(r.Err):
 			return sh.publisherError(r.Err)
 		case !leaderless || time.Now().After(deadline):
+			if sh.maybeStored && !leaderless && ResultOf(reason).Outcome != Unknown {
+				r.Outcome = Unknown // an earlier round is in doubt, and reason does not say so
+			}
 			return s.giveUp(topic, reason, r)
 		}
 		time.Sleep(pause)
@@ -82,7 +85,7 @@ func (s *Sender) giveUp(topic string, reason error, others Result) error {
 			return fmt.Errorf("%w: %w", reason, err)
 		}
 	}
-	if others.Tried == 0 {
+	if others.Tried == 0 && !maybeStored {
 		return reason
 	}
 	if repeated, ok := s.logLimit.Allow(topic); ok {
