@@ -236,6 +236,7 @@ func TestNoWakeUpIsLost(t *testing.T) {
 					t.Fatalf("seed %d, ready for %d: nothing came for %v after %d messages", seed, ready, time.Since(last), sum)
 				}
 			}
+			synctest.Wait() // the consumers must finish their last batches before the nodes stop
 		})
 	}
 }
