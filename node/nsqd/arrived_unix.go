@@ -2,12 +2,10 @@
 
 package nsqd
 
-import "syscall"
-
 // arrived returns 1 if a read would get bytes without waiting. Only Linux has a use for their number.
 func (w *waiter) arrived() (n int) {
 	_ = w.socket.Control(func(fd uintptr) { // if the socket is closed, the next read says so
-		n, _, _ = syscall.Recvfrom(int(fd), make([]byte, 1), syscall.MSG_PEEK)
+		n, _ = quickPeek(int(fd), make([]byte, 1))
 	})
 	return max(n, 0)
 }
