@@ -4,14 +4,18 @@ package registry
 
 // CreationCounter returns the logical time at which this node created a topic or channel, to compare with deletes. For
 // a queue that is not registered yet, it returns a time after all known deletes.
+//
+// A copied channel can have an older stamp than its topic, and then counts as created with the
+// topic. A delete that spares the topic leaves its channels alone, so journals must do the same.
 func (r *Registry) CreationCounter(topic, channel string) uint64 {
-	stamp, registered := r.Created(topic, channel)
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	ofQueue, registered := r.registered(registrationKey(topic, channel))
 	if !registered {
-		stamp = r.nextStamp()
+		return r.nextStamp().Counter
 	}
-	return stamp.Counter
+	ofTopic, _ := r.registered(registrationKey(topic, ""))
+	return max(ofQueue.stamp.Counter, ofTopic.stamp.Counter)
 }
 
 // DeletedSince reports whether a topic or channel was deleted after the logical time created.
@@ -91,8 +95,7 @@ func (r *Registry) newStamp(name subject) Stamp {
 	stamp, known := original.stamps[name.channel]
 	if !known { // the original's stamp has not arrived, so take the oldest that no known delete covers
 		stamp = Stamp{original.deletes.latest(name.channel).Counter + 1, r.own.owner}
-		// An unknown delete that spares the topic must spare its channel too. Otherwise the channel
-		// would stay, while its journal takes it for deleted and drops its messages.
+		// If it were older than its topic, an unknown delete could hide it from lookups without removing it.
 		topic, _ := r.registered(registrationKey(name.topic, ""))
 		stamp = later(stamp, topic.stamp)
 	}
