@@ -21,6 +21,10 @@ const (
 	// replicaFreeDelay is how long the other replicas get to free the space of removed history, and
 	// to say so. With less, one shortage would cost history twice.
 	replicaFreeDelay = 2 * tidyDelay
+
+	// minPreallocation is the least space that package wal preallocates. A log file that may not
+	// grow beyond it, as on a scaled-down disk, has its full size from the first write.
+	minPreallocation = 1 << 20
 )
 
 // compactionWait records since when a shortage has been left to compaction. That may never end it: in a journal that is
@@ -145,7 +149,10 @@ func (j *Journal) planSpace() (p spacePlan, lacking int64) {
 	lacking = min(lackingBefore, j.o.space().Lacking()) // the maintainer may have removed or written a file meanwhile
 	p = spacePlan{size: map[string]int64{}, needed: map[string]int64{}}
 	for _, f := range all {
-		if f.Role != wal.InSnapshot { // snapshots hold no messages
+		switch {
+		case f.Role == wal.InSnapshot: // snapshots hold no messages
+		case f.Reserved > 0 && j.o.fileBytes <= minPreallocation: // the log's next file would be just as large
+		default:
 			p.size[f.Name] = f.Size - f.Reserved // preallocated space is no gain: the next write takes it again
 		}
 	}

@@ -77,3 +77,41 @@ func TestShortageEndsAlthoughTrafficRenewsTheWaste(t *testing.T) {
 		}
 	})
 }
+
+// Compaction ends the log's file, which gives room only until the next write preallocates another.
+func TestShortageEndsWithRoomForTheNextLogFile(t *testing.T) {
+	const fileBytes = 4 << 10
+	for name, c := range map[string]struct {
+		room     int   // bytes, while the log has no open file
+		retained int64 // messages afterwards
+	}{
+		"the file does not fit": {fileBytes - 100, 400},
+		"the file fits":         {fileBytes + 300, 500},
+	} {
+		inBubble(t, name, func(t *testing.T) {
+			disk := newDisk(1)
+			var capacity atomic.Int64
+			capacity.Store(1 << 40)
+			shortage := func() int64 { return int64(disk.Size()) - capacity.Load() }
+			j := openOn(t, disk, Options{fileBytes: fileBytes, Shortage: shortage})
+			history, busy := j.topic("orders"), j.topic("busy")
+			writeAndWait := func(pause time.Duration) {
+				publish(t, busy, "x")
+				must(t, busy.Empty())
+				time.Sleep(pause)
+			}
+			history.Retain(Retention{Age: time.Hour})
+			fill(t, history, 0, 5)
+			history.Pass()
+			writeAndWait(time.Minute)
+			capacity.Store(int64(disk.Size() + c.room))
+			for range 10 {
+				writeAndWait(2 * time.Second)
+			}
+			writeAndWait(0)
+			if left := history.Retained(); shortage() > 0 || left != c.retained {
+				t.Errorf("%d bytes are lacking and %d messages are retained, want room and %d", shortage(), left, c.retained)
+			}
+		})
+	}
+}
