@@ -145,9 +145,7 @@ func (pc *Changer) checkMembers(c policy.Change) error {
 func (pc *Changer) addEffects(ctx context.Context, rules *policy.Index, q lossQuestion, report *api.PolicyChange) {
 	changed := rules.WithAll(q.policies())
 	pc.tryFields(ctx, rules, changed, q, report)
-	q.Coverage = true
-	answers, missing := LossCall.AskAll(ctx, pc.peers, pc.peers.Members(), q)
-	report.Losses, report.Uncounted = sumLosses(answers), uncounted(answers, missing)
+	report.Losses, report.Uncounted = pc.countLosses(ctx, q)
 	mayLose := func(pattern string) bool { return rules.ForPattern(pattern).MayLoseUnder(changed.ForPattern(pattern)) }
 	if report.Losses == nil && !slices.ContainsFunc(q.patterns(), mayLose) {
 		report.Uncounted = nil // the change drops nothing, so the missing nodes do not matter

@@ -19,10 +19,15 @@ import (
 )
 
 const (
-	lossScanTime    = time.Second // for a node to read messages on its disk
-	maxLossQuestion = 16 << 20    // bytes
-	namedTopics     = 5           // of a loss
+	lossScanTime    = time.Second     // for a node to read messages on its disk
+	handoverWait    = 2 * time.Second // for messages to be in use again after a handover or failover
+	maxLossQuestion = 16 << 20        // bytes
+	namedTopics     = 5               // of a loss
 )
+
+// hiddenJournal stands for the messages that the last step of a move hides on a node. The node lists
+// it among its Copies and nobody counts it, so it is treated like a journal in a failover, also by 0.8.0.
+const hiddenJournal = "hidden"
 
 // LossCall asks a node which of its messages a new policy would drop.
 var LossCall = peers.Call[lossQuestion, []topicLoss]{
@@ -57,8 +62,7 @@ func (q lossQuestion) channelParts() (all []string) {
 		_, channels := policy.SplitPattern(pattern)
 		all = append(all, channels)
 	}
-	slices.Sort(all)
-	return slices.Compact(all)
+	return distinct(all)
 }
 
 type topicLoss struct {
@@ -85,7 +89,7 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 		overRetainBytes = pc.history.expiring(proposed)
 	}
 	for _, t := range topics {
-		affected := false
+		affected, wasHidden := false, isHidden(t)
 		addLosses := func(channel string, count func(ctx context.Context, now, next policy.Limits) queue.Losses) {
 			if now, next := present.ForChannel(t.Name(), channel), proposed.ForChannel(t.Name(), channel); now.MayLoseUnder(next) {
 				l := count(ctx, now, next)
@@ -112,11 +116,14 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 			}
 		}
 		if affected {
-			all = append(all, pc.coverageOf(t.Name())...)
+			all = append(all, pc.coverageOf(t.Name(), wasHidden || isHidden(t))...)
 		}
 	}
 	return all, readErr
 }
+
+// isHidden reports whether a move has taken some of a topic's messages on this node out of use.
+func isHidden(t *queue.Topic) bool { return durable.Of(t).CheckShown() != nil }
 
 // topicsUnder returns this node's non-ephemeral topics that the policies of a question concern.
 func (pc *Changer) topicsUnder(q lossQuestion, present, proposed *snapshot) []*queue.Topic {
@@ -125,40 +132,50 @@ func (pc *Changer) topicsUnder(q lossQuestion, present, proposed *snapshot) []*q
 }
 
 // coverageOf lists this node's replicas of a topic, and which of them it leads and has thus counted in a preview. From
-// that the asking node finds the journals that nobody has counted. It returns nil without replicas.
-func (pc *Changer) coverageOf(topic string) []topicLoss {
+// that the asking node finds the journals that nobody has counted. It returns nil if there is nothing to list.
+func (pc *Changer) coverageOf(topic string, hidden bool) []topicLoss {
 	entry := topicLoss{Topic: topic, Copies: pc.o.Copies(topic)}
-	if len(entry.Copies) == 0 {
-		return nil
-	}
 	for _, c := range entry.Copies {
 		if pc.o.Journals.Leads(c.Journal) {
 			entry.Counted = append(entry.Counted, c.Journal)
 		}
 	}
+	if hidden {
+		self, _ := pc.peers.Members().Find(pc.o.Registry.ID())
+		entry.Copies = append(entry.Copies, peers.Copy{Journal: hiddenJournal, Owner: self.Name, Led: true})
+	}
+	if len(entry.Copies) == 0 {
+		return nil
+	}
 	return []topicLoss{entry}
 }
 
-// uncounted names the nodes whose messages are missing from a preview of losses: those that have not answered, and the
-// owners of journals without a leader.
-func uncounted(answers []peers.Answer[[]topicLoss], missing peers.Missing) []string {
-	var copies []peers.Copy
-	counted := map[string]bool{}
-	for _, a := range answers {
-		for _, entry := range a.Value {
-			copies = append(copies, entry.Copies...)
-			for _, journal := range entry.Counted {
-				counted[journal] = true
+// countLosses asks all nodes what new policies would drop, and asks again during a handover or
+// failover. It also names the nodes whose messages are missing from the count: those that have not
+// answered, and the owners of the journals that nobody has counted.
+func (pc *Changer) countLosses(ctx context.Context, q lossQuestion) (_ []api.PolicyLoss, uncounted []string) {
+	q.Coverage = true
+	var answers []peers.Answer[[]topicLoss]
+	covered := peers.Cover(ctx, time.Now().Add(handoverWait), func(c *peers.Coverage) (mayWait bool) {
+		answers, c.Missing = LossCall.AskAll(ctx, pc.peers, pc.peers.Members(), q)
+		c.Answered = nil // only the latest answers are used
+		for _, a := range answers {
+			var counted []string
+			var copies []peers.Copy
+			for _, entry := range a.Value {
+				counted, copies = append(counted, entry.Counted...), append(copies, entry.Copies...)
 			}
+			c.Add(a.From, distinct(counted), copies)
 		}
-	}
-	nodes := missing.Names()
-	for _, c := range copies {
-		if owner := cmp.Or(c.Owner, "a removed node"); !counted[c.Journal] && !slices.Contains(nodes, owner) {
-			nodes = append(nodes, owner)
-		}
-	}
-	return nodes
+		return len(c.Missing) == 0 // otherwise the count stays incomplete, and the change may be an urgent repair
+	})
+	return sumLosses(answers), distinct(append(covered.Missing.Names(), covered.Unanswered()...))
+}
+
+// distinct sorts a list in place, and removes its duplicates.
+func distinct(list []string) []string {
+	slices.Sort(list)
+	return slices.Compact(list)
 }
 
 // explainLosses puts the losses of one queue into words.

@@ -3,8 +3,11 @@ package sim
 import (
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
@@ -109,6 +112,45 @@ func TestHandoverWaitsVisiblyUntilAUserGivesUp(t *testing.T) {
 			t.Error("home=auto has not replaced a home that is down")
 		}
 	})
+}
+
+func TestPreviewMissesNoMessageInAHandover(t *testing.T) {
+	for name, c := range map[string]struct {
+		storage string
+		sync    time.Duration
+		mayName bool // the handover takes longer than a preview waits
+	}{
+		"local journals":      {"durability=fsync", 20 * time.Millisecond, false},
+		"replicated journals": {"replicas=3", 20 * time.Millisecond, false},
+		"slow disks":          {"durability=fsync", 900 * time.Millisecond, true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			home := keyedPolicy + c.storage + " home=node"
+			script := fmt.Sprintf("mesh nodes=3 keys=3 sync=%v\n%s1\ncreate\nwait for=20s\npublish count=12 by=tcp-batch\nwait for=6s", c.sync, home)
+			byHand(t, script, func(w *world, take func(string)) {
+				preview := func() {
+					var got api.PolicyChange
+					w.call(3, nsqdPort, "POST /policy/preview", `{"message-ttl":"1s"}`, "pattern", "orders", "action", "change").into(&got)
+					complete := len(got.Losses) == 1 && got.Losses[0].Messages == 12 && got.Uncounted == nil
+					named := c.mayName && slices.Contains(got.Uncounted, "node1")
+					if !complete && !named {
+						t.Errorf("got %+v with %q uncounted, want 12 messages", got.Losses, got.Uncounted)
+					}
+				}
+				first := w.homesOn(3)["orders"].At
+				var calls sync.WaitGroup
+				calls.Go(func() { take(home + "2") })
+				for range 40 {
+					calls.Go(preview)
+					time.Sleep(c.sync / 2) // so that a preview falls into each step
+				}
+				calls.Wait()
+				if w.homesOn(3)["orders"].At == first {
+					t.Error("the home has not moved during the previews")
+				}
+			})
+		})
+	}
 }
 
 func TestSafestConfigFileCountsForAHome(t *testing.T) {
