@@ -169,9 +169,14 @@ func countOn[T any](ctx context.Context, p *planner, nodes memberList, target st
 }
 
 // topics returns each node's part of the action's topic, or of all topics, with the channels that the action concerns.
+// The plan says so if their counters may be incomplete.
 func (p *planner) topics(ctx context.Context) (all []api.Topic) {
 	for _, s := range countOn[api.Stats](ctx, p, p.nodes, statsTarget+"&include_mem=false&topic="+url.QueryEscape(p.act.Topic)) {
 		all = append(all, s.Topics...)
+	}
+	isMoving := func(t api.Topic) bool { return t.Name == p.act.Topic && t.Move != nil && t.Move.Obstacle == "" }
+	if slices.ContainsFunc(all, isMoving) { // the last step of a move hides the messages on both sides
+		p.plan.Add(api.Plan{Doubts: []string{"messages of " + p.act.Topic + " are moving to another journal, so some may not be counted"}})
 	}
 	return p.withAffectedChannels(all)
 }

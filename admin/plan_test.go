@@ -67,6 +67,21 @@ func TestPreviewSaysWhatIsLostAndChangesNothing(t *testing.T) {
 	}
 }
 
+func TestPreviewWarnsOfMessagesThatAMoveMayHide(t *testing.T) {
+	for move, want := range map[string]string{
+		`{"remaining":0}`:        "messages of topic-1 are moving to another journal, so some may not be counted",
+		`{"obstacle":"no room"}`: "nothing is lost",
+	} {
+		f := newFakeFleet(2, []byte(`{"topics":[{"topic_name":"topic-1","move":`+move+`,"channels":[{"channel_name":"a"}]}]}`))
+		for _, kind := range []Kind{DeleteChannel, EmptyChannel, DropWaiting} {
+			r, err := f.patientAdmin().Preview(WithUser(t.Context(), anAdmin), Action{Kind: kind, Topic: "topic-1", Channel: "a"})
+			if err != nil || r.Summary != want {
+				t.Errorf("%s: got %+v and %v, want %q", kind, r, err, want)
+			}
+		}
+	}
+}
+
 func TestFailureHasItsReasonInTheSummary(t *testing.T) {
 	f := newFakeFleet(2, []byte(statsInEveryState))
 	f.lost = true
