@@ -227,6 +227,33 @@ func (c *crew) gotByOutsiders(node int, after time.Duration) int {
 	return n
 }
 
+// answerTimes returns how long the worker has held each job that it had answered by a time.
+func (w *Worker) answerTimes(by time.Duration) (all []time.Duration) {
+	for _, a := range w.arrivals {
+		if a.answered <= by {
+			all = append(all, a.answered-a.at)
+		}
+	}
+	return all
+}
+
+// slowness returns how many times as long as the crew's median even the worker's quickest answer
+// had taken by a time, and at least 1. A worker that is slower than usual counts as busier, so its
+// share of a batch is that much smaller. While it is idle, it must still get a job.
+func (w *Worker) slowness(by time.Duration) float64 {
+	own := w.answerTimes(by)
+	if len(own) == 0 {
+		return 1
+	}
+	var all []time.Duration
+	for _, member := range w.crew.workers {
+		all = append(all, member.answerTimes(by)...)
+	}
+	slices.Sort(all)
+	usual := max(all[len(all)/2], quick)
+	return max(float64(slices.Min(own))/float64(usual), 1)
+}
+
 // resolveDoubts judges the doubts for which all jobs of that moment have arrived.
 func (m *Model) resolveDoubts() {
 	for s := &m.sharing; len(s.doubts) > 0 && m.now() > s.doubts[0].at+s.news; s.doubts = s.doubts[1:] {
@@ -239,7 +266,7 @@ func (m *Model) resolveDoubts() {
 		if d.idle.Node != d.busy.Node { // the sender fills the room of a node, and that node chooses among all its consumers
 			room -= d.idle.crew.gotByOutsiders(d.idle.Node, d.at-s.news)
 		}
-		if got < room && got*uneven < d.ahead {
+		if got < room && float64(got*uneven)*d.idle.slowness(d.at) < float64(d.ahead) {
 			m.Broken("idle", "%s/%s sent %s at %v to a worker on node %d that had %d jobs, while an idle one on node %d got %d",
 				d.busy.Topic, d.busy.Channel, d.job, d.at, d.busy.Node, d.ahead, d.idle.Node, got)
 		}

@@ -21,6 +21,18 @@ func (s *story) employ(nodes ...int) (all []*Worker) {
 	return all
 }
 
+// employUnequal starts two workers. The first has run a few jobs of 100 ms, and the second one job
+// of the given length.
+func (s *story) employUnequal(takes time.Duration) []*Worker {
+	w := s.employ(1, 1)
+	for range 3 {
+		s.run(w[0], 100*time.Millisecond, true)
+	}
+	s.run(w[1], takes, true)
+	s.moveOn()
+	return w
+}
+
 func (s *story) publishAt(node int) string {
 	s.published++
 	body := fmt.Sprint(s.published)
@@ -73,6 +85,26 @@ func TestTheModelObjectsToAJobForABusyWorker(t *testing.T) {
 			w := s.employ(1, 1)
 			s.give(w[0], either(wrong, 18, 12))
 			s.give(w[1], either(wrong, 2, 8))
+			s.moveOn()
+		}},
+		{"a worker that is slower than usual gets a smaller share", "idle", nil, func(s *story, wrong bool) {
+			w := s.employUnequal(either(wrong, 100*time.Millisecond, time.Second))
+			s.give(w[0], 18)
+			s.give(w[1], 2)
+			s.moveOn()
+		}},
+		{"but it gets a job", "idle", nil, func(s *story, wrong bool) {
+			w := s.employUnequal(time.Second)
+			s.give(w[0], 2)
+			s.give(w[1], either(wrong, 0, 1))
+			s.moveOn()
+		}},
+		{"and one quick answer restores its share", "idle", nil, func(s *story, wrong bool) {
+			w := s.employUnequal(time.Second)
+			s.run(w[1], either(wrong, 100*time.Millisecond, time.Second), true)
+			s.moveOn()
+			s.give(w[0], 18)
+			s.give(w[1], 2)
 			s.moveOn()
 		}},
 		{"a worker with a small prefetch has got its share when it is full", "idle", nil, func(s *story, wrong bool) {
