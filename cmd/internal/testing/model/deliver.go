@@ -159,7 +159,7 @@ func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {
 	for _, other := range msg.topic.messages {
 		o := other.debts[c.Channel]
 		if o != nil && o.exact && o.state == waiting && o.attempts == 0 && !o.postponed && other.node == msg.node &&
-			other.acknowledged && other.inLine() && other.began > m.troubled && other.ended < joined {
+			other.acknowledged && other.inLineOf(c.Channel) && other.began > m.troubled && other.ended < joined {
 			return other
 		}
 	}

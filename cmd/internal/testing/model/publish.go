@@ -75,6 +75,7 @@ type debt struct {
 	sender     int           // the node that sent it last
 	rejected   bool          // by a consumer, so a node may give it up
 	postponed  bool          // by a consumer, so it has lost its place
+	displaced  bool          // to the end of a disk queue, because memory was short
 	turn       turn
 
 	exact     bool // nothing has disturbed it, so the fields below are true of the node
@@ -383,6 +384,7 @@ func (m *Model) mostWaitingWith(b *batch) (most int) {
 }
 
 // SmallMemory says that the nodes have memory for only a few due times and ids, and so may refuse messages that have one.
+// Their channels may also have to give up the memory of messages that they have read ahead.
 func (m *Model) SmallMemory() { m.smallMemory = true }
 
 func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {

@@ -35,7 +35,7 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 	case deed == invariants.Sent:
 		m.sent(node, msg, q.Channel)
 	case deed == invariants.Spooled:
-		msg.spooled[q.Channel] = node
+		m.spooled(node, msg, q.Channel)
 	case deed == invariants.Unspooled:
 		delete(msg.spooled, q.Channel)
 	case deed == invariants.Revoked:
@@ -43,6 +43,20 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 	case deed == invariants.Skipped: // Replay has excused those that it may skip
 	default:
 		m.dropped(node, msg, q.Channel, deed)
+	}
+}
+
+// spooled records that a node has written a message to a disk queue. While memory is short, a
+// channel that is paused or has lost its last consumer does that with the messages that it has read
+// ahead, which thus go to the end. A message that is written during its publish keeps its place.
+func (m *Model) spooled(node int, msg *message, channel string) {
+	msg.spooled[channel] = node
+	ch, d := msg.topic.channels[channel], msg.debts[channel]
+	if ch == nil || d == nil || !m.smallMemory || !msg.acknowledged || !msg.offered(channel) {
+		return
+	}
+	if !slices.Contains(ch.consumers, node) || slices.Contains(ch.paused.possible(m), true) {
+		d.displaced = true
 	}
 }
 
@@ -88,6 +102,12 @@ func (msg *message) inLine() bool {
 	return !msg.roaming && !msg.loose && msg.delay == 0 && (!msg.reloaded || msg.survives > Stop)
 }
 
+// inLineOf is like inLine for the message's place in one channel.
+func (msg *message) inLineOf(channel string) bool {
+	d := msg.debts[channel]
+	return msg.inLine() && (d == nil || !d.displaced)
+}
+
 // checkFirstOut checks the first attempt of a message against the others that its node has taken for the channel.
 func (m *Model) checkFirstOut(msg *message, channel string) {
 	if !msg.inLine() {
@@ -96,7 +116,7 @@ func (m *Model) checkFirstOut(msg *message, channel string) {
 	invariants.Sometimes("check: first in, first out")
 	m.shares.Ordered++
 	for _, other := range msg.topic.messages {
-		if other.node != msg.node || !other.acknowledged || !other.inLine() || !other.precedes(msg) {
+		if other.node != msg.node || !other.acknowledged || !other.inLineOf(channel) || !other.precedes(msg) {
 			continue
 		}
 		if o := other.debts[channel]; o != nil && o.exact && o.must && m.unsent(other, channel) && m.outOfOperatorsReach(other, o) {
@@ -181,7 +201,9 @@ func (m *Model) mayTrim(p policy, node int, msg *message, channel string) bool {
 	if !p.dropOldest || p.maxDepth == 0 || deferred || !msg.mayBeOn(node) {
 		return false
 	}
-	keptItsPlace := func(msg *message) bool { return msg.inLine() && m.unsent(msg, channel) && len(msg.topic.policy) == 1 }
+	keptItsPlace := func(msg *message) bool {
+		return msg.inLineOf(channel) && m.unsent(msg, channel) && len(msg.topic.policy) == 1
+	}
 	behind := 0 // with itself
 	for _, other := range msg.topic.messages {
 		if !keptItsPlace(msg) || !keptItsPlace(other) || !other.precedes(msg) {

@@ -17,6 +17,33 @@ func (s *story) deliver(body string, attempts int) {
 	s.Delivered(billing, body, attempts)
 }
 
+// overtakeSpooled publishes three messages, lets the node write the first to the disk queue after
+// a call of meanwhile, and then delivers the one with the given index.
+func (s *story) overtakeSpooled(index int, meanwhile func()) {
+	s.ExpectReports()
+	bodies := []string{s.publish(0, OK), s.publish(0, OK), s.publish(0, OK)}
+	meanwhile()
+	s.report(invariants.Spooled, bodies[0])
+	s.deliver(bodies[index], 1)
+}
+
+func TestOnlyMessagesThatWereReadAheadLoseTheirPlace(t *testing.T) {
+	tellBoth(t, []twoStories{
+		{"memory must be short", "order", nil, func(s *story, wrong bool) {
+			s.smallMemory = !wrong
+			s.overtakeSpooled(1, s.Connect(billing))
+		}},
+		{"the last consumer must have left", "order", nil, func(s *story, wrong bool) {
+			s.SmallMemory()
+			s.overtakeSpooled(1, either(wrong, func() {}, s.Connect(billing)))
+		}},
+		{"the others keep their order", "order", nil, func(s *story, wrong bool) {
+			s.SmallMemory()
+			s.overtakeSpooled(either(wrong, 2, 1), s.Connect(billing))
+		}},
+	})
+}
+
 func TestOnlyWhatIsNamedIsExcused(t *testing.T) {
 	tellBoth(t, []twoStories{
 		{"a limit excuses only what is reported", "lost", Settings{"message-ttl": "5s"}, func(s *story, wrong bool) {
