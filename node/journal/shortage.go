@@ -22,9 +22,10 @@ const (
 	// to say so. With less, one shortage would cost history twice.
 	replicaFreeDelay = 2 * tidyDelay
 
-	// minPreallocation is the least space that package wal preallocates. A log file that may not
-	// grow beyond it, as on a scaled-down disk, has its full size from the first write.
-	minPreallocation = 1 << 20
+	// lastingRoom is how long the disk must have room before a shortage counts as ended. With less,
+	// the moment of room after each tidying would restart the wait for compaction. With more, history
+	// would be removed although publishers are seldom refused.
+	lastingRoom = 3 * time.Second
 )
 
 // compactionWait records since when a shortage has been left to compaction. That may never end it: in a journal that is
@@ -59,9 +60,12 @@ func (j *Journal) endShortage() {
 		return
 	}
 	if j.o.space().Lacking() <= 0 {
-		j.compaction = compactionWait{}
+		if begin.Sub(j.lastShortage) >= lastingRoom {
+			j.compaction = compactionWait{}
+		}
 		return
 	}
+	j.lastShortage = begin
 	if j.compaction.began.IsZero() {
 		j.compaction = compactionWait{begin, j.replica.bytesWritten()}
 	}
@@ -149,10 +153,7 @@ func (j *Journal) planSpace() (p spacePlan, lacking int64) {
 	lacking = min(lackingBefore, j.o.space().Lacking()) // the maintainer may have removed or written a file meanwhile
 	p = spacePlan{size: map[string]int64{}, needed: map[string]int64{}}
 	for _, f := range all {
-		switch {
-		case f.Role == wal.InSnapshot: // snapshots hold no messages
-		case f.Reserved > 0 && j.o.fileBytes <= minPreallocation: // the log's next file would be just as large
-		default:
+		if f.Role != wal.InSnapshot { // snapshots hold no messages
 			p.size[f.Name] = f.Size - f.Reserved // preallocated space is no gain: the next write takes it again
 		}
 	}

@@ -79,7 +79,7 @@ func TestShortageEndsAlthoughTrafficRenewsTheWaste(t *testing.T) {
 }
 
 // Compaction ends the log's file, which gives room only until the next write preallocates another.
-func TestShortageEndsWithRoomForTheNextLogFile(t *testing.T) {
+func TestMomentOfRoomDoesNotEndAShortage(t *testing.T) {
 	const fileBytes = 4 << 10
 	for name, c := range map[string]struct {
 		room     int   // bytes, while the log has no open file

@@ -100,6 +100,9 @@ type writer struct {
 	// nextShortageCheck is the earliest time to look again whether history has to make room.
 	nextShortageCheck time.Time
 
+	// lastShortage is when a check last found the disk below its reserve.
+	lastShortage time.Time
+
 	// expiry caches when retained messages may next expire, so that an idle journal need not scan.
 	expiry expiry
 
