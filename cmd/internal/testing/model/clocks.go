@@ -23,6 +23,7 @@ func (m *Model) ClockSet(node int) {
 		if !msg.mayBeOn(node) {
 			continue
 		}
+		msg.shiftedOnDisk = msg.shiftedOnDisk || len(msg.spooled) > 0
 		if msg.shifts++; msg.delay > 0 {
 			msg.blur()
 		}
@@ -31,7 +32,8 @@ func (m *Model) ClockSet(node int) {
 
 // slack returns by how much a due time of a message may be off: it is read from a disk by another clock than the one that wrote it.
 func (m *Model) slack(msg *message) time.Duration {
-	stepped := msg.shifts > 0 && (msg.reloaded || msg.loose || msg.durable || msg.topic.ever(func(p policy) bool { return p.survives > Stop }))
+	journaled := msg.durable || msg.topic.ever(func(p policy) bool { return p.survives > Stop })
+	stepped := msg.shifts > 0 && (msg.shiftedOnDisk || msg.reloaded || msg.loose || journaled)
 	switch {
 	case stepped && m.skew == 0:
 		return forever // nobody has said how far

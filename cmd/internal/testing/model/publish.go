@@ -54,6 +54,8 @@ type message struct {
 	spooled   map[string]int  // by channel, or "" for the topic: the node in whose disk queue it is
 	trimmable map[string]bool // with the same keys: only trimmedUnread has excused it
 
+	shiftedOnDisk bool // the clock jumped while it was in a disk queue
+
 	paid    bool // this and the next are for Shares
 	excused Cause
 }

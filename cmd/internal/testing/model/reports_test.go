@@ -27,6 +27,21 @@ func (s *story) overtakeSpooled(index int, meanwhile func()) {
 	s.deliver(bodies[index], 1)
 }
 
+func TestClockThatIsSetShiftsADelayInADiskQueue(t *testing.T) {
+	tellBoth(t, []twoStories{
+		{"only while the message is there", "early", nil, func(s *story, wrong bool) {
+			s.ExpectReports()
+			body := s.publish(time.Hour, OK)
+			s.report(invariants.Spooled, body)
+			if wrong {
+				s.report(invariants.Unspooled, body)
+			}
+			s.ClockSet(1)
+			s.deliver(body, 1)
+		}},
+	})
+}
+
 func TestOnlyMessagesThatWereReadAheadLoseTheirPlace(t *testing.T) {
 	tellBoth(t, []twoStories{
 		{"memory must be short", "order", nil, func(s *story, wrong bool) {
