@@ -107,6 +107,9 @@ func (c *consumer) receive(batch []message.Message) {
 		c.got[m.ID] = m
 		c.order = append(c.order, m.Body)
 	}
+	if len(batch) > 0 { // an empty one may come before subscribe has set c.cursor
+		c.cursor.Arrived()
+	}
 	sleep.Signal(c.received)
 }
 
