@@ -50,8 +50,8 @@ func TestSingleMessagesOfATopicBecomeOneCommand(t *testing.T) {
 
 // acceptAll answers every publish with OK until the connection ends.
 func acceptAll(x *scriptConn) {
-	for x.expect("") {
-		if x.body() != "" {
+	for line := x.line(); line != ""; line = x.line() {
+		if line != "NOP" && x.body() != "" {
 			x.ok()
 		}
 	}
