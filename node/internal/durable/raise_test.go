@@ -70,24 +70,27 @@ func TestRaisingDurabilityMovesTheBacklog(t *testing.T) {
 }
 
 func TestMovedReportsWhenMessagesBecomeLessSafeAndSafe(t *testing.T) {
-	b := durableBroker(t, t.TempDir(), policy.Limits{})
-	tp, c := durableChannel(t, b, "orders", "billing")
-	putBodies(t, tp, "x")
-	s := subscribe(t, c, 1)
-	held := takeBodies(t, s, 1) // a message in flight cannot be made safe
-	marks := queue.Marks{}
-	b.Moved(marks)
-	b.setDurability(policy.Synced)
-	if moved, _ := b.Moved(marks); len(moved) != 1 || moved[0].LessSafe != 1 {
-		t.Errorf("after the change of policy got %+v, want one less safe message", moved)
-	}
-	s.Finish(message.IDs(held), noFailure(t))
-	if moved, _ := b.Moved(marks); len(moved) != 1 || moved[0].LessSafe != 0 {
-		t.Errorf("after the FIN got %+v, want no less safe message", moved)
-	}
-	if moved, _ := b.Moved(marks); len(moved) > 0 {
-		t.Errorf("at rest got %+v", moved)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		b := durableBroker(t, t.TempDir(), policy.Limits{})
+		tp, c := durableChannel(t, b, "orders", "billing")
+		putBodies(t, tp, "x")
+		s := subscribe(t, c, 1)
+		held := takeBodies(t, s, 1) // a message in flight cannot be made safe
+		marks := queue.Marks{}
+		b.Moved(marks)
+		b.setDurability(policy.Synced)
+		if moved, _ := b.Moved(marks); len(moved) != 1 || moved[0].LessSafe != 1 {
+			t.Errorf("after the change of policy got %+v, want one less safe message", moved)
+		}
+		synctest.Wait() // the topic gets its journal in the background, which counts as a change too
+		s.Finish(message.IDs(held), noFailure(t))
+		if moved, _ := b.Moved(marks); len(moved) != 1 || moved[0].LessSafe != 0 {
+			t.Errorf("after the FIN got %+v, want no less safe message", moved)
+		}
+		if moved, _ := b.Moved(marks); len(moved) > 0 {
+			t.Errorf("at rest got %+v", moved)
+		}
+	})
 }
 
 func TestRaisingDurabilityMovesTheHistory(t *testing.T) {
