@@ -282,6 +282,7 @@ func TestSpareThatFormedAnotherGroupIsLeftAlone(t *testing.T) {
 	simulate(t, 9, func(s *sim) {
 		first := s.start(0, 1)
 		s.formed(1, 0)
+		s.nodes[1].startDelay = time.Millisecond // or raft might connect before the cut
 		second := s.start(1, 1)
 		s.net.Cut(first.host, second.host) // its note gets through, raft does not
 		s.formed(1, 1)
