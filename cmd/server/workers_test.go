@@ -174,9 +174,7 @@ func TestWorkersOfOneNode(t *testing.T) {
 	})
 
 	t.Run("a drain ends polls and connections", func(t *testing.T) {
-		poll := startPoll(t, n, "")
-		mustPost(t, "", at+"/drain?stay=true", "")
-		for _, target := range []string{pollJobs, "/pub?topic=jobs", "/mpub?topic=jobs"} {
+		wantRefusal := func(target string) {
 			refusal, err := http.Post("http://"+at+target, "", strings.NewReader("{}"))
 			noError(t, err)
 			refusal.Body.Close()
@@ -184,7 +182,13 @@ func TestWorkersOfOneNode(t *testing.T) {
 				t.Errorf("%s got %s and %v, want 503 and a closed connection", target, refusal.Status, refusal.Header)
 			}
 		}
+		poll := startPoll(t, n, "")
+		mustPost(t, "", at+"/drain?stay=true", "")
+		wantRefusal(pollJobs)
 		wantPollToEnd(t, poll, http.StatusServiceUnavailable, "DRAINING")
+		awaitWords(t, "", at+"/drain", `"state":"drained"`) // a drain accepts publishes at first
+		wantRefusal("/pub?topic=jobs")
+		wantRefusal("/mpub?topic=jobs")
 		mustPost(t, "", at+"/drain/cancel", "")
 		wantAnswer(t, "", "POST", at+pollJobs, http.StatusOK)
 	})
