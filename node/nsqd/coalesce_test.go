@@ -103,22 +103,23 @@ func TestReaderGetsTheCommandThatEndsAStream(t *testing.T) {
 	defer conn.Close()
 	r := &newConn(New(testOptions(), nil), conn).in
 	r.setDeadline(time.Now().Add(time.Minute))
-	read := func(send, want string) {
+	read := func(want string) {
 		t.Helper()
 		r.pace = coalescer{useful: maxCoalesced, commands: 2, bytes: 8} // so it waits for 64 NOPs
-		fmt.Fprint(client, send)
 		if line, err := r.line(); string(line) != want || err != nil {
 			t.Fatalf("read %q, %v, want %q", line, err, want)
 		}
 	}
-	read("NOP\n", "NOP")
+	fmt.Fprint(client, "NOP\n")
+	read("NOP")
 	if !r.pace.timedOut {
 		t.Error("the reader did not wait for more")
 	}
 	// The rest of a command that a full wait has cut in two comes after the deadline of that wait.
 	long := strings.Repeat("x", 4*maxCoalesced)
+	fmt.Fprint(client, long)
 	defer time.AfterFunc(5*coalesceTime, func() { fmt.Fprint(client, "y\n") }).Stop()
-	read(long, long+"y")
+	read(long + "y")
 }
 
 func TestPublishesCoalesceOnlyWhileAllChannelsAreBehind(t *testing.T) {
