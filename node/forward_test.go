@@ -90,25 +90,28 @@ func TestLargeBatchIsForwarded(t *testing.T) {
 }
 
 func TestNodeThatGaveNoAnswerIsAskedLast(t *testing.T) {
-	a, b, c := newNode(t, 1), newNode(t, 2), newNode(t, 3)
-	syncRegistries(t, a, b, c)
-	unreachable := "" // the first choice
-	var asked atomic.Int32
-	a.reach(b, c).before = func(owner string) error {
-		unreachable = cmp.Or(unreachable, owner)
-		if owner != unreachable {
-			return nil
+	synctest.Test(t, func(t *testing.T) {
+		a, b, c := newNode(t, 1), newNode(t, 2), newNode(t, 3)
+		synctest.Wait() // a starting node asks the members for their clocks, which none answers here
+		syncRegistries(t, a, b, c)
+		unreachable := "" // the first choice
+		var asked atomic.Int32
+		a.reach(b, c).before = func(owner string) error {
+			unreachable = cmp.Or(unreachable, owner)
+			if owner != unreachable {
+				return nil
+			}
+			asked.Add(1)
+			return errors.New("no way there")
 		}
-		asked.Add(1)
-		return errors.New("no way there")
-	}
-	a.broker.Refuse(queue.ErrDraining)
-	for range 5 {
-		a.put(t, "t", "x")
-	}
-	if n := asked.Load(); n != 1 {
-		t.Errorf("%d publishes waited for the unreachable node, want 1", n)
-	}
+		a.broker.Refuse(queue.ErrDraining)
+		for range 5 {
+			a.put(t, "t", "x")
+		}
+		if n := asked.Load(); n != 1 {
+			t.Errorf("%d publishes waited for the unreachable node, want 1", n)
+		}
+	})
 }
 
 func TestLeadersRefusalReachesThePublisher(t *testing.T) {
