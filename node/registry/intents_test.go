@@ -232,23 +232,3 @@ func TestADeleteCoversACopyButNotWhatIsCreatedAfterIt(t *testing.T) {
 	b.SetTopic("t", with("c", "d"))
 	wantLookup(t, b, "t", "c,d | 10.0.0.2")
 }
-
-func TestJournalsKeepACopiedChannelIfADeleteSparesItsTopic(t *testing.T) {
-	a, b := newTest(1), newTest(2)
-	a.SetTopic("t", with("c"))
-	pull(t, b, a)
-	deleteTopic(a, "t")
-	pauseTopic(b, "ahead", true) // its next stamp is newer than the delete
-	b.SetTopic("t", with())
-	defer b.Inherit("t")()
-	b.SetTopic("t", with("c"))
-	pull(t, b, a)
-	created := b.CreationCounter("t", "c")
-	if b.DeletedSince("t", "c", created) {
-		t.Error("the channel stays with its topic, but its journal would drop its messages")
-	}
-	deleteTopic(b, "t")
-	if !b.DeletedSince("t", "c", created) {
-		t.Error("the channel outlives the next delete of its topic")
-	}
-}

@@ -4,18 +4,14 @@ package registry
 
 // CreationCounter returns the logical time at which this node created a topic or channel, to compare with deletes. For
 // a queue that is not registered yet, it returns a time after all known deletes.
-//
-// A copied channel can have an older stamp than its topic, and then counts as created with the
-// topic. A delete that spares the topic leaves its channels alone, so journals must do the same.
 func (r *Registry) CreationCounter(topic, channel string) uint64 {
+	stamp, registered := r.Created(topic, channel)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	ofQueue, registered := r.registered(registrationKey(topic, channel))
 	if !registered {
-		return r.nextStamp().Counter
+		stamp = r.nextStamp()
 	}
-	ofTopic, _ := r.registered(registrationKey(topic, ""))
-	return max(ofQueue.stamp.Counter, ofTopic.stamp.Counter)
+	return stamp.Counter
 }
 
 // DeletedSince reports whether a topic or channel was deleted after the logical time created.

@@ -86,6 +86,38 @@ func TestDeleteCoversAJournalThatHadNoLeader(t *testing.T) {
 	}
 }
 
+func TestDeletesOfAChannelThatIsOlderThanItsTopic(t *testing.T) {
+	for name, c := range map[string]struct {
+		deletes map[string]uint64
+		stays   bool
+	}{
+		"one that spares the topic spares the channel": {map[string]uint64{"orders": 7}, true},
+		"one of the channel removes it":                {map[string]uint64{"orders:copy": 7}, false},
+		"also after one that has spared it":            {map[string]uint64{"orders": 7, "orders:copy": 11}, false},
+		"a later one of the topic removes it":          {map[string]uint64{"orders": 11}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			h := newHandOver(t, replicated, replicated)
+			h.first.mesh.created, h.first.mesh.copies = 10, map[string]uint64{"copy": 5}
+			tp, channel := durableChannel(t, h.first, "orders", "copy")
+			putBodies(t, tp, "for all channels")
+			must(t, channel.Accept(numbered(1)))
+			want := h.first.stats(channel).Depth
+			h.second.mesh.created, h.second.mesh.deletes = 20, c.deletes
+			h.takeOver(t)
+			tp = h.second.FindTopic("orders")
+			if stays := tp != nil && tp.FindChannel("copy") != nil; stays != c.stays {
+				t.Fatalf("the channel exists: %t, want %t", stays, c.stays)
+			}
+			if c.stays {
+				if got := h.second.stats(tp.FindChannel("copy")).Depth; got != want {
+					t.Errorf("the channel has %d messages, want %d", got, want)
+				}
+			}
+		})
+	}
+}
+
 func TestTakeoverIgnoresTheLimitsOfNames(t *testing.T) {
 	h := newHandOver(t, replicated, replicated, func(o *queue.Options) { o.MaxTopics, o.MaxTopicChannels = 1, 1 })
 	topicOf(t, h.second, "own")

@@ -79,8 +79,19 @@ func (js *Journals) deleted(t *journal.Topic) (channels []string, whole bool) {
 		return nil, false // a local journal misses deletes only in a move
 	}
 	name := t.Name()
-	channels = slices.DeleteFunc(t.Channels(), func(c string) bool { return !js.Mesh.Deleted(name.Topic, c, t.Created(c)) })
+	channels = slices.DeleteFunc(t.Channels(), func(c string) bool { return !js.isChannelDeleted(t, c) })
 	return channels, js.Mesh.Deleted(name.Topic, name.Channel, t.Created(""))
+}
+
+// isChannelDeleted reports whether a delete covers a channel of a log. A channel that was copied from
+// another node can be older than its topic here. A delete of the topic that falls between the two
+// removes neither from this node, so the channel must keep its messages.
+func (js *Journals) isChannelDeleted(t *journal.Topic, channel string) bool {
+	topic, created := t.Name().Topic, t.Created(channel)
+	if js.Mesh.Deleted(topic, "", created) {
+		created = max(created, t.Created(""))
+	}
+	return js.Mesh.Deleted(topic, channel, created)
 }
 
 // removeDeleted removes a log, or its cursors, if the mesh has deleted the topic or those channels. t may be nil.

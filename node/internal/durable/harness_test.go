@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"cmp"
 	"context"
 	"os"
 	"strconv"
@@ -32,16 +33,18 @@ type testBroker struct {
 
 const thisNode = "00000000000000000000000000000001"
 
-// fakeMesh has one creation stamp for all names.
+// fakeMesh has one creation stamp for all names, except the channels in copies.
 type fakeMesh struct {
 	created, version uint64
 	deletes          map[string]uint64 // stamps, by topic or topic:channel
+	copies           map[string]uint64 // creation stamps, by channel
 }
 
-func (m *fakeMesh) Node() string                  { return thisNode }
-func (m *fakeMesh) Created(string, string) uint64 { return m.created }
-func (m *fakeMesh) JoinedAt() uint64              { return 0 }
-func (m *fakeMesh) PolicyVersion(string) uint64   { return m.version }
+func (m *fakeMesh) Node() string                { return thisNode }
+func (m *fakeMesh) JoinedAt() uint64            { return 0 }
+func (m *fakeMesh) PolicyVersion(string) uint64 { return m.version }
+
+func (m *fakeMesh) Created(_, channel string) uint64 { return cmp.Or(m.copies[channel], m.created) }
 
 func (m *fakeMesh) Deleted(topic, channel string, created uint64) bool {
 	return created < max(m.deletes[topic], m.deletes[topic+":"+channel])

@@ -179,7 +179,7 @@ func (t *Topic) newStream(journalName string, name journal.Name) (*stream, error
 		return nil, err
 	}
 	s := &stream{topic: t, journal: j, kind: kindOf(name), move: name.Move, stored: j.Topic(name)}
-	s.stored.SetCreated(s.created(name.Channel))
+	s.stored.SetCreated(max(s.created(""), s.created(name.Channel))) // no log is older than its topic; see isChannelDeleted
 	return s, nil
 }
 

@@ -74,7 +74,7 @@ func (c *Copy) Rest(ctx context.Context) (map[string]journal.Outline, error) {
 		if err != nil {
 			return nil, err
 		}
-		o.Created = cmp.Or(o.Created, mesh.Created(c.Topic, log.Name().Channel))
+		o.Created = cmp.Or(o.Created, max(mesh.Created(c.Topic, ""), mesh.Created(c.Topic, log.Name().Channel)))
 		for i, cursor := range o.Cursors {
 			o.Cursors[i].Created = cmp.Or(cursor.Created, mesh.Created(c.Topic, cursor.Channel))
 		}
