@@ -20,13 +20,13 @@ import (
 
 const (
 	lossScanTime    = time.Second     // for a node to read messages on its disk
-	handoverWait    = 2 * time.Second // for messages to be in use again after a handover or failover
+	handoverWait    = 2 * time.Second // for messages to be in use again after a handover
 	maxLossQuestion = 16 << 20        // bytes
 	namedTopics     = 5               // of a loss
 )
 
 // hiddenJournal stands for the messages that the last step of a move hides on a node. The node lists
-// it among its Copies and nobody counts it, so it is treated like a journal in a failover, also by 0.8.0.
+// it among its Copies and nobody counts it, so a preview names the node, also one that 0.8.0 makes.
 const hiddenJournal = "hidden"
 
 // LossCall asks a node which of its messages a new policy would drop.
@@ -142,7 +142,7 @@ func (pc *Changer) coverageOf(topic string, hidden bool) []topicLoss {
 	}
 	if hidden {
 		self, _ := pc.peers.Members().Find(pc.o.Registry.ID())
-		entry.Copies = append(entry.Copies, peers.Copy{Journal: hiddenJournal, Owner: self.Name, Led: true})
+		entry.Copies = append(entry.Copies, peers.Copy{Journal: hiddenJournal, Owner: self.Name})
 	}
 	if len(entry.Copies) == 0 {
 		return nil
@@ -150,15 +150,15 @@ func (pc *Changer) coverageOf(topic string, hidden bool) []topicLoss {
 	return []topicLoss{entry}
 }
 
-// countLosses asks all nodes what new policies would drop, and asks again during a handover or
-// failover. It also names the nodes whose messages are missing from the count: those that have not
+// countLosses asks all nodes what new policies would drop, and asks again while a handover hides
+// messages. It also names the nodes whose messages are missing from the count: those that have not
 // answered, and the owners of the journals that nobody has counted.
 func (pc *Changer) countLosses(ctx context.Context, q lossQuestion) (_ []api.PolicyLoss, uncounted []string) {
 	q.Coverage = true
 	var answers []peers.Answer[[]topicLoss]
 	covered := peers.Cover(ctx, time.Now().Add(handoverWait), func(c *peers.Coverage) (mayWait bool) {
 		answers, c.Missing = LossCall.AskAll(ctx, pc.peers, pc.peers.Members(), q)
-		c.Answered = nil // only the latest answers are used
+		c.Answered, c.Handover = nil, false // only the latest answers are used
 		for _, a := range answers {
 			var counted []string
 			var copies []peers.Copy
@@ -166,8 +166,9 @@ func (pc *Changer) countLosses(ctx context.Context, q lossQuestion) (_ []api.Pol
 				counted, copies = append(counted, entry.Counted...), append(copies, entry.Copies...)
 			}
 			c.Add(a.From, distinct(counted), copies)
+			c.Handover = c.Handover || slices.ContainsFunc(copies, func(j peers.Copy) bool { return j.Journal == hiddenJournal })
 		}
-		return len(c.Missing) == 0 // otherwise the count stays incomplete, and the change may be an urgent repair
+		return c.Handover && len(c.Missing) == 0 // other gaps may last, and the change may be an urgent repair
 	})
 	return sumLosses(answers), distinct(append(covered.Missing.Names(), covered.Unanswered()...))
 }

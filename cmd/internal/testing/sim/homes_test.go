@@ -131,7 +131,8 @@ func TestPreviewMissesNoMessageInAHandover(t *testing.T) {
 				preview := func() {
 					var got api.PolicyChange
 					w.call(3, nsqdPort, "POST /policy/preview", `{"message-ttl":"1s"}`, "pattern", "orders", "action", "change").into(&got)
-					complete := len(got.Losses) == 1 && got.Losses[0].Messages == 12 && got.Uncounted == nil
+					// The new home is named for a moment, while its replicas have the topic and it has not opened it.
+					complete := len(got.Losses) == 1 && got.Losses[0].Messages == 12 && !slices.Contains(got.Uncounted, "node1")
 					named := c.mayName && slices.Contains(got.Uncounted, "node1")
 					if !complete && !named {
 						t.Errorf("got %+v with %q uncounted, want 12 messages", got.Losses, got.Uncounted)
@@ -151,6 +152,24 @@ func TestPreviewMissesNoMessageInAHandover(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestPreviewDoesNotWaitForANodeThatHasNothingToLose(t *testing.T) {
+	byHand(t, `mesh nodes=3
+configure node=1 topic=orders message-ttl=1h
+policy topic=orders replicas=3
+create
+wait for=20s
+publish node=1
+publish node=2
+wait for=6s`, func(w *world, _ func(string)) {
+		began := time.Now()
+		var got api.PolicyChange
+		w.call(3, nsqdPort, "POST /policy/preview", `{"message-ttl":"24h"}`, "pattern", "orders", "action", "change").into(&got)
+		if took := time.Since(began); took > time.Second || got.After == nil {
+			t.Errorf("got %+v after %v of virtual time, want a preview at once", got, took)
+		}
+	})
 }
 
 func TestSafestConfigFileCountsForAHome(t *testing.T) {
