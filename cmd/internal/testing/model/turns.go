@@ -49,7 +49,7 @@ func (m *Model) checkKeyTurns(c Consumer, msg *message, p channelPolicy) {
 	}
 	if p.keyRate > 0 {
 		m.checkKeyRate(c, u, msg.key, p.keyRate)
-	} else if p.keyWeights != "" && p.filter == "" {
+	} else if p.keyWeights != "" && p.filter == "" && !m.smallMemory { // weights count only as far as a channel can look ahead
 		m.checkWeights(c, msg, p)
 	}
 }

@@ -148,6 +148,20 @@ func (p *planner) drawTurns() string {
 	return turns
 }
 
+// serveByWeight lets one worker take a backlog of weighted keys. They get a topic of their own,
+// because the model can judge only a sole consumer that takes one message at a time.
+func (p *planner) serveByWeight() {
+	p.add("policy node=NODE topic=tenants %s key=/key", p.storage)
+	p.add("channel-policy node=NODE topic=tenants channel=billing key-weight={k0:3,k1:2,k0:4}")
+	p.add("create topic=tenants channel=billing")
+	p.add("wait for=%v", 2*msgTimeout)
+	p.add("publish node=NODE topic=tenants count=60 by=tcp-batch")
+	p.add("wait for=6s")
+	p.add("consume id=6 node=NODE topic=tenants ready=1 work=200ms")
+	p.add("wait for=10s")
+	p.add("close id=6 how=politely")
+}
+
 // addKeys gives the topics a home, and returns the arguments of the step "mesh" that go with it.
 func (p *planner) addKeys() string {
 	p.keying = p.choose(keyed.settings)

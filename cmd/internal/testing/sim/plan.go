@@ -45,6 +45,9 @@ func Plan(seed uint64) Script {
 	if p.nodes <= 5 && p.IntN(20) == 0 {
 		p.abandonTwice()
 	}
+	if p.nodes <= 5 && seed%36 == 0 { // these plans have keys and policies for channels
+		p.serveByWeight()
+	}
 	p.take(pick(p, publishing...))
 	if p.keying != "" && p.IntN(3) > 0 {
 		p.keepKeysBusy()
