@@ -75,6 +75,7 @@ type state struct {
 	closedLog    *wal.Store              // for supply while the member is closed; nil until a repair has needed it
 	end          context.CancelCauseFunc // closes it for good, with one of the reasons below
 	delivering   bool                    // the broker has the journal
+	attached     bool                    // like delivering, but also while the broker adds or removes the journal
 	transferring bool                    // another member is about to lead
 	invitedAt    time.Time               // when a leader last asked for this replica
 	leaving      bool                    // it is no member any more, and is being removed
@@ -308,6 +309,8 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 		return member.Failure()
 	}
 	defer replica.Follow()
+	g.update(func(st *state) { st.attached = true })
+	defer g.update(func(st *state) { st.attached = false })
 	if err := g.o.Broker.AddJournal(g.id, j, s.Replicas, s.isOwner()); err != nil {
 		return fmt.Errorf("deliver messages: %w", err)
 	}
@@ -356,7 +359,8 @@ func (g *group) needsThisNode(nodes map[string]Node) bool {
 	st := s.member.Status()
 	neededForQuorum := !hasQuorumOn(st, func(id string) bool { return id != g.o.Node && nodes[id].Alive && !nodes[id].Draining })
 	if st.Unapplied || !s.replica.Idle() { // a replica that is opened without a majority cannot apply its log, and so looks empty
-		return neededForQuorum || s.member.Leads()
+		// A drain would copy the messages that are still in the queues, and the new leader has them too.
+		return neededForQuorum || s.member.Leads() || s.attached
 	}
 	// The journal is empty, but messages may come at any moment. So this node stays for the quorum, unless that is lost for
 	// good or no node could take its place. For a home it stays even without a successor, because no other journal would take

@@ -260,6 +260,27 @@ func TestTwoDrainingNodesDoNotRelyOnEachOther(t *testing.T) {
 	})
 }
 
+func TestDrainWaitsUntilAJournalHasLeftTheQueues(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(time.Minute)
+		a, id := w.nodes["a"], w.journalOf("a")
+		a.removalTime.Store(int64(time.Minute))
+		w.change(func() { w.messages[id], a.node.Draining = 1, true })
+		wait(30 * time.Second)
+		if a.replicas.group(id).currentState().member.Leads() {
+			t.Fatal("the draining node still leads its journal")
+		}
+		if a.replicas.Needed() == 0 {
+			t.Error("the drain may go on, and copy messages that the new leader has")
+		}
+		wait(time.Minute)
+		if n := a.replicas.Needed(); n > 0 {
+			t.Errorf("the node is still needed %d times", n)
+		}
+	})
+}
+
 func TestJournalWithoutOwnerIsServedUntilItIsEmpty(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestMesh(t, 3, "a", "b", "c", "d")

@@ -70,6 +70,8 @@ type host struct {
 	targets  map[int]string              // that take its publishes
 	busy     bool                        // its consumers do not answer
 	paused   map[string]bool
+
+	removalTime atomic.Int64 // how long RemoveJournal takes
 }
 
 func (w *testMesh) boot(name string) *host {
@@ -259,6 +261,7 @@ func (h *host) ResumeJournal(id string) {
 }
 
 func (h *host) RemoveJournal(id string) {
+	time.Sleep(time.Duration(h.removalTime.Load()))
 	h.w.mu.Lock()
 	defer h.w.mu.Unlock()
 	delete(h.journals, id)
