@@ -14,8 +14,8 @@ import (
 // Nothing else may take messages meanwhile, or they would be transferred and delivered. So a
 // suspended topic or channel gives nothing to its channels or consumers; FIN, REQ and TOUCH go on.
 
-// Refuse makes every topic refuse publishes for that reason, or accept them again if it is nil. When
-// it returns, all publishes that began earlier have ended.
+// Refuse makes every topic refuse publishes for that reason, or accept them again if it is nil. With
+// a reason, it returns only when all publishes that began earlier have ended.
 func (b *Broker) Refuse(reason error) {
 	b.mu.Lock()
 	b.refusal = reason
@@ -23,6 +23,9 @@ func (b *Broker) Refuse(reason error) {
 	topics := b.Topics()
 	for _, t := range topics {
 		t.updateRoute(func(r *route) { r.refusal = reason })
+	}
+	if reason == nil {
+		return
 	}
 	for _, t := range topics { // afterwards, because one may wait for a slow disk
 		t.AwaitPublishers()

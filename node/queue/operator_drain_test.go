@@ -5,6 +5,7 @@ import (
 	"os"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -72,6 +73,26 @@ func TestTransferKeepsOrder(t *testing.T) {
 				t.Fatal(err)
 			}
 			wantBodies(t, h.bodies(), "121")
+		})
+	}
+}
+
+func TestOnlyARefusalWaitsForPublishers(t *testing.T) {
+	for _, reason := range []error{ErrDraining, nil} {
+		synctest.Test(t, func(t *testing.T) {
+			b, c := suspendedChannel(t, 10, 1)
+			slowPublish := &b.FindTopic(c.Topic()).publishing
+			slowPublish.RLock()
+			go func() {
+				time.Sleep(time.Second)
+				slowPublish.RUnlock()
+			}()
+			began := time.Now()
+			b.Refuse(reason)
+			if waited := time.Since(began) > 0; waited != (reason != nil) {
+				t.Errorf("with the reason %v it has waited: %t", reason, waited)
+			}
+			b.FindTopic(c.Topic()).AwaitPublishers()
 		})
 	}
 }
