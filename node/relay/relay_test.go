@@ -265,6 +265,26 @@ func TestNextConsumerGetsWaitingMessages(t *testing.T) {
 	})
 }
 
+func TestOfferThatCrossesAnUnsubscribeBlocksNoLaterConsumer(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, "a", "b")
+		defer m.end()
+		m.channel("b", "t", "c")
+		c := m.consume("a", 1)
+		c.take()
+		r := m.nodes["a"].relay
+		r.mu.Lock()
+		s, u := r.sources[channelName{"t", "c"}], r.upstreams["b"]
+		r.mu.Unlock()
+		const endedSubscription = 1000
+		s.offer(offer{u, endedSubscription}, 0)
+		m.publish("b", "job")
+		if got := bodies(c.take()); !slices.Equal(got, []string{"job"}) {
+			t.Errorf("got %q, want the job", got)
+		}
+	})
+}
+
 func TestConsumersComeAndGo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, "a", "b", "c")

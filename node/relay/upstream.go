@@ -371,11 +371,12 @@ func returned(batch []message.Message) []queue.Answer {
 }
 
 // pull asks the source node for up to n messages of the subscription with this number, and tells it
-// the consumers' load. It returns false, and sends nothing, if there is no stream.
+// the consumers' load. It returns false, and sends nothing, if there is no stream or the
+// subscription has ended, because no answer would reach the caller then.
 func (u *upstream) pull(number uint64, n int, load queue.Load) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
-	if u.stream == nil {
+	if u.stream == nil || u.channels[number] == nil {
 		return false
 	}
 	u.expectReply()
