@@ -94,6 +94,12 @@ func (js *Journals) isChannelDeleted(t *journal.Topic, channel string) bool {
 	return js.Mesh.Deleted(topic, channel, created)
 }
 
+// LogStamp returns the creation stamp to store for a log. A channel's own log is never older than its
+// topic, for the reason given at isChannelDeleted. js.Mesh must be set.
+func (js *Journals) LogStamp(log journal.Name) uint64 {
+	return max(js.Mesh.Created(log.Topic, ""), js.Mesh.Created(log.Topic, log.Channel))
+}
+
 // removeDeleted removes a log, or its cursors, if the mesh has deleted the topic or those channels. t may be nil.
 func (js *Journals) removeDeleted(t *journal.Topic) error {
 	js.restamp(t) // deletes from before this node joined the mesh do not count

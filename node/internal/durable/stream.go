@@ -48,11 +48,14 @@ func (t *Topic) sharedName() journal.Name { return journal.Name{Topic: t.name} }
 // ownName returns the name of the log with the messages that only the channel c gets.
 func ownName(c *queue.Channel) journal.Name { return journal.Name{Topic: c.Topic(), Channel: c.Name()} }
 
-// created returns the logical creation time to store for the topic or a channel, which tells whether a delete applies.
-// A replicated journal needs it for the deletes that it misses while it has no leader. A local journal stores 0.
-func (s *stream) created(channel string) uint64 {
-	if mesh := s.topic.js.Mesh; mesh != nil && s.journal.replicated() {
-		return mesh.Created(s.topic.name, channel)
+// hasStamps reports whether the stream's journal stores creation stamps, which tell whether a delete
+// applies. A replicated journal needs them for the deletes that it misses while it has no leader.
+func (s *stream) hasStamps() bool { return s.topic.js.Mesh != nil && s.journal.replicated() }
+
+// cursorStamp returns the creation stamp to store for a channel's cursor, or 0 if none is stored.
+func (s *stream) cursorStamp(channel string) uint64 {
+	if s.hasStamps() {
+		return s.topic.js.Mesh.Created(s.topic.name, channel)
 	}
 	return 0
 }
@@ -63,7 +66,7 @@ func (s *stream) connect(channels ...*queue.Channel) (anyNew bool, err error) {
 	cursors := make([]*cursor, len(channels))
 	for i, c := range channels {
 		cur, isNew := &cursor{stream: s, channel: c}, false
-		cur.Cursor, isNew = s.stored.OpenCursor(c.Name(), s.created(c.Name()), func(batch []message.Message) { c.Deliver(cur, batch) })
+		cur.Cursor, isNew = s.stored.OpenCursor(c.Name(), s.cursorStamp(c.Name()), func(batch []message.Message) { c.Deliver(cur, batch) })
 		cursors[i] = cur
 		anyNew = anyNew || isNew
 		if isNew {

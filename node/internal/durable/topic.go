@@ -179,7 +179,9 @@ func (t *Topic) newStream(journalName string, name journal.Name) (*stream, error
 		return nil, err
 	}
 	s := &stream{topic: t, journal: j, kind: kindOf(name), move: name.Move, stored: j.Topic(name)}
-	s.stored.SetCreated(max(s.created(""), s.created(name.Channel))) // no log is older than its topic; see isChannelDeleted
+	if s.hasStamps() {
+		s.stored.SetCreated(t.js.LogStamp(name))
+	}
 	return s, nil
 }
 

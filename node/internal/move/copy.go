@@ -67,16 +67,16 @@ func (c *Copy) Rest(ctx context.Context) (map[string]journal.Outline, error) {
 	if err := c.copyUntil(ctx, math.MaxInt64); err != nil {
 		return nil, err
 	}
-	mesh := c.mover.o.Journals.Mesh
+	journals := c.mover.o.Journals
 	all := map[string]journal.Outline{}
 	for log, export := range c.exports {
 		o, err := export.Outline()
 		if err != nil {
 			return nil, err
 		}
-		o.Created = cmp.Or(o.Created, max(mesh.Created(c.Topic, ""), mesh.Created(c.Topic, log.Name().Channel)))
+		o.Created = cmp.Or(o.Created, journals.LogStamp(log.Name()))
 		for i, cursor := range o.Cursors {
-			o.Cursors[i].Created = cmp.Or(cursor.Created, mesh.Created(c.Topic, cursor.Channel))
+			o.Cursors[i].Created = cmp.Or(cursor.Created, journals.Mesh.Created(c.Topic, cursor.Channel))
 		}
 		all[log.Name().String()] = o
 	}
