@@ -74,8 +74,8 @@ type state struct {
 	replica      Replica
 	closedLog    *wal.Store              // for supply while the member is closed; nil until a repair has needed it
 	end          context.CancelCauseFunc // closes it for good, with one of the reasons below
-	delivering   bool                    // the broker has the journal
-	attached     bool                    // like delivering, but also while the broker adds or removes the journal
+	attached     bool                    // this node's queues may hold some of the journal's messages
+	delivering   bool                    // the broker has the whole journal, and is not removing it
 	transferring bool                    // another member is about to lead
 	invitedAt    time.Time               // when a leader last asked for this replica
 	leaving      bool                    // it is no member any more, and is being removed

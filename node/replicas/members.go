@@ -12,8 +12,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
+// inviteDelay is how long a new journal waits for nodes that start with this one and may be in other
+// zones. It counts from the start of the second in which the journal was made, so the wait can be
+// shorter. A zone that is missed gets its replica by a move.
+const inviteDelay = time.Second
+
 const (
-	inviteDelay  = time.Second           // a new journal waits this long for nodes that start with this one and may be in other zones
 	gossipDelay  = 5 * time.Second       // how long a condition must hold before it counts, because gossip takes a moment
 	drainGrace   = 15 * time.Second      // a node that drains for longer is not just restarting
 	catchUpCheck = 50 * time.Millisecond // between checks of a new member
