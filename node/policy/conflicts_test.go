@@ -31,6 +31,25 @@ func TestReplaceIsRefusedWithTheReason(t *testing.T) {
 	}
 }
 
+func TestNoteNamesATopicWithAHomeAndNoRelay(t *testing.T) {
+	for _, tc := range []struct{ rules, change, named string }{
+		{"a.eu key=/k", "a* relay=false", "a.eu"},
+		{"a.eu relay=false", "a* dedupe=/id", "a.eu"},
+		{"*.eu replace=/id", "a* relay=false", "a*.eu"},
+		{"a.eu key=/k relay=true", "a* relay=false", ""},
+		{"a.eu replicas=3", "a* relay=false", ""},
+		{"b key=/k", "a* relay=false", ""},
+		{"a.eu key=/k relay=false", "a* max-depth=5", ""}, // the change is not the cause
+	} {
+		pattern, text, _ := strings.Cut(tc.change, " ")
+		notes, err := rulesOf(tc.rules).Judge(Change{Verb: Merge, Pattern: pattern, Set: settingsOf(text)})
+		_, rest, _ := strings.Cut(fmt.Sprint(notes), "topics such as ")
+		if named, _, _ := strings.Cut(rest, " have both a home and relay=false"); err != nil || named != tc.named {
+			t.Errorf("%+v: got %q and %v", tc, notes, err)
+		}
+	}
+}
+
 func TestReplaceRemovesNothingInDoubt(t *testing.T) {
 	rules := rulesOf("a* replace=/id dead-letter-topic=a_dead", "a_key key=/k", "a_same dedupe=/id", "a_off home=off")
 	if l := rules.For("a"); l.Replace.String() != "/id" || !l.Homed() || !l.Durable() || l.Retains() || !rules.For("a_dead").Durable() {

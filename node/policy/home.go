@@ -226,6 +226,26 @@ func homeNotes(before, after Limits) (all []string) {
 	return all
 }
 
+// relayNotes warns if a change of a pattern leaves some of its topics with a home from one policy and
+// relay=false from another. That is not refused, because consumers that use lookups find the home.
+func (r Rules) relayNotes(before Rules, pattern string) []string {
+	setsRelay := func(rule Rule) bool { return rule.Policy["relay"] != "" }
+	if !slices.ContainsFunc(r, setsRelay) {
+		return nil
+	}
+	staysAtHome := func(l Limits) bool { return l.Homed() && l.NoRelay }
+	for _, other := range r {
+		if !setsRelay(other) && !other.Policy.needsHome() && !other.Policy.setsHome() {
+			continue
+		}
+		if name, overlaps := commonName(pattern, other.Pattern); overlaps && staysAtHome(r.For(name)) && !staysAtHome(before.For(name)) {
+			return []string{"topics such as " + name + " have both a home and relay=false, so only consumers that connect to " +
+				"the home's node get their messages; set relay=true for them"}
+		}
+	}
+	return nil
+}
+
 // complete fills in implied settings: a home fixes the replicas, and dedupe retains messages for its window, so that
 // their ids survive a restart.
 func (l *Limits) complete() {

@@ -53,7 +53,8 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 	if next.NoRelay && (own.needsHome() || own.setsHome() || (next.Homed() && c.Set["relay"] != "")) {
 		return refuse("relay=false cannot go with key, dedupe, replace, schedule or home: only consumers on one node would get messages")
 	}
-	return slices.Concat(after.notes(c, own), after.letterNotes(c), after.weightNotes(c), homeNotes(now, next), sizeNotes(now, next)), nil
+	return slices.Concat(after.notes(c, own), after.letterNotes(c), after.weightNotes(c), after.relayNotes(r, c.Pattern),
+		homeNotes(now, next), sizeNotes(now, next)), nil
 }
 
 // sizeNotes warns the user if adding replicas may push a topic over retain-bytes.
