@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
@@ -255,6 +256,27 @@ func TestADrainingNodeIsMarkedAndRefusesPublishes(t *testing.T) {
 		t.Error("the node left despite Stay")
 	default:
 	}
+}
+
+func TestDrainThatComesDuringACancelStartsAfterIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, stalled := newNode(t, 1), make(chan struct{})
+		a.o.Replicated = func() int {
+			<-stalled // the cancel has to wait for this step of the drain
+			return 0
+		}
+		d, _ := startDrainer(t, a)
+		must(t, d.Drain(quickDrain))
+		time.Sleep(quickDrain.Timeout / 2)
+		results := make(chan error, 2)
+		go func() { results <- d.Cancel() }()
+		synctest.Wait()
+		go func() { results <- d.Drain(quickDrain) }()
+		synctest.Wait()
+		close(stalled)
+		must(t, errors.Join(<-results, <-results))
+		waitForState(t, d, Drained)
+	})
 }
 
 func TestANodeLeavesWhenItIsDrained(t *testing.T) {

@@ -84,6 +84,10 @@ type Drainer struct {
 	running context.Context // until Run ends
 	stop    context.CancelFunc
 
+	// commands is held by Drain and Cancel, so that no drain starts while a cancel waits for the end of
+	// the previous one. It is taken before mu.
+	commands sleep.Mutex
+
 	mu      sync.Mutex // guards what follows
 	options Options
 	status  Status
@@ -132,6 +136,8 @@ func (d *Drainer) Status() Status {
 
 // Drain starts to drain. A node that is draining continues with the new options; one that failed or stayed starts again.
 func (d *Drainer) Drain(o Options) error {
+	d.commands.Lock()
+	defer d.commands.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.options, d.status.Stay = o, o.Stay
@@ -164,6 +170,8 @@ func (d *Drainer) hasLeft() bool {
 
 // Cancel makes the node an ordinary one again. Messages that were moved stay where they are.
 func (d *Drainer) Cancel() error {
+	d.commands.Lock()
+	defer d.commands.Unlock()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.status.State == Serving {
