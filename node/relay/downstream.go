@@ -385,6 +385,9 @@ var errForbidden = errors.New("the policy of the topic forbids relays")
 func (s *session) subscribe(number uint64, topic, channel string, timeout time.Duration) {
 	if rc := s.consumer(number); rc != nil {
 		rc.subscription.SetTimeout(timeout)
+		if rc.left.Load() { // a late hello of an earlier stream has ended it, so the node must subscribe anew
+			s.send((*stream).send, frameEnd, appendNumber(number))
+		}
 		return
 	}
 	var c *queue.Channel
@@ -433,7 +436,7 @@ type remoteConsumer struct {
 	// A new stream resets it to 0.
 	processes atomic.Uint64
 
-	// mu guards the fields from here to left. It is taken before the locks of queues.
+	// mu guards the fields from here to batch. It is taken before the locks of queues.
 	mu sleep.Mutex
 
 	// pulled is how many messages the node's pending pull asks for, or 0 if none is pending.
@@ -446,8 +449,9 @@ type remoteConsumer struct {
 	// batch is the buffer that take reuses.
 	batch []message.Message
 
-	// left is set once deliveries have stopped for good. Answers may still come.
-	left bool
+	// left is set once deliveries have stopped for good. Answers may still come. It changes with mu
+	// held, and is atomic because a stream must not wait for one channel's journal to read it.
+	left atomic.Bool
 
 	// offered is set while the node has an offer, and so will pull when it has room. outlet.mu guards
 	// it.
@@ -468,7 +472,7 @@ func (rc *remoteConsumer) Wake() {
 		defer rc.mu.Unlock()
 		if rc.pulled > 0 {
 			rc.answerPull((*stream).send)
-		} else if !rc.left {
+		} else if !rc.left.Load() {
 			rc.outlet.offerTo(rc)
 		}
 	})
@@ -487,10 +491,9 @@ func (rc *remoteConsumer) Close() {
 func (rc *remoteConsumer) leave() {
 	rc.mu.Lock()
 	defer rc.mu.Unlock()
-	if rc.left {
+	if rc.left.Swap(true) {
 		return
 	}
-	rc.left = true
 	rc.session.relay.leaveOutlet(rc)
 	rc.subscription.Close()
 	time.AfterFunc(sessionLife, func() { rc.session.forget(rc) })

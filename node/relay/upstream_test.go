@@ -28,6 +28,33 @@ func TestQuietStreamThatWasDroppedIsReplaced(t *testing.T) {
 	}
 }
 
+func TestLateHelloOfAnEarlierStreamStopsNoChannel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, "a", "b")
+		defer m.end()
+		m.topic("b", "t")
+		c := m.consume("a", 1)
+		c.take()
+		r := m.nodes["a"].relay
+		r.mu.Lock()
+		id := r.upstreams["b"].id
+		r.mu.Unlock()
+		conn, err := m.dial("a", "b")
+		if err != nil {
+			t.Fatal(err)
+		}
+		earlier := newStream(conn, 0)
+		earlier.add(frameHello, appendNumber(id)) // from before the channel subscribed
+		earlier.flush()
+		earlier.close()
+		time.Sleep(maxRetry)
+		m.publish("b", "job")
+		if got := c.take(); len(got) != 1 {
+			t.Errorf("got %q, want the job", bodies(got))
+		}
+	})
+}
+
 func TestIdleStreamStaysAndHasOnePingForAllChannels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := newMesh(t, "a", "b")
