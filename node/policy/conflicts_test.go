@@ -39,6 +39,7 @@ func TestNoteNamesATopicWithAHomeAndNoRelay(t *testing.T) {
 		{"a.eu key=/k relay=true", "a* relay=false", ""},
 		{"a.eu replicas=3", "a* relay=false", ""},
 		{"b key=/k", "a* relay=false", ""},
+		{"*#ephemeral relay=false", "a* key=/k", ""},      // an ephemeral topic never has a home
 		{"a.eu key=/k relay=false", "a* max-depth=5", ""}, // the change is not the cause
 	} {
 		pattern, text, _ := strings.Cut(tc.change, " ")

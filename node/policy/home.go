@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
@@ -238,7 +239,8 @@ func (r Rules) relayNotes(before Rules, pattern string) []string {
 		if !setsRelay(other) && !other.Policy.needsHome() && !other.Policy.setsHome() {
 			continue
 		}
-		if name, overlaps := commonName(pattern, other.Pattern); overlaps && staysAtHome(r.For(name)) && !staysAtHome(before.For(name)) {
+		name, overlaps := commonName(pattern, other.Pattern)
+		if overlaps && !names.Ephemeral(name) && staysAtHome(r.For(name)) && !staysAtHome(before.For(name)) {
 			return []string{"topics such as " + name + " have both a home and relay=false, so only consumers that connect to " +
 				"the home's node get their messages; set relay=true for them"}
 		}
