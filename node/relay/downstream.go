@@ -385,7 +385,9 @@ var errForbidden = errors.New("the policy of the topic forbids relays")
 func (s *session) subscribe(number uint64, topic, channel string, timeout time.Duration) {
 	if rc := s.consumer(number); rc != nil {
 		rc.subscription.SetTimeout(timeout)
-		if rc.left.Load() { // a late hello of an earlier stream has ended it, so the node must subscribe anew
+		// A hello ends the subscriptions that it does not list. If it arrives late, on a connection that
+		// the node has replaced, the node may still want one of them. frameEnd makes it subscribe again.
+		if rc.left.Load() {
 			s.send((*stream).send, frameEnd, appendNumber(number))
 		}
 		return
@@ -450,7 +452,7 @@ type remoteConsumer struct {
 	batch []message.Message
 
 	// left is set once deliveries have stopped for good. Answers may still come. It changes with mu
-	// held, and is atomic because a stream must not wait for one channel's journal to read it.
+	// held. subscribe reads it without mu, which a pull may hold while it waits for a journal.
 	left atomic.Bool
 
 	// offered is set while the node has an offer, and so will pull when it has room. outlet.mu guards

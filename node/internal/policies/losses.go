@@ -26,7 +26,8 @@ const (
 )
 
 // hiddenJournal stands for the messages that the last step of a move hides on a node. The node lists
-// it among its Copies and nobody counts it, so a preview names the node, also one that 0.8.0 makes.
+// it among its Copies and nobody counts it, so a preview reports the node as uncounted. That also
+// works if the node that makes the preview runs 0.8.0.
 const hiddenJournal = "hidden"
 
 // LossCall asks a node which of its messages a new policy would drop.
@@ -168,7 +169,8 @@ func (pc *Changer) countLosses(ctx context.Context, q lossQuestion) (_ []api.Pol
 			c.Add(a.From, distinct(counted), copies)
 			c.Handover = c.Handover || slices.ContainsFunc(copies, func(j peers.Copy) bool { return j.Journal == hiddenJournal })
 		}
-		return c.Handover && len(c.Missing) == 0 // other gaps may last, and the change may be an urgent repair
+		// A node or a journal's leader can stay away for long, and the change may be an urgent repair.
+		return c.Handover && len(c.Missing) == 0
 	})
 	return sumLosses(answers), distinct(append(covered.Missing.Names(), covered.Unanswered()...))
 }
