@@ -144,7 +144,7 @@ type marks uint8
 const (
 	forChannels marks = 1 << iota // a pattern for channels may have it
 	kept                          // clients rely on it, so it goes only when a user names it (promise.go)
-	protocol9                     // a node with an older protocol would ignore it
+	protocol10                    // a node with an older protocol would ignore it
 	harmless                      // it removes no message, whatever its value and whatever other policies set
 )
 
@@ -160,8 +160,8 @@ const (
 
 // Protocol returns the version of the protocol that all nodes must speak before the mesh may have the setting, or 0.
 func (s Setting) Protocol() int {
-	if s.marks&protocol9 != 0 {
-		return 9
+	if s.marks&protocol10 != 0 {
+		return 10
 	}
 	return 0
 }

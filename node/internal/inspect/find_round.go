@@ -32,8 +32,6 @@ type roundAnswer struct {
 	Journals []string     `json:"journals"` // that it has searched
 	Copies   []peers.Copy `json:"copies"`   // of replicated journals with messages of the topics
 	Error    string       `json:"error"`    // why it has not searched all
-
-	ReadsJSON bool `json:"reads_json,omitempty"` // always true; 0.8.0 distrusts an answer without it
 }
 
 // handingOver is the Error of a node while the last step of a handover hides messages there. It is asked again.
@@ -54,7 +52,6 @@ func (in *Inspector) searchHere(ctx context.Context, q search.Question) (roundAn
 	if len(unknown) > 0 && in.o.Origins.Learn(ctx, unknown) {
 		a, _ = in.readRound(ctx, &q)
 	}
-	a.ReadsJSON = true
 	return a, nil
 }
 

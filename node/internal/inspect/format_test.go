@@ -34,12 +34,12 @@ func TestSearchesKeepTheirFormat(t *testing.T) {
 			Stores:  map[string]search.Report{"s": {End: 9, Ceiling: 10, Marks: []search.Mark{{At: 11, ID: 12}}, Fresh: 13}},
 			Through: 8, Memory: 14,
 		},
-		Journals: []string{"j"}, Copies: []peers.Copy{{Journal: "j", Owner: "o", Led: true}}, Error: "e", ReadsJSON: true,
+		Journals: []string{"j"}, Copies: []peers.Copy{{Journal: "j", Owner: "o", Led: true}}, Error: "e",
 	}, `{"hits":[{"topic":"t","id":1,"timestamp":2,"body":"eA==",
 		"places":[{"node":"n","address":"a","channel":"c","state":"in_flight","attempts":3,"client":"k","left_ms":4}],
 		"letter":{"topic":"o","channel":"d","attempts":5,"reason":"r","published":6,"died":7,"original_id":"i"}}],
 		"through":8,"stores":{"s":{"end":9,"ceiling":10,"marks":[{"at":11,"id":12}],"fresh":13}},"memory":14,
-		"journals":["j"],"copies":[{"Journal":"j","Owner":"o","Led":true}],"error":"e","reads_json":true}`)
+		"journals":["j"],"copies":[{"Journal":"j","Owner":"o","Led":true}],"error":"e"}`)
 }
 
 func must(t *testing.T, err error) {

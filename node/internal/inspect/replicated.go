@@ -24,7 +24,7 @@ import (
 //
 //	TOPIC=1           for each topic whose backlog is not replicated yet
 //	#DIGEST           of the rules that all other topics meet, however many those rules are
-//	PATTERN=REPLICAS  the same rules, for a reader with another config file or of protocol 8
+//	PATTERN=REPLICAS  the same rules, for a reader with another config file
 //
 // The first word that matches a topic counts, and without one the topic is not replicated. The digest
 // matches every topic if the reader has the rules behind it. So a note that is late for a raise, or

@@ -104,7 +104,7 @@ func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (rep
 		return report, err
 	}
 	if before == nil {
-		if err := pc.policies.checkRoom(pc.peers.Protocol(), c.Pattern); err != nil {
+		if err := pc.policies.checkRoom(c.Pattern); err != nil {
 			return report, err
 		}
 	}

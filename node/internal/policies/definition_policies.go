@@ -60,7 +60,7 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 		}
 	}
 	// Policies that are to be pruned still count, because their steps may come last.
-	if err := pc.policies.checkRoom(pc.peers.Protocol(), added...); err != nil {
+	if err := pc.policies.checkRoom(added...); err != nil {
 		c.Problems = append(c.Problems, api.Problem{Text: err.Error()})
 	}
 	if changes == nil || c.Problems != nil {

@@ -26,8 +26,7 @@ const (
 )
 
 // hiddenJournal stands for the messages that the last step of a move hides on a node. The node lists
-// it among its Copies and nobody counts it, so a preview reports the node as uncounted. That also
-// works if the node that makes the preview runs 0.8.0.
+// it among its Copies and nobody counts it, so a preview reports the node as uncounted.
 const hiddenJournal = "hidden"
 
 // LossCall asks a node which of its messages a new policy would drop.

@@ -122,27 +122,15 @@ func (p *Store) store(ctx context.Context, pattern, text string) error {
 	return p.o.Registry.Persist()
 }
 
-const (
-	// maxPolicies limits the policies of the mesh. Only the node that takes a change checks it: if
-	// the others did too, what they keep would depend on the order in which changes arrive.
-	maxPolicies = 10_000
+// maxPolicies limits the policies of the mesh. Only the node that takes a change checks it: if the
+// others did too, what they keep would depend on the order in which changes arrive.
+const maxPolicies = 10_000
 
-	// unlimitedPatterns is the first protocol whose nodes take any number of patterns. Older ones
-	// silently ignore those beyond maxPolicies, and count removed policies too.
-	unlimitedPatterns = 9
-)
-
-// checkRoom returns an error if policies for the added patterns would exceed maxPolicies. protocol
-// is the version that all nodes speak; below unlimitedPatterns, removed policies count too.
-func (p *Store) checkRoom(protocol int, added ...string) error {
+// checkRoom returns an error if policies for the added patterns would exceed maxPolicies.
+func (p *Store) checkRoom(added ...string) error {
 	if inForce := p.now.Load().ofMesh; len(added) > 0 && inForce+len(added) > maxPolicies {
 		return fmt.Errorf("%w: a mesh may have %d policies, and this one would have %d: delete some first",
 			policy.ErrInvalid, maxPolicies, inForce+len(added))
-	}
-	known, unknown := p.versions.count(added)
-	if protocol < unlimitedPatterns && unknown > 0 && known+unknown > maxPolicies {
-		return fmt.Errorf("%w: a mesh with a node of release 0.8.0 may have %d policies, deleted ones included: upgrade all nodes first",
-			policy.ErrInvalid, maxPolicies)
 	}
 	return nil
 }

@@ -106,16 +106,13 @@ func TestOnlyPoliciesInForceCountTowardsTheLimit(t *testing.T) {
 	}
 	p.set("gone0", `{"max-depth":"1"}`)
 	for name, tc := range map[string]struct {
-		protocol int
-		added    []string
-		refusal  string
+		added   []string
+		refusal string
 	}{
-		"up to the limit":                    {9, many[1:], ""},
-		"beyond it":                          {9, many, "may have 10000 policies"},
-		"a name that an older node ignores":  {8, many[:1], "upgrade all nodes"},
-		"a name that an older node has seen": {8, []string{"gone1"}, ""},
+		"up to the limit": {many[1:], ""},
+		"beyond it":       {many, "may have 10000 policies"},
 	} {
-		err := p.checkRoom(tc.protocol, tc.added...)
+		err := p.checkRoom(tc.added...)
 		if (err == nil) != (tc.refusal == "") || !strings.Contains(fmt.Sprint(err), tc.refusal) {
 			t.Errorf("%s: got %v", name, err)
 		}

@@ -64,15 +64,3 @@ func (v *versions) sum(topic string) uint64 {
 	}
 	return sum
 }
-
-// count returns how many patterns have ever had a policy, and how many of the given ones have not.
-func (v *versions) count(patterns []string) (known, unknown int) {
-	v.mu.RLock()
-	defer v.mu.RUnlock()
-	for _, pattern := range patterns {
-		if _, has := v.counters[pattern]; !has {
-			unknown++
-		}
-	}
-	return len(v.counters), unknown
-}
