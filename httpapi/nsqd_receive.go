@@ -156,6 +156,7 @@ func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch
 	if req.Context().Err() != nil || (a.HasHungUp != nil && a.HasHungUp(req)) { // the write would succeed all the same
 		return errHungUp
 	}
+	b.BeginWrite()
 	control := http.NewResponseController(w)
 	if len(body) >= minBodyRate { // net/http lifts the deadline after the request
 		_ = control.SetWriteDeadline(time.Now().Add(bodyTimeout(int64(len(body))))) // fails if the client has left

@@ -144,7 +144,7 @@ func (s *Subscription) extend(slot uint32, deadline int64) {
 // do not count as attempts.
 //
 // A message that no worker has seen keeps its place at the head of the queue. One that a worker
-// has given back goes to the end, or a worker that keeps refusing it would never get another.
+// has given back, or could not receive, goes to the end. Otherwise that worker might never get another.
 func (s *Subscription) Return(ids []message.ID) {
 	c, q := s.channel, &s.channel.contents
 	var seen, unseen []message.Message
@@ -168,13 +168,13 @@ func (s *Subscription) Return(ids []message.ID) {
 }
 
 // isReturnedByWorker reports whether a message that is given back untried has reached a worker.
-// Another node says so by calling Explain first. A local consumer has always seen the message,
-// unless it polls: a poll returns only messages that it could not send. c.mu is held.
+// Other nodes and polls also return messages that they never sent, so they say so by calling
+// Explain first, with an ID. c.mu is held.
 func (s *Subscription) isReturnedByWorker(f *flight) bool {
-	if s.zone == remote {
+	if s.zone == remote || s.polls {
 		return s.channel.contents.inFlight.detailsOf(f).failure.ID != 0
 	}
-	return !s.polls
+	return true
 }
 
 // answerFunc ends the flight of the ith message of an answer, and appends the message to requeue if

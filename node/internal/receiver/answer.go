@@ -22,7 +22,8 @@ const (
 	Postpone Verb = "postpone"
 	Touch    Verb = "touch"
 
-	giveBack Verb = "give-back" // for messages that have not reached the worker
+	giveBack Verb = "give-back" // for messages that were never sent
+	breakOff Verb = "break-off" // for messages whose answer was begun, and has not reached the worker
 )
 
 // Answer is what a worker says about some deliveries.
@@ -183,6 +184,11 @@ func (a Answer) apply(jobs []job, failed func(i int, err error)) {
 	case Touch:
 		from.Touch(ids, failed)
 	case giveBack:
+		from.Return(ids)
+	case breakOff:
+		for _, id := range ids {
+			from.Explain(id, queue.Failure{ID: id}) // so that it goes to the end of the queue
+		}
 		from.Return(ids)
 	default:
 		why, delays := queue.Failure{Outcome: outcomes[a.Verb], Error: a.Error}, make([]time.Duration, len(jobs))

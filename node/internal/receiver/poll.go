@@ -45,7 +45,12 @@ type Batch struct {
 	worker *worker
 	from   *subscription
 	first  uint64 // the number of the first delivery; the others follow it
+
+	writeBegun bool
 }
+
+// BeginWrite records that the worker is still there, and that its answer is about to be written.
+func (b *Batch) BeginWrite() { b.writeBegun = true }
 
 var batches = sync.Pool{New: func() any { return new(Batch) }}
 
@@ -64,18 +69,18 @@ func (b *Batch) recycle() {
 
 // Receive waits until the poll's channel has messages or its time is over, and then calls send with the batch, which may
 // be empty. The batch and its bodies are valid only during that call. If send fails, the worker has not got the
-// messages: they return to the channel, and lose no attempt.
+// messages: they return to the channel, and lose no attempt. They keep their place, unless send has called BeginWrite.
 func (s *Service) Receive(ctx context.Context, p *Poll, send func(*Batch) error) error {
 	if err := s.countPoll(); err != nil {
 		return err
 	}
 	defer s.uncountPoll()
-	w, err := s.enter(p)
+	w, most, err := s.enter(p)
 	if err != nil {
 		return err
 	}
-	b, err := w.await(ctx, p)
-	w.leave(p)
+	b, err := w.await(ctx, p, most)
+	w.leave(most)
 	switch {
 	case err != nil:
 		return err
@@ -92,44 +97,49 @@ func (s *Service) Receive(ctx context.Context, p *Poll, send func(*Batch) error)
 
 var errNotJoined = errors.New("the worker has not subscribed")
 
-// enter adds a poll to its worker, until leave.
-func (s *Service) enter(p *Poll) (*worker, error) {
+// enter adds a poll to its worker, until leave. most is how many messages the poll may take.
+func (s *Service) enter(p *Poll) (_ *worker, most int, _ error) {
 	for {
 		w, err := s.workerOf(p)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
-		switch err = w.enter(p); {
+		switch most, err = w.enter(p); {
 		case errors.Is(err, errNotJoined):
 			if err := w.join(); err != nil {
-				return nil, err
+				return nil, 0, err
 			}
 		case !errors.Is(err, ErrDisconnected): // else it has just ended, and the poll begins a new one
-			return w, err
+			return w, most, err
 		}
 	}
 }
 
-func (w *worker) enter(p *Poll) error {
+func (w *worker) enter(p *Poll) (most int, _ error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	switch {
 	case w.hasEnded():
-		return ErrDisconnected
+		return 0, ErrDisconnected
 	case w.current == nil:
-		return errNotJoined
+		return 0, errNotJoined
 	case len(w.jobs) >= maxUnanswered:
-		return fmt.Errorf("%w: this worker has not answered %d receipts", queue.ErrTooMany, len(w.jobs))
+		return 0, fmt.Errorf("%w: this worker has not answered %d receipts", queue.ErrTooMany, len(w.jobs))
 	}
-	w.demand += p.Max
+	most = p.Max
+	if w.singlePolls > 0 {
+		w.singlePolls--
+		most = 1
+	}
+	w.demand += most
 	w.ask()
-	return nil
+	return most, nil
 }
 
-func (w *worker) leave(p *Poll) {
+func (w *worker) leave(most int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.demand -= p.Max
+	w.demand -= most
 	if w.hasEnded() {
 		return
 	}
@@ -142,7 +152,7 @@ func (w *worker) leave(p *Poll) {
 
 // await returns the next messages, or nil when the poll's time is over. A poll takes them on its own goroutine, so none is
 // ever handed to a poll that is ending, and a waiting one holds no buffer.
-func (w *worker) await(ctx context.Context, p *Poll) (*Batch, error) {
+func (w *worker) await(ctx context.Context, p *Poll, most int) (*Batch, error) {
 	end := w.now() + max(p.Wait, leastWait)
 	if end < attachTime && w.service.o.Mesh.HasOthers() {
 		end = attachTime
@@ -154,7 +164,7 @@ func (w *worker) await(ctx context.Context, p *Poll) (*Batch, error) {
 		if err != nil {
 			return nil, err
 		}
-		if b := w.take(p.Max); b != nil {
+		if b := w.take(most); b != nil {
 			return b, nil
 		}
 		left := end - w.now()
@@ -250,10 +260,22 @@ func (w *worker) stopReading(s *subscription) {
 }
 
 // giveBack returns the messages of a batch that has not reached the worker.
+//
+// If the write has failed, one of them may be too large for the worker, and must not block the others. So they go to the
+// end of the queue. In a short queue they would form the same batch again, so as many polls take one message each.
 func (w *worker) giveBack(b *Batch) {
+	verb := giveBack
+	if b.writeBegun {
+		verb = breakOff
+	}
+	if b.writeBegun && len(b.Messages) > 1 {
+		w.mu.Lock()
+		w.singlePolls = max(w.singlePolls, len(b.Messages))
+		w.mu.Unlock()
+	}
 	receipts := make([]Receipt, len(b.Messages))
 	for i := range receipts {
 		receipts[i].delivery = b.delivery(i)
 	}
-	w.answer(Answer{Verb: giveBack}, receipts, make([]Cause, len(receipts)))
+	w.answer(Answer{Verb: verb}, receipts, make([]Cause, len(receipts)))
 }

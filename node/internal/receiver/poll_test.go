@@ -120,6 +120,44 @@ func TestHangUpCostsNoAttemptAndNoTime(t *testing.T) {
 	}
 }
 
+func TestOnlyAMessageThatWasNeverSentKeepsItsPlace(t *testing.T) {
+	for writeBegins, want := range map[bool]string{false: "a b c", true: "b c a"} {
+		inBubble(t, nil, func(t *testing.T, n *testNode) {
+			n.publish("a b c")
+			_ = n.Receive(t.Context(), pollOf("", 1, 0), func(b *Batch) error {
+				if writeBegins {
+					b.BeginWrite()
+				}
+				return errors.New("left")
+			})
+			for _, m := range n.want(pollOf("", 3, 0), want) {
+				if m.attempts != 1 {
+					t.Errorf("got %+v, want the first attempt", m)
+				}
+			}
+		})
+	}
+}
+
+func TestBatchThatCannotBeWrittenIsSplit(t *testing.T) {
+	inBubble(t, nil, func(t *testing.T, n *testNode) {
+		poll := pollOf("", 10, 0)
+		breakOff := func() {
+			_ = n.Receive(t.Context(), poll, func(b *Batch) error {
+				b.BeginWrite()
+				return errors.New("too large")
+			})
+		}
+		n.publish("a large b")
+		breakOff()
+		n.want(poll, "a")
+		breakOff()
+		n.want(poll, "b")
+		n.publish("c")
+		n.want(poll, "large c")
+	})
+}
+
 // failsIf returns a check for a poll.
 func failsIf(condition func() bool) func() error {
 	return func() error {

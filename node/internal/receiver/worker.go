@@ -59,7 +59,8 @@ type worker struct {
 	forSuspects   *subscription   // an earlier one, while it awaits suspects; mostly nil
 	subscriptions []*subscription // these two, and the retired ones that are not closed yet
 	ofClosed      queue.SubscriptionStats
-	demand        int // the sum of Max of the waiting polls
+	demand        int // how many messages the waiting polls may take
+	singlePolls   int // how many of the next polls take only one message; see giveBack
 	jobs          map[message.ID]job
 	lastUsed      time.Duration
 	reviewAt      time.Duration
