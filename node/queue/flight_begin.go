@@ -51,6 +51,7 @@ func (s *Subscription) Take(into []message.Message) []message.Message {
 			size += int(bytesBefore - q.memory.Bytes())
 			c.dispatcher.Fetched(&s.recipient, len(into)-roundStart)
 			into = s.markInFlight(into, roundStart)
+			s.recipient.Sent(len(into) - roundStart)
 			c.throttle.spend(len(into) - roundStart)
 			if c.inlet != nil && s.zone != remote {
 				c.inlet.turns.Delivered(len(into) - roundStart)

@@ -70,6 +70,7 @@ func (tb *table) fetch(p *player) {
 	}
 	tb.waiting -= n
 	tb.Fetched(&p.Recipient, n)
+	p.Sent(n)
 	tb.Set(&p.Recipient, p.ready, len(p.held))
 	tb.Sleep(&p.Recipient)
 }

@@ -141,11 +141,14 @@ func (d *Dispatcher) Fetching(r *Recipient, now time.Duration) {
 }
 
 // Fetched records that a recipient has used n messages of its grant.
-func (d *Dispatcher) Fetched(r *Recipient, n int) {
+func (d *Dispatcher) Fetched(r *Recipient, n int) { d.addGrant(r, -min(n, r.granted)) }
+
+// Sent adds n of the fetched messages to the load of a node. The others were dropped or held back, as by a filter. The
+// node never hears of those, so it would not correct a load that included them.
+func (r *Recipient) Sent(n int) {
 	if r.node != nil {
 		*r.node = r.node.After(n)
 	}
-	d.addGrant(r, -min(n, r.granted))
 }
 
 // Sleep records that a recipient will not come again before it is woken. A Dispatch must follow.
