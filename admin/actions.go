@@ -376,6 +376,11 @@ func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) (
 	for _, id := range act.IDs {
 		params = append(params, "id", id)
 	}
+	// A relayed message is in flight on two nodes. If both took it back, the second could hit its next delivery.
+	reachesBoth := act.Client == "" && len(act.Nodes) != 1
+	if reachesBoth && (act.Kind == Requeue || act.Kind == ReleaseMessage) {
+		params = append(params, "relayed", "false")
+	}
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		var taken api.Affected
 		err := a.nsqd(m).post(ctx, act.requestURI(params...), nil, &taken)

@@ -127,6 +127,7 @@ func reclaimArg(q *params) queue.Reclaim {
 
 func (a *Nsqd) requeueInFlight(_ *http.Request, q *params, _ admin.Action) (any, error) {
 	channel, which := a.findChannel(q), reclaimArg(q)
+	which.OnlyOwn = !q.onOff("relayed", true)
 	if q.err != nil {
 		return nil, q.err
 	}
@@ -135,14 +136,18 @@ func (a *Nsqd) requeueInFlight(_ *http.Request, q *params, _ admin.Action) (any,
 
 // releaseMessages makes the messages given by id= wait for a consumer, if they are deferred or in flight.
 func (a *Nsqd) releaseMessages(_ *http.Request, q *params, _ admin.Action) (any, error) {
-	channel, ids := a.findChannel(q), reclaimArg(q).IDs
+	channel, ids, withRelayed := a.findChannel(q), reclaimArg(q).IDs, q.onOff("relayed", true)
 	if len(ids) == 0 {
 		q.fail(missingArg("id"))
 	}
 	if q.err != nil {
 		return nil, q.err
 	}
-	n, err := channel.Release(ids)
+	release := channel.ReleaseOwn
+	if withRelayed {
+		release = channel.Release
+	}
+	n, err := release(ids)
 	return api.Affected{Messages: n}, err
 }
 

@@ -10,8 +10,10 @@ var (
 	peekMaxArg = openapi.Number("max", "messages, 1 to 100; 10 by default. Of a body 64 KiB are shown")
 	idsArg     = openapi.Text("id", "only these messages").Repeated()
 	clientArg  = openapi.Text("client", "only those in flight to this remote address")
-	originArg  = openapi.Text("origin", "of dead letters, only those from channels that match this pattern").Repeated()
-	toArg      = openapi.Text("to", "the topic that gets them").Required()
+	relayedArg = openapi.Switch("relayed", "false leaves out the messages that other nodes store; give it if you call every node, "+
+		"or a job may be taken back twice")
+	originArg = openapi.Text("origin", "of dead letters, only those from channels that match this pattern").Repeated()
+	toArg     = openapi.Text("to", "the topic that gets them").Required()
 
 	opPeekTopic = openapi.Operation{
 		ID: "peekTopic", Route: "GET /topic/peek", Tag: openapi.Messages,
@@ -95,14 +97,14 @@ var (
 	opRequeueInFlight = openapi.Operation{
 		ID: "requeueInFlight", Route: "POST /channel/requeue", Tag: openapi.Messages,
 		Summary: "Take messages in flight on this node back from their consumers",
-		Args:    []openapi.Arg{topicArg, channelArg, idsArg, clientArg},
+		Args:    []openapi.Arg{topicArg, channelArg, idsArg, clientArg, relayedArg},
 		Answer:  api.Affected{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
 	}
 	opReleaseMessages = openapi.Operation{
 		ID: "releaseMessages", Route: "POST /channel/release", Tag: openapi.Messages,
 		Summary: "Make deferred messages, or those in flight, wait for a consumer now",
-		Args:    []openapi.Arg{topicArg, channelArg, idsArg.Required()},
+		Args:    []openapi.Arg{topicArg, channelArg, idsArg.Required(), relayedArg},
 		Answer:  api.Affected{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
 	}

@@ -85,8 +85,12 @@ func (s *Subscription) Requeue(ids []message.ID, delays []time.Duration, failed 
 		failed(i, err)
 	}
 	s.answer(ids, late, func(i int, f *flight, slot uint32, requeue []message.Message) []message.Message {
+		explained := c.contents.inFlight.detailsOf(f).failure.Outcome
+		if explained == Reclaimed {
+			return c.endDelivery(slot, byOperator, 0, requeue)
+		}
 		s.progressed(f, int64(now))
-		outcome := Requeued.WithVerdict(c.contents.inFlight.detailsOf(f).failure.Outcome)
+		outcome := Requeued.WithVerdict(explained)
 		if outcome.IsVerdict() {
 			c.dispatcher.Declined(&s.recipient, now)
 		} else {

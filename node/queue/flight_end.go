@@ -29,7 +29,7 @@ const (
 	byFailover                       // no node claims a delivery of the journal's previous leader
 	byClaimedFinish                  // a node reports a FIN that did not get here directly
 	byRelayedDisconnect              // the consumer of a relayed message is gone; the source node decides what follows
-	byRelayedAgain                   // the source node of a relayed message has sent it once more
+	byRelayedAgain                   // the source node of a relayed message has taken it back, or sent it once more
 	byDeadLetterStored               // the dead-letter topic has its copy
 	byDeadLetterUnset                // the policy lost its dead-letter topic while the letter waited
 	causes
@@ -42,9 +42,8 @@ type ending struct {
 	outcome Outcome
 
 	// count raises a counter of the channel, and is nil if none rises. Only the source node of a message
-	// calls it, unless countsRelayed is set.
-	count         func(*counts)
-	countsRelayed bool
+	// calls it.
+	count func(*counts)
 
 	// refundsAttempt is set if the delivery does not count towards max-attempts.
 	refundsAttempt bool
@@ -60,7 +59,7 @@ var endings = [causes]ending{
 	byReturn:            {outcome: Returned, refundsAttempt: true},
 	byTimeout:           {outcome: TimedOut, count: (*counts).addTimeout, isError: true},
 	byDisconnect:        {outcome: TimedOut, count: (*counts).addRequeue, isError: true},
-	byOperator:          {outcome: Requeued, count: (*counts).addRequeue, countsRelayed: true},
+	byOperator:          {outcome: Requeued, count: (*counts).addRequeue},
 	byFailover:          {outcome: TimedOut},
 	byClaimedFinish:     {outcome: Finished},
 	byRelayedDisconnect: {outcome: Abandoned},
@@ -86,7 +85,7 @@ func (e *ending) namesWorker() bool {
 func (c *Channel) endDelivery(slot uint32, by cause, delay time.Duration, requeue []message.Message) []message.Message {
 	q, e := &c.contents, &endings[by]
 	f := q.inFlight.at(slot)
-	if e.count != nil && (f.isOwn() || e.countsRelayed) {
+	if e.count != nil && f.isOwn() {
 		e.count(&c.counts)
 	}
 	var why *Failure
@@ -96,6 +95,9 @@ func (c *Channel) endDelivery(slot uint32, by cause, delay time.Duration, requeu
 			c.failures.Add(*why, f.message.Attempts, c.options.Clock.Now())
 		}
 		c.intake.retried(int64(delay))
+		if by == byOperator && !f.isOwn() { // or the source node would blame the worker
+			why.Outcome = Reclaimed
+		}
 		c.explainToRelay(&f.message, *why)
 	}
 	m := f.message

@@ -7,6 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
 
 // The states of a message of a channel.
@@ -120,6 +121,10 @@ type Reclaim struct {
 	// Consumer selects the messages of one consumer, by its name in Peeked.
 	Consumer string
 
+	// OnlyOwn leaves relayed messages to the nodes that store them. An action that goes to several
+	// nodes needs it, or the second node could take back the message's next delivery.
+	OnlyOwn bool
+
 	// Spares reports whether a message stays with its consumer. It may be nil.
 	Spares func(message.ID) bool
 }
@@ -134,17 +139,63 @@ func (c *Channel) Reclaim(r Reclaim) (n int) {
 	for ids := range slices.Chunk(c.inFlightIDs(r), maxReclaimed) {
 		c.mu.Lock()
 		var requeue []message.Message
+		var relayed []Delivery
 		for _, id := range ids {
-			if f, slot := c.contents.inFlight.get(id); f != nil && !c.exiting {
-				holder := f.consumer
-				requeue = c.endDelivery(slot, byOperator, 0, requeue)
-				holder.capacityChanged()
-				n++
+			f, slot := c.contents.inFlight.get(id)
+			if f == nil || c.exiting || (r.OnlyOwn && !f.isOwn()) {
+				continue
 			}
+			holder := f.consumer
+			if holder.zone == remote {
+				relayed = append(relayed, delivery.Of(&f.message))
+			}
+			requeue = c.endDelivery(slot, byOperator, 0, requeue)
+			holder.capacityChanged()
+			n++
 		}
+		c.announceReclaimed(relayed)
 		c.contents.requeueAndUnlock(requeue)
 	}
 	return n
+}
+
+// ReclaimWatcher is a Consumer that stands for another node, and passes on what an operator takes back.
+type ReclaimWatcher interface {
+	// Reclaimed reports deliveries for ForgetRelayed at that node. The channel is locked, so
+	// Reclaimed must not block or call it.
+	Reclaimed([]Delivery)
+}
+
+// announceReclaimed frees the room that deliveries take up at their consumers' nodes. It tells all
+// nodes with consumers, this one too, because after a failover any may have them. c.mu is held.
+func (c *Channel) announceReclaimed(ended []Delivery) {
+	if len(ended) == 0 {
+		return
+	}
+	c.forgetRelayed(ended)
+	for _, s := range c.consumers {
+		if w, ok := s.consumer.(ReclaimWatcher); ok {
+			w.Reclaimed(ended)
+		}
+	}
+}
+
+// ForgetRelayed ends deliveries that their source node has taken back, so that their consumers have
+// room again. It leaves other attempts of the same messages alone.
+func (c *Channel) ForgetRelayed(ended []Delivery) {
+	c.mu.Lock()
+	defer c.unlockAndDispatch()
+	c.forgetRelayed(ended)
+}
+
+func (c *Channel) forgetRelayed(ended []Delivery) {
+	for _, d := range ended {
+		if f, slot := c.contents.inFlight.get(d.ID); f != nil && !f.isOwn() && delivery.Of(&f.message) == d {
+			holder := f.consumer
+			c.endDelivery(slot, byRelayedAgain, 0, nil)
+			holder.capacityChanged()
+		}
+	}
 }
 
 // Move publishes messages in flight on another topic, as new ones, and returns how many. They leave

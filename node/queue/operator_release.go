@@ -10,16 +10,25 @@ import (
 // Release makes the deferred and in-flight messages among ids ready for delivery now, and returns
 // how many. They keep their ids, their attempts and their turn within a key.
 func (c *Channel) Release(ids []message.ID) (n int, err error) {
-	if len(ids) == 0 {
+	return c.releaseByID(Reclaim{IDs: ids})
+}
+
+// ReleaseOwn is like Release, but leaves relayed messages alone; see Reclaim.OnlyOwn.
+func (c *Channel) ReleaseOwn(ids []message.ID) (n int, err error) {
+	return c.releaseByID(Reclaim{IDs: ids, OnlyOwn: true})
+}
+
+func (c *Channel) releaseByID(r Reclaim) (n int, err error) {
+	if len(r.IDs) == 0 {
 		return 0, nil
 	}
-	named := idSet(ids)
-	return c.release(selection{states: isDeferred, wants: func(m *message.Message) bool { return named[m.ID] }, limit: len(named)}, ids)
+	named := idSet(r.IDs)
+	return c.release(selection{states: isDeferred, wants: func(m *message.Message) bool { return named[m.ID] }, limit: len(named)}, r)
 }
 
 // Retry is like Release for all messages that wait for a retry. Those that were never delivered keep
 // their delays.
-func (c *Channel) Retry() (n int, err error) { return c.release(c.contents.retries(), nil) }
+func (c *Channel) Retry() (n int, err error) { return c.release(c.contents.retries(), Reclaim{}) }
 
 // CountRetries returns how many messages Retry would release now.
 func (c *Channel) CountRetries() (n int, err error) {
@@ -66,9 +75,9 @@ func (q *contents) retries() selection {
 	}}
 }
 
-// release ends the selected delays, takes the messages inFlight back from their consumers, and
+// release ends the selected delays, takes inFlight.IDs back from their consumers, and
 // returns how many those were.
-func (c *Channel) release(sel selection, inFlight []message.ID) (n int, err error) {
+func (c *Channel) release(sel selection, inFlight Reclaim) (n int, err error) {
 	q := &c.contents
 	err = c.WhileFrozen(func() error {
 		q.trims.shut() // max-depth and message-ttl must drop nothing meanwhile
@@ -80,8 +89,8 @@ func (c *Channel) release(sel selection, inFlight []message.ID) (n int, err erro
 		for _, b := range backlogs {
 			b.awaitDelivery()
 		}
-		if len(inFlight) > 0 { // first, because a consumer may requeue one with a delay meanwhile
-			n = c.Reclaim(Reclaim{IDs: inFlight})
+		if len(inFlight.IDs) > 0 { // first, because a consumer may requeue one with a delay meanwhile
+			n = c.Reclaim(inFlight)
 		}
 		n += q.releaseLoaded(sel.wants)
 		c.onTimer() // queues the messages that have just become due

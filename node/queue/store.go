@@ -62,6 +62,7 @@ const (
 	Abandoned  = delivery.Abandoned
 	Rejected   = delivery.Rejected
 	Postponed  = delivery.Postponed
+	Reclaimed  = delivery.Reclaimed
 )
 
 // Store is a Source whose messages belong to this node: the channel counts them and applies its

@@ -460,8 +460,11 @@ type remoteConsumer struct {
 	offered bool
 }
 
-// A channel finds String by type assertion.
-var _ fmt.Stringer = (*remoteConsumer)(nil)
+// A channel finds these by type assertion.
+var (
+	_ fmt.Stringer         = (*remoteConsumer)(nil)
+	_ queue.ReclaimWatcher = (*remoteConsumer)(nil)
+)
 
 // String returns the consumer name shown in lists of messages in flight.
 func (rc *remoteConsumer) String() string { return "another node" }
@@ -477,6 +480,16 @@ func (rc *remoteConsumer) Wake() {
 		} else if !rc.left.Load() {
 			rc.outlet.offerTo(rc)
 		}
+	})
+}
+
+// Reclaimed implements queue.ReclaimWatcher. If the frame is lost, the deliveries end at that node
+// with their answers or timeouts.
+func (rc *remoteConsumer) Reclaimed(ended []queue.Delivery) {
+	rc.session.tasks.Go(func() {
+		rc.mu.Lock() // so that the frame does not overtake its messages
+		defer rc.mu.Unlock()
+		rc.session.send((*stream).send, frameReclaimed, appendDeliveries(rc.number, ended))
 	})
 }
 

@@ -17,7 +17,7 @@ func TestConstantsKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[string]string{"relay": Purpose})
 	wiretest.Constants(t, map[byte]byte{'u': frameUnsubscribe, 'e': frameEnd, 'd': frameDurable}) // the conversation below has the others
 	wiretest.Constants(t, map[queue.Outcome]queue.Outcome{
-		0: queue.Finished, 1: queue.Requeued, 2: queue.TimedOut, 3: queue.Touched, 4: queue.Returned,
+		0: queue.Finished, 1: queue.Requeued, 2: queue.TimedOut, 3: queue.Touched, 4: queue.Returned, 10: queue.Reclaimed,
 	})
 }
 
@@ -31,6 +31,14 @@ func TestFramesAboutSiblingsKeepTheirFormat(t *testing.T) {
 		if string(got) != string(wiretest.Parse(t, stored)) {
 			t.Errorf("got %x, want %s", got, stored)
 		}
+	}
+}
+
+func TestReclaimedDeliveriesKeepTheirFormat(t *testing.T) {
+	wiretest.Constants(t, map[byte]byte{'b': frameReclaimed})
+	const stored = "01 09 ac02 02"
+	if got := appendDeliveries(1, []queue.Delivery{{ID: 9, Published: 300, Attempt: 2}})(nil); string(got) != string(wiretest.Parse(t, stored)) {
+		t.Errorf("got %x, want %s", got, stored)
 	}
 }
 

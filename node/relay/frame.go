@@ -28,6 +28,7 @@ const (
 	frameDurable     = 'd' // number: the next messages are from a journal, whose next leader may ask for their answers
 	frameSuspect     = 'i' // number, id of one of the next messages: its consumer must get it alone
 	frameMessages    = 'm' // number, whether there are more, records
+	frameReclaimed   = 'b' // number, then id, timestamp and attempt of each delivery that an operator has taken back
 	frameReceived    = 'r' // number of a frame of answers
 	frameEnd         = 'e' // number: the channel was deleted, or cannot be had
 )
@@ -108,7 +109,7 @@ type failure struct {
 func (f *failure) append(b []byte) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, f.channel), uint64(f.id)), uint64(f.why.ID))
 	b = message.AppendText(message.AppendText(b, f.why.Worker), f.why.Error)
-	if f.why.Outcome.IsVerdict() {
+	if f.why.Outcome.IsVerdict() || f.why.Outcome == queue.Reclaimed {
 		b = append(b, byte(f.why.Outcome))
 	}
 	return b
@@ -121,6 +122,26 @@ func readFailure(r *message.Reader) (message.ID, queue.Failure) {
 		why.Outcome = queue.Outcome(r.Bytes(1)[0])
 	}
 	return id, why
+}
+
+func appendDeliveries(number uint64, all []queue.Delivery) func([]byte) []byte {
+	return func(b []byte) []byte {
+		b = binary.AppendUvarint(b, number)
+		for _, d := range all {
+			b = binary.AppendUvarint(b, uint64(d.ID))
+			b = binary.AppendUvarint(b, uint64(d.Published))
+			b = binary.AppendUvarint(b, uint64(d.Attempt))
+		}
+		return b
+	}
+}
+
+// readDeliveries decodes what follows the number in a frameReclaimed.
+func readDeliveries(r *message.Reader) (all []queue.Delivery) {
+	for len(r.Rest) > 0 && !r.Bad {
+		all = append(all, queue.Delivery{ID: message.ID(r.Uint()), Published: int64(r.Uint()), Attempt: uint16(r.Uint())})
+	}
+	return all
 }
 
 // An answer is an id, an outcome and a delay. Most differ from the one before only in the lowest bits of the id, which are their

@@ -67,6 +67,10 @@ func FuzzFrames(f *testing.F) {
 		if load := readLoad(&message.Reader{Rest: b}); readLoad(&message.Reader{Rest: appendLoad(nil, load)}) != load || load.Pace < 0 {
 			t.Errorf("load %v is not read as it was written", load)
 		}
+		ended := readDeliveries(&message.Reader{Rest: b})
+		if !slices.Equal(readDeliveries(&message.Reader{Rest: appendDeliveries(1, ended)(nil)[1:]}), ended) {
+			t.Errorf("deliveries %v are not read as they were written", ended)
+		}
 		a := &message.Reader{Rest: b}
 		if answers := readAnswers(a); !a.Bad {
 			again := &message.Reader{Rest: appendAnswers(nil, answers)}

@@ -315,7 +315,9 @@ func (u *upstream) expectReply() {
 func (u *upstream) receive(kind byte, r *frame) error {
 	number := r.Uint()
 	u.mu.Lock()
-	if kind != frameOffer && kind != frameProcesses && kind != frameProgress { // these also come from a source node that hears nothing
+	switch kind {
+	case frameOffer, frameProcesses, frameProgress, frameReclaimed: // these also come from a source node that hears nothing
+	default:
 		u.askedAt = time.Time{}
 	}
 	if kind == frameReceived {
@@ -354,6 +356,10 @@ func (u *upstream) receive(kind byte, r *frame) error {
 		u.batch = r.Records(u.batch[:0])
 		sub.source.receive(offer{u, number}, u.batch, r.memory, more)
 		clear(u.batch)
+	case frameReclaimed:
+		if ended := readDeliveries(&r.Reader); !r.Bad {
+			sub.source.channel.ForgetRelayed(ended)
+		}
 	case frameEnd:
 		sub.source.upstreamLost(u)
 		u.relay.retryLater(sub.name)

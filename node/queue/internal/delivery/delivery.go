@@ -26,6 +26,9 @@ const (
 	// A verdict is a kind of requeue. A relay answers Requeued, and sends the verdict with the failure.
 	Rejected  // the message can never succeed, so it is given up at once
 	Postponed // it is too early for the message, so this was neither an attempt nor a failure
+
+	// Reclaimed travels like a verdict. An operator has requeued the message at its consumer's node.
+	Reclaimed
 )
 
 // IsVerdict reports whether o is Rejected or Postponed.

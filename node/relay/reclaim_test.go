@@ -1,0 +1,49 @@
+package relay
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+func TestRelayedMessageIsTakenBackOnce(t *testing.T) {
+	for name, nodes := range map[string][]string{
+		"at its source":           {"source"},
+		"at its worker's node":    {"other"},
+		"source first":            {"source", "other"},
+		"its worker's node first": {"other", "source"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				m := newMesh(t, "source", "other")
+				defer m.end()
+				m.publish("source", "x")
+				worker := m.consume("other", 1) // it gets the message again only if its slot is freed
+				worker.take()
+				var again []message.Message
+				taken := 0
+				for _, node := range nodes {
+					taken += m.channel(node, "t", "c").Reclaim(queue.Reclaim{OnlyOwn: len(nodes) > 1})
+					again = append(again, worker.take()...)
+				}
+				if taken != 1 || len(again) != 1 || again[0].Attempts != 2 {
+					t.Fatalf("%d were taken back, and then came %+v; want one, in its second attempt", taken, again)
+				}
+				for node, want := range map[string]int64{"source": 1, "other": 0} {
+					if got := m.nodes[node].broker.Load().Stats("t", "c")[0].Channels[0].RequeueCount; got != want {
+						t.Errorf("%s counts %d requeues, want %d", node, got, want)
+					}
+				}
+				if blamed := m.channel("source", "t", "c").Errors(); len(blamed) > 0 {
+					t.Errorf("the worker is blamed: %+v", blamed)
+				}
+
+				late := queue.Delivery{ID: again[0].ID, Published: again[0].Timestamp, Attempt: 1}
+				m.channel("other", "t", "c").ForgetRelayed([]queue.Delivery{late})
+				worker.subscription.Finish(message.IDs(again), noFailure(t))
+			})
+		})
+	}
+}
