@@ -82,7 +82,7 @@ func (h *queueHooks) policy(topic string) *policy.Limits {
 
 // channelPolicy returns the limits of a channel that has a policy of its own, or nil if those of its topic apply.
 func (h *queueHooks) channelPolicy(topic, channel string) *policy.Limits {
-	if n := h.node.Load(); n != nil && n.policies.RulesOf(topic).SinglesOut(topic, channel) {
+	if n := h.node.Load(); n != nil && n.policies.SinglesOut(topic, channel) {
 		return new(n.homes.Limit(topic, n.policies.ForChannel(topic, channel)))
 	}
 	return nil

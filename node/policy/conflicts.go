@@ -33,8 +33,8 @@ func (r Rule) mayConflict() bool {
 }
 
 // conflictAt returns why the settings of a topic cannot work together, or "".
-func (r Rules) conflictAt(topic string) string {
-	return r.withoutInherited(topic, "").asWritten().conflict()
+func (v *resolver) conflictAt(topic string) string {
+	return v.withoutInherited(topic, "").asWritten().conflict()
 }
 
 // newConflict describes a conflict that the topics of a pattern have under r and not under before, or returns "".
@@ -42,10 +42,10 @@ func (r Rules) newConflict(before Rules, pattern string) string {
 	if !slices.ContainsFunc(r, Rule.mayConflict) {
 		return ""
 	}
-	for _, name := range slices.Concat(r, before).touchedBy(pattern) {
-		topic, _ := SplitPattern(name)
-		switch why := r.conflictAt(topic); {
-		case why == "" || why == before.conflictAt(topic):
+	now, old := newResolver(r), newResolver(before)
+	for _, topic := range slices.Concat(r, before).topicsTouchedBy(pattern) {
+		switch why := now.conflictAt(topic); {
+		case why == "" || why == old.conflictAt(topic):
 		case topic == pattern:
 			return why
 		default:

@@ -123,7 +123,7 @@ func (r Rules) HomeWish(c Change) (wish string, replicas int) {
 	before := r.Of(c.Pattern)
 	after := c.Apply(before)
 	others := r.With(c.Pattern, after)
-	replicas = others.replicasAsked(c.Pattern)
+	replicas = others.inForce(c.Pattern, "").replicasAsked()
 	if wish := c.Set[HomeSetting]; wish != "" && (wish != before[HomeSetting] || wish == NoHome || ParseHome(wish).Replicas == replicas) {
 		return wish, replicas // the change names a home, and does not merely repeat one with other replicas
 	}
@@ -177,13 +177,14 @@ func (c Change) WithHome(home string) Change {
 }
 
 // replicasAsked returns a topic's setting replicas. Limits.Replicas may differ, because a named home overrides it.
-func (r Rules) replicasAsked(topic string) int {
-	n, _ := strconv.Atoi(r.inForce(topic, "")[replicas].Value)
+func (f inForce) replicasAsked() int {
+	n, _ := strconv.Atoi(f[replicas].Value)
 	return max(n, 1)
 }
 
 // wrongHomes returns a sentence for each conflict: key or dedupe with home=off, or a home with the wrong replica count.
 func (r Rules) wrongHomes() (all []string) {
+	v := newResolver(r)
 	for _, homed := range r {
 		if homed.Policy[HomeSetting] == "" {
 			continue
@@ -193,8 +194,9 @@ func (r Rules) wrongHomes() (all []string) {
 			if !overlaps || isChannelPattern(other.Pattern) {
 				continue
 			}
-			homeInForce, asked := r.withoutInherited(name, "")[HomeSetting], r.replicasAsked(name)
-			if l := r.For(name); homeInForce.Value == NoHome && (!l.Key.IsZero() || !l.Dedupe.IsZero()) {
+			found := v.inForce(name, "")
+			homeInForce, asked := found[HomeSetting], found.replicasAsked()
+			if l := found.limits(); homeInForce.Value == NoHome && (!l.Key.IsZero() || !l.Dedupe.IsZero()) {
 				all = append(all, name+" would have key or dedupe without a home; turn those off too")
 			}
 			if h := ParseHome(homeInForce.Value); !h.IsZero() && h.Replicas != asked {
@@ -234,13 +236,14 @@ func (r Rules) relayNotes(before Rules, pattern string) []string {
 	if !slices.ContainsFunc(r, setsRelay) {
 		return nil
 	}
+	now, old := newResolver(r), newResolver(before)
 	staysAtHome := func(l Limits) bool { return l.Homed() && l.NoRelay }
 	for _, other := range r {
 		if !setsRelay(other) && !other.Policy.needsHome() && !other.Policy.setsHome() {
 			continue
 		}
 		name, overlaps := commonName(pattern, other.Pattern)
-		if overlaps && !names.Ephemeral(name) && staysAtHome(r.For(name)) && !staysAtHome(before.For(name)) {
+		if overlaps && !names.Ephemeral(name) && staysAtHome(now.forTopic(name)) && !staysAtHome(old.forTopic(name)) {
 			return []string{"topics such as " + name + " have both a home and relay=false, so only consumers that connect to " +
 				"the home's node get their messages; set relay=true for them"}
 		}

@@ -27,6 +27,11 @@ type Index struct {
 	// letters maps the name of a dead-letter topic to its *letterPolicy. That depends on the rules
 	// of its sources too, so it holds for this Index alone.
 	letters sync.Map
+
+	// sharedMu guards the fields below, which serve inheritedBy.
+	sharedMu  sync.Mutex
+	rulesRead int       // for single dead-letter topics
+	shared    *resolver // of all rules; nil until it pays
 }
 
 // entry is a rule with the keys by which an Index finds it.
@@ -38,10 +43,11 @@ type entry struct {
 	storage string // see Rule.storage
 }
 
+// letterPolicy describes a dead-letter topic. Each part is computed when it is first needed.
 type letterPolicy struct {
-	once   sync.Once
-	rules  Rules
-	limits Limits
+	rules     func() Rules
+	inherited func() inForce
+	limits    func() Limits
 }
 
 // parsedLimits holds effective policies by the ids of the rules that they come from. A changed rule
@@ -156,10 +162,10 @@ func (x *Index) ForPattern(pattern string) Limits { return x.ForChannel(SplitPat
 // ForChannel is like Rules.ForChannel. It parses each combination of rules once.
 func (x *Index) ForChannel(topic, channel string) Limits {
 	if p := x.letterPolicy(topic); p != nil {
-		if channel != "" && p.rules.SinglesOut(topic, channel) {
-			return p.rules.ForChannel(topic, channel)
+		if channel != "" && x.SinglesOut(topic, channel) {
+			return x.applying(topic, channel).withoutInherited(topic, channel).with(p.inherited()).enforced()
 		}
-		return p.limits
+		return p.limits()
 	}
 	ids := make([]byte, 0, 32)
 	x.eachOverlapping(topic, func(e *entry) {
@@ -178,6 +184,24 @@ func (x *Index) ForChannel(topic, channel string) Limits {
 		x.remember(string(ids), limits)
 	}
 	return limits
+}
+
+// SinglesOut is like Rules.SinglesOut.
+func (x *Index) SinglesOut(topic, channel string) (found bool) {
+	x.eachOverlapping(topic, func(e *entry) { found = found || (isChannelPattern(e.Pattern) && Applies(e.Pattern, topic, channel)) })
+	return found
+}
+
+// applying is like resolver.rulesOf.
+func (x *Index) applying(topic, channel string) Rules {
+	found := slices.Collect(matchedBy(topic, x.senders, lettersOf))
+	x.eachOverlapping(topic, func(e *entry) {
+		if Applies(e.Pattern, topic, channel) {
+			found = append(found, e)
+		}
+	})
+	slices.SortFunc(found, compareEntries)
+	return rulesIn(slices.Compact(found))
 }
 
 // remember adds to the parsed policies. It starts over when there are too many, because those of
@@ -199,14 +223,28 @@ func (x *Index) letterPolicy(topic string) *letterPolicy {
 	}
 	found, known := x.letters.Load(topic)
 	if !known {
-		found, _ = x.letters.LoadOrStore(strings.Clone(topic), new(letterPolicy))
+		name, p := strings.Clone(topic), new(letterPolicy)
+		p.rules = sync.OnceValue(func() Rules { return x.deciding([]string{name}) })
+		p.inherited = sync.OnceValue(func() inForce { return x.inheritedBy(name, p) })
+		p.limits = sync.OnceValue(func() Limits { return x.applying(name, "").withoutInherited(name, "").with(p.inherited()).enforced() })
+		found, _ = x.letters.LoadOrStore(name, p)
 	}
-	p := found.(*letterPolicy)
-	p.once.Do(func() {
-		p.rules = x.deciding([]string{topic})
-		p.limits = p.rules.For(topic)
-	})
-	return p
+	return found.(*letterPolicy)
+}
+
+// inheritedBy is like resolver.inheritedBy. Most dead-letter topics depend on few rules, and it reads
+// only those. But hundreds may each depend on all. So once it has read as many rules as there are, it
+// resolves all topics together.
+func (x *Index) inheritedBy(topic string, p *letterPolicy) inForce {
+	x.sharedMu.Lock()
+	defer x.sharedMu.Unlock()
+	if x.shared == nil {
+		if x.rulesRead += len(p.rules()); x.rulesRead < len(x.all) {
+			return newResolver(p.rules()).inheritedBy(topic)
+		}
+		x.shared = newResolver(x.Rules())
+	}
+	return x.shared.inheritedBy(topic)
 }
 
 // takesLetters reports whether a rule names a topic for dead letters.

@@ -47,8 +47,9 @@ func (x *Index) jobPatterns() (all []string) {
 
 // Disagreements returns the patterns of the topics that get another replace, and another schedule, from other rules.
 func (r Rules) Disagreements(other Rules) (onReplace, onSchedule []string) {
+	ours, theirs := newResolver(r), newResolver(other)
 	for _, topics := range NewIndex(slices.Concat(r, other)).jobPatterns() {
-		here, there := r.For(topics), other.For(topics)
+		here, there := ours.forTopic(topics), theirs.forTopic(topics)
 		if here.Replace != there.Replace {
 			onReplace = append(onReplace, topics)
 		}
@@ -91,12 +92,16 @@ func (l Limits) skipsReschedules() string {
 
 // HasJobsIn reports whether a dead-letter topic gets letters from a topic with replace.
 func (r Rules) HasJobsIn(deadLetterTopic string) bool {
+	if !slices.ContainsFunc(r, func(one Rule) bool { return one.Policy[ReplaceSetting] != "" }) {
+		return false
+	}
+	v := newResolver(r)
 	for _, rule := range r {
 		if rule.Policy[DeadLetter] != deadLetterTopic {
 			continue
 		}
 		for _, name := range r.reachOf(rule.Pattern) {
-			if l := r.ForPattern(name); l.DeadLetter == deadLetterTopic && !l.Replace.IsZero() {
+			if l := v.withoutInherited(SplitPattern(name)).limits(); l.DeadLetter == deadLetterTopic && !l.Replace.IsZero() {
 				return true
 			}
 		}

@@ -128,8 +128,10 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 	if l.MaxDefer > 0 && l.RetryDelay.Longest > l.MaxDefer && c.Set[retryDelay]+c.Set["max-defer"] != "" {
 		all = append(all, fmt.Sprintf("max-defer shortens %s to %s", retryDelay, typed.FormatDuration(l.MaxDefer)))
 	}
-	if to := l.DeadLetter; to != "" && r.For(to).Safety() > r.withoutInherited(to, "").limits().Safety() {
-		all = append(all, fmt.Sprintf("%s gets %v, so that dead letters are as safe as their messages were", to, r.For(to).Safety()))
+	if to := l.DeadLetter; to != "" {
+		if safety := r.For(to).Safety(); safety > r.withoutInherited(to, "").limits().Safety() {
+			all = append(all, fmt.Sprintf("%s gets %v, so that dead letters are as safe as their messages were", to, safety))
+		}
 	}
 	return all
 }

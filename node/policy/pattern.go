@@ -110,7 +110,7 @@ func commonName(a, b string) (string, bool) {
 		return b, true
 	case Matches(b, a):
 		return a, true
-	case !hasStar(a) || !hasStar(b):
+	case !hasStar(a) || !hasStar(b) || !overlap(a, b):
 		return "", false
 	}
 	as, bs := strings.Split(a, "*"), strings.Split(b, "*")

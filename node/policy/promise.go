@@ -50,8 +50,9 @@ func (r Rules) dropMoreThan(other Rules, pattern string) bool {
 	if deadLetterTopic := other.Of(pattern)[DeadLetter]; deadLetterTopic != "" { // its limits depend on this policy too
 		reached = append(reached, other.reachOf(deadLetterTopic)...)
 	}
+	ours, theirs := newResolver(r), newResolver(other)
 	return slices.ContainsFunc(reached, func(name string) bool {
-		return r.withoutInherited(SplitPattern(name)).limits().dropsMoreThan(other.withoutInherited(SplitPattern(name)).limits())
+		return ours.withoutInherited(SplitPattern(name)).limits().dropsMoreThan(theirs.withoutInherited(SplitPattern(name)).limits())
 	})
 }
 
@@ -79,9 +80,9 @@ func (r Rules) Ends(c Change) (all []string) {
 // EndsUnder returns a warning for each guarantee, such as order or dedupe, that a pattern's queues have under r and
 // lose under after.
 func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
-	said := map[string]bool{"": true}
+	said, present, future := map[string]bool{"": true}, newResolver(r), newResolver(after)
 	for _, name := range r.reachOf(pattern) {
-		now, next := r.ForPattern(name), after.ForPattern(name)
+		now, next := present.forPattern(name), future.forPattern(name)
 		for _, endOf := range promises {
 			if end := endOf(now, next); !said[end] {
 				said[end] = true

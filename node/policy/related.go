@@ -38,7 +38,7 @@ func (x *Index) Concerned(patterns ...string) (all []string) {
 func (x *Index) RulesOf(pattern string) Rules {
 	topics, _ := SplitPattern(pattern)
 	if p := x.letterPolicy(topics); p != nil {
-		return p.rules
+		return p.rules()
 	}
 	return x.deciding([]string{topics})
 }
@@ -67,9 +67,9 @@ func (x *Index) deciding(asked []string) Rules {
 	found, others := map[*entry]bool{}, sources{index: x, kinds: map[string]bool{}, repeated: map[string]bool{}}
 	for _, topics := range asked {
 		x.eachOverlapping(topics, func(e *entry) { found[e] = true })
-	}
-	if len(found) == len(x.all) {
-		return x.Rules()
+		if len(found) == len(x.all) {
+			return x.Rules()
+		}
 	}
 	isNeeded := func(e *entry) bool { return found[e] || !others.repeats(e.topics) }
 	followed := map[string]bool{}

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -85,7 +86,7 @@ func (r Rules) For(topic string) Limits { return r.ForChannel(topic, "") }
 // ForChannel returns the effective policy of a channel: that of its topic, with what the rules for channels change. An empty channel is
 // the topic itself.
 func (r Rules) ForChannel(topic, channel string) Limits {
-	return r.inForce(topic, channel).limits().whileRestoring()
+	return r.inForce(topic, channel).enforced()
 }
 
 // ForPattern returns the effective policy of a topic or channel that matches a pattern, and no more specific one.
@@ -113,7 +114,7 @@ func (r Rules) Shortest(setting string) (shortest time.Duration) {
 // LongestTTL returns the longest message-ttl that a present or future channel of a topic may have. 0 is no limit.
 // It is at least that of the topic itself.
 func (r Rules) LongestTTL(topic string) time.Duration {
-	return r.raiseTTL(topic, r.For(topic).MessageTTL)
+	return r.raiseTTL(topic, r.withoutInherited(topic, "").enforced().MessageTTL)
 }
 
 // DeliveryTTL is like LongestTTL, but ignores the topic's own message-ttl if a rule overrides that for all channels.
@@ -121,21 +122,35 @@ func (r Rules) DeliveryTTL(topic string) time.Duration {
 	if !slices.ContainsFunc(r, func(one Rule) bool { return one.Policy[MessageTTL] != "" }) { // which saves matching the rules
 		return 0
 	}
-	return r.raiseTTL(topic, r.ForChannel(topic, "*").MessageTTL)
+	return r.raiseTTL(topic, r.withoutInherited(topic, "*").enforced().MessageTTL)
 }
 
 // raiseTTL returns the longest of a message-ttl and those that the rules for a topic's channels give.
 func (r Rules) raiseTTL(topic string, longest time.Duration) time.Duration {
+	var v *resolver // most topics have no such rule
 	for _, rule := range r {
 		_, channels := SplitPattern(rule.Pattern)
-		if channels == "" || !Concerns(rule.Pattern, topic) {
+		if channels == "" || !Concerns(rule.Pattern, topic) || rule.Policy[MessageTTL] == "" {
 			continue
 		}
-		if ttl := r.ForChannel(topic, channels).MessageTTL; isTighter(longest, ttl) {
+		if v == nil {
+			v = newResolver(r.concerning(topic))
+		}
+		if ttl := v.withoutInherited(topic, channels).enforced().MessageTTL; isTighter(longest, ttl) {
 			longest = ttl
 		}
 	}
 	return longest
+}
+
+// concerning returns the rules of a topic and its channels, and those that send dead letters to it.
+func (r Rules) concerning(topic string) (all Rules) {
+	for _, rule := range r {
+		if Concerns(rule.Pattern, topic) || rule.Policy[DeadLetter] == topic {
+			all = append(all, rule)
+		}
+	}
+	return all
 }
 
 // Replicas returns the distinct replica counts above 1 that the rules ask for.
@@ -163,24 +178,35 @@ func (r Rules) Effective(topic string) []Effective { return r.EffectiveForChanne
 
 // EffectiveForChannel is like Effective for a channel.
 func (r Rules) EffectiveForChannel(topic, channel string) (all []Effective) {
-	found := r.inForce(topic, channel)
+	return r.inForce(topic, channel).inOrder()
+}
+
+// inForce holds the settings of a topic or channel by name.
+type inForce map[string]Effective
+
+// inOrder returns the settings in the order of Settings.
+func (f inForce) inOrder() (all []Effective) {
 	for _, s := range settings {
-		if e, sets := found[s.Name]; sets {
+		if e, sets := f[s.Name]; sets {
 			all = append(all, e)
 		}
 	}
 	return all
 }
 
-// inForce holds the settings of a topic or channel by name.
-type inForce map[string]Effective
+// with overrides some of the settings, and returns f.
+func (f inForce) with(others inForce) inForce {
+	maps.Copy(f, others)
+	return f
+}
 
 // inForce returns the effective settings of a queue, with the durability that a dead-letter topic gets from its
 // sources.
 func (r Rules) inForce(topic, channel string) inForce {
-	found := r.withoutInherited(topic, channel)
-	r.inheritSafety(topic, found, nil)
-	return found
+	if takesLetters := slices.ContainsFunc(r, func(one Rule) bool { return one.Policy[DeadLetter] == topic }); takesLetters {
+		return newResolver(r.upstreamOf(topic)).inForce(topic, channel)
+	}
+	return r.withoutInherited(topic, channel)
 }
 
 // withoutInherited returns the settings of a queue, before a dead-letter topic inherits durability from its sources. It
@@ -234,6 +260,9 @@ func (f inForce) limits() Limits {
 	l.complete()
 	return l
 }
+
+// enforced is like limits, without those that a restore suspends.
+func (f inForce) enforced() Limits { return f.limits().whileRestoring() }
 
 // SharedSafety returns the durability that all nodes agree on for a topic. It ignores config files, and what a
 // dead-letter topic inherits from its sources.

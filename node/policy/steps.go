@@ -28,8 +28,10 @@ var errNoSafeOrder = errors.New("could lose messages or a promise between two of
 // Steps orders the changes that turn r into goal, and returns the resulting rules. Each step takes effect at once, so
 // none may leave a queue worse off than both before and after. Its error is a *StepError.
 func (r Rules) Steps(goal Rules, try Try) ([]Change, Rules, error) {
-	start := NewIndex(r)
-	w := &walk{start: start, goal: NewIndex(goal), both: NewIndex(slices.Concat(r, goal)), now: start, try: try, seen: map[string]bool{}}
+	w := &walk{
+		start: newResolver(r), goal: newResolver(goal), both: NewIndex(slices.Concat(r, goal)),
+		now: NewIndex(r), try: try, seen: map[string]bool{},
+	}
 	for {
 		open := w.now.Rules().ChangesTo(goal)
 		if len(open) == 0 {
@@ -44,8 +46,9 @@ func (r Rules) Steps(goal Rules, try Try) ([]Change, Rules, error) {
 
 // walk is the search of Steps.
 type walk struct {
-	start, goal, both *Index
-	try               Try
+	start, goal *resolver
+	both        *Index
+	try         Try
 
 	now   *Index
 	steps []Change
@@ -102,9 +105,13 @@ func (w *walk) take(c Change) error {
 	if w.seen[state] { // as with home=auto, which the mesh does not keep while another pattern asks for a home
 		return fmt.Errorf("%s %w", c.Pattern, errNoSafeOrder)
 	}
-	for _, name := range w.both.Around(c.Pattern, nil).touchedBy(c.Pattern) {
-		first, between, last := w.start.RulesOf(name), next.RulesOf(name), w.goal.RulesOf(name)
-		if between.hasStrayValue(first, last, name) || between.ForPattern(name).worseThanBoth(first.ForPattern(name), last.ForPattern(name)) {
+	concerned := w.both.Concerned(c.Pattern)
+	between := newResolver(next.deciding(concerned))
+	for _, name := range w.both.deciding(concerned).touchedBy(c.Pattern) {
+		if between.agreesWith(w.goal, name) || between.agreesWith(w.start, name) {
+			continue
+		}
+		if between.hasStrayValue(w.start, w.goal, name) || between.forPattern(name).worseThanBoth(w.start.forPattern(name), w.goal.forPattern(name)) {
 			return fmt.Errorf("%s %w", name, errNoSafeOrder)
 		}
 	}
@@ -113,11 +120,19 @@ func (w *walk) take(c Change) error {
 	return nil
 }
 
-// hasStrayValue reports whether r gives a topic or channel a setting that it has neither at the start nor in the goal.
-// The home is exempt, because the mesh may choose it by itself.
-func (r Rules) hasStrayValue(start, goal Rules, name string) bool {
+// agreesWith reports whether a topic or channel has the same rules under both, and inherits the same. It parses no setting.
+func (v *resolver) agreesWith(other *resolver, name string) bool {
 	topic, channel := SplitPattern(name)
-	first, between, last := start.matching(topic, channel), r.matching(topic, channel), goal.matching(topic, channel)
+	isSame := func(a, b Rule) bool { return a.Pattern == b.Pattern && maps.Equal(a.Policy, b.Policy) }
+	return slices.EqualFunc(v.rulesOf(topic, channel), other.rulesOf(topic, channel), isSame) &&
+		maps.Equal(v.inheritedBy(topic), other.inheritedBy(topic))
+}
+
+// hasStrayValue reports whether v gives a topic or channel a setting that it has neither at the start nor in the goal.
+// The home is exempt, because the mesh may choose it by itself.
+func (v *resolver) hasStrayValue(start, goal *resolver, name string) bool {
+	topic, channel := SplitPattern(name)
+	first, between, last := start.matching(topic, channel), v.matching(topic, channel), goal.matching(topic, channel)
 	return slices.ContainsFunc(settings, func(s Setting) bool {
 		value := between[s.Name].Value
 		return s.Name != HomeSetting && value != first[s.Name].Value && value != last[s.Name].Value
@@ -144,21 +159,79 @@ var harms = []func(l, o Limits) bool{
 
 // touchedBy returns the names on which to test a change of a pattern's policy: one for each combination of rules that
 // overlaps the pattern, or a dead-letter topic that it leads to.
-func (r Rules) touchedBy(pattern string) (all []string) {
-	roots := []string{pattern}
-	for i := 0; i < len(roots); i++ {
-		var overlapping []string
-		for _, rule := range r {
-			if _, overlaps := commonPattern(roots[i], rule.Pattern); !overlaps {
-				continue
-			}
-			overlapping = append(overlapping, rule.Pattern)
-			if letters := rule.Policy[DeadLetter]; letters != "" && !slices.Contains(roots, letters) {
-				roots = append(roots, letters)
+//
+// With hundreds of rules such as *:NAME, that would be each channel of each dead-letter topic. So a topic that many rules
+// concern is tested only as a whole and where the pattern overlaps it, unless the pattern's own policy names it.
+func (r Rules) touchedBy(pattern string) []string {
+	const manyRules = 32
+	overlapping, letters := r.overlapping(pattern)
+	all, v := overlapsOf(pattern, overlapping), newResolver(r)
+	for _, t := range v.reachedFrom(letters) {
+		concerning := 0
+		for _, g := range v.groupsOf(t) {
+			concerning += len(g.all)
+		}
+		isOwn := slices.ContainsFunc(t.senders, func(rule *groupedRule) bool { return rule.Pattern == pattern })
+		if isOwn || concerning < manyRules {
+			all = append(all, overlapsOf(t.name, v.patternsOf(t))...)
+		} else {
+			all = append(all, overlapsOf(t.name, []string{pattern})...)
+		}
+	}
+	return all
+}
+
+// topicsTouchedBy is like touchedBy, for settings that are the same for all channels.
+func (r Rules) topicsTouchedBy(pattern string) []string {
+	overlapping, letters := r.overlapping(pattern)
+	for i := range overlapping {
+		overlapping[i], _ = SplitPattern(overlapping[i])
+	}
+	topics, _ := SplitPattern(pattern)
+	all := overlapsOf(topics, overlapping)
+	for _, t := range newResolver(r).reachedFrom(letters) {
+		all = append(all, t.name)
+	}
+	return all
+}
+
+// overlapping returns the patterns and the dead-letter topics of the rules that apply to some queue of a pattern.
+func (r Rules) overlapping(pattern string) (patterns, letters []string) {
+	for _, rule := range r {
+		if _, overlaps := commonPattern(pattern, rule.Pattern); overlaps {
+			patterns, letters = append(patterns, rule.Pattern), append(letters, rule.Policy[DeadLetter])
+		}
+	}
+	return patterns, letters
+}
+
+// reachedFrom returns some topics, and all that their dead letters may reach, each once. It skips empty names.
+func (v *resolver) reachedFrom(topics []string) (all []*resolvedTopic) {
+	isReached, isFollowed := map[string]bool{"": true}, map[*ruleGroup]bool{}
+	for ; len(topics) > 0; topics = topics[1:] {
+		if isReached[topics[0]] {
+			continue
+		}
+		t := v.topic(topics[0])
+		isReached[t.name], all = true, append(all, t)
+		for _, g := range v.groupsOf(t) {
+			if !isFollowed[g] {
+				isFollowed[g] = true
+				for _, rule := range g.senders {
+					topics = append(topics, rule.letters)
+				}
 			}
 		}
-		slices.Sort(overlapping)
-		all = append(all, overlapsOf(roots[i], slices.Compact(overlapping))...)
+	}
+	return all
+}
+
+// patternsOf returns the patterns of the rules that concern a topic.
+func (v *resolver) patternsOf(t *resolvedTopic) (all []string) {
+	for _, g := range v.groupsOf(t) {
+		for _, rule := range g.all {
+			all = append(all, rule.Pattern)
+		}
 	}
 	return all
 }
@@ -169,13 +242,26 @@ const maxOverlaps = 256
 // overlapsOf returns a pattern and its overlap with each combination of the others: a* and *b give a* and a*b.
 func overlapsOf(pattern string, others []string) []string {
 	all, known := []string{pattern}, map[string]bool{pattern: true}
-	for _, other := range others {
-		for _, part := range all[:min(len(all), maxOverlaps)] {
+	onlyChannels := []string{onlyChannel(pattern)} // of each of all; comparing these is much quicker than commonPattern
+	for _, other := range slices.Compact(slices.Sorted(slices.Values(others))) {
+		channel := onlyChannel(other)
+		for i, part := range all[:min(len(all), maxOverlaps)] {
+			if channel != "" && onlyChannels[i] != "" && channel != onlyChannels[i] {
+				continue
+			}
 			if name, overlaps := commonPattern(part, other); overlaps && !known[name] {
 				known[name] = true
-				all = append(all, name)
+				all, onlyChannels = append(all, name), append(onlyChannels, onlyChannel(name))
 			}
 		}
 	}
 	return all
+}
+
+// onlyChannel returns the channel that a pattern names, or "" if it applies to several.
+func onlyChannel(pattern string) string {
+	if _, channel := SplitPattern(pattern); !hasStar(channel) {
+		return channel
+	}
+	return ""
 }

@@ -91,8 +91,9 @@ func (r Rules) checkTurns(c Change) error {
 		return nil
 	}
 	var key string
+	v := newResolver(r)
 	for _, name := range r.reachOf(c.Pattern) {
-		switch l := r.ForPattern(name); {
+		switch l := v.forPattern(name); {
 		case l.Key.IsZero():
 		case l.keyIsOneValue() || !asked.hasWeights():
 			return nil
@@ -122,8 +123,9 @@ func (r Rules) weightNotes(c Change) []string {
 	if c.Set[keyWeight]+c.Set[keyInFlight]+c.Set[Key] == "" && !slices.Contains(c.Unset, keyInFlight) {
 		return nil
 	}
+	v := newResolver(r)
 	for _, name := range r.reachOf(c.Pattern) {
-		l := r.ForPattern(name)
+		l := v.forPattern(name)
 		if !l.hasWeights() || l.Key.IsZero() {
 			continue
 		}

@@ -135,6 +135,9 @@ func (p *Store) checkRoom(added ...string) error {
 	return nil
 }
 
+// SinglesOut reports whether a rule for channels applies to a channel.
+func (p *Store) SinglesOut(topic, channel string) bool { return p.now.Load().SinglesOut(topic, channel) }
+
 // CheckOpen refuses a topic that is being restored, whether or not this node has it.
 func (p *Store) CheckOpen(topic string) error {
 	return queue.CheckOpen(topic, new(p.For(topic)))
