@@ -59,6 +59,8 @@ func (s *Safeties) homeOf(h policy.Home) *Home {
 			return &Home{Down: "its home is a node that the mesh does not know" + replace}
 		case !m.reachable():
 			return &Home{Node: m.Name, Down: "its home " + m.Name + " " + m.unreachableError().Error() + replace}
+		case m.Stopping:
+			return &Home{Node: m.Name, Down: "its home " + m.Name + " is stopping"}
 		default:
 			return &Home{Node: m.Name}
 		}

@@ -246,7 +246,7 @@ func membersOf(mesh *api.Mesh) (all memberList) {
 		row := NodeRow{
 			Name: m.Name, ID: m.ID, Address: joinPort(m.BroadcastAddress, m.HTTPPort), TCPAddress: joinPort(m.BroadcastAddress, m.TCPPort),
 			Hostname: m.Hostname, Version: m.Version, Zone: m.Zone, Region: m.Region, Self: m.Self,
-			Status: m.Status, StatusFor: m.StatusForMs, Draining: m.Draining, Sidecar: m.Sidecar,
+			Status: m.Status, StatusFor: m.StatusForMs, Draining: m.Draining, Stopping: m.Stopping, Sidecar: m.Sidecar,
 		}
 		one := &member{NodeRow: row, lookupAddress: joinPort(m.BroadcastAddress, m.LookupHTTPPort), outdated: m.Outdated, leftEmpty: m.Empty}
 		one.isolated = m.Self && mesh.Isolated

@@ -295,13 +295,14 @@ type NodeRow struct {
 	Status     string `json:"status"`
 	StatusFor  int64  `json:"status_for_ms"`
 	Draining   bool   `json:"draining"`
-	Sidecar    bool   `json:"sidecar,omitempty"` // it gets no replica, home or vote
-	Answers    bool   `json:"answers"`           // it answered the latest request
-	Why        string `json:"why"`               // why it does not answer
-	SeenMs     int64  `json:"seen_ms"`           // age of its numbers if it does not answer; -1 if there are none
-	Health     string `json:"health"`            // OK, or its disk error
-	OutOfDate  bool   `json:"outofdate"`         // another node has a later version
-	StartTime  int64  `json:"start_time"`        // Unix seconds; 0 if not known
+	Stopping   bool   `json:"stopping,omitempty"` // it only waits for its running jobs
+	Sidecar    bool   `json:"sidecar,omitempty"`  // it gets no replica, home or vote
+	Answers    bool   `json:"answers"`            // it answered the latest request
+	Why        string `json:"why"`                // why it does not answer
+	SeenMs     int64  `json:"seen_ms"`            // age of its numbers if it does not answer; -1 if there are none
+	Health     string `json:"health"`             // OK, or its disk error
+	OutOfDate  bool   `json:"outofdate"`          // another node has a later version
+	StartTime  int64  `json:"start_time"`         // Unix seconds; 0 if not known
 	Counts
 	Topics     int         `json:"topics"`
 	Channels   int         `json:"channels"`

@@ -129,7 +129,8 @@ func addDocument(m *api.Member, d registry.DocumentStatus) {
 	m.Hostname, m.BroadcastAddress, m.Version = n.Hostname, n.BroadcastAddress, n.Version
 	m.TCPPort, m.HTTPPort, m.LookupTCPPort, m.LookupHTTPPort = n.TCPPort, n.HTTPPort, n.LookupTCPPort, n.LookupHTTPPort
 	m.Zone, m.Region, m.Sidecar = n.Zone, n.Region, n.Sidecar
-	m.Draining = n.Draining && !d.Empty // the drain is over once the node has left and holds nothing
+	isOver := d.Empty || (n.Stopping && !m.Present()) // the node has left and holds nothing, or its stop has ended
+	m.Draining, m.Stopping = n.Draining && !isOver, n.Stopping && !isOver
 	if n.NodeIDOrigin != registry.NoNodeID {
 		m.NodeID = new(n.NodeID)
 	}

@@ -62,11 +62,32 @@ func assumedClaims(deliveries []queue.Delivery, outlook peers.Outlook) (all []qu
 }
 
 // answerClaims handles claimCall: it returns what this node's consumers have done with some deliveries.
-func (q *Queues) answerClaims(_ context.Context, asked claimQuestion) ([]queue.Claim, error) {
-	if t := q.FindTopic(asked.Topic); t != nil {
-		if c := t.FindChannel(asked.Channel); c != nil {
-			return c.Claims(asked.Deliveries), nil
+func (n *Node) answerClaims(_ context.Context, asked claimQuestion) ([]queue.Claim, error) {
+	t := n.broker.FindTopic(asked.Topic)
+	if t == nil {
+		return nil, nil
+	}
+	c := t.FindChannel(asked.Channel)
+	if c == nil {
+		return nil, nil
+	}
+	claims := c.Claims(asked.Deliveries)
+	if n.peers.Protocol() < protocolWithCutOff && !c.Keyed() {
+		shortenCutOff(claims)
+	}
+	return claims, nil
+}
+
+// protocolWithCutOff is the first protocol whose leaders repeat a job as soon as its consumer's node
+// has stopped.
+const protocolWithCutOff = 10
+
+// shortenCutOff keeps an older leader from waiting for the whole timeout of the jobs that a stop cuts
+// off. Each of its polls renews the short claims while this node runs.
+func shortenCutOff(claims []queue.Claim) {
+	for i := range claims {
+		if c := &claims[i]; c.Verdict == queue.CutOff {
+			c.Left = min(c.Left, time.Second)
 		}
 	}
-	return nil, nil
 }

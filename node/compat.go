@@ -7,11 +7,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/backup"
+	"github.com/nsqmesh/nsqmesh/node/internal/drain"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/intents"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // This file keeps released names working for importers. The program uses none of them.
@@ -127,3 +130,12 @@ func (n *Node) Obey(ctx context.Context, topic string) error {
 //
 // Deprecated: the program does not use it.
 func (n *Node) Register(topic string) { n.intents.Local.Refresh(topic) }
+
+// Quiesce rejects publishes, stops deliveries and waits until consumers have answered their messages in flight or ctx is done.
+func (n *Node) Quiesce(ctx context.Context) {
+	n.refuse(queue.ErrExiting)
+	n.broker.Suspend(true)
+	for ctx.Err() == nil && n.broker.InFlight() > 0 {
+		sleep.For(ctx, drain.Poll)
+	}
+}

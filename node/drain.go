@@ -1,11 +1,7 @@
 package node
 
 import (
-	"context"
-
 	"github.com/nsqmesh/nsqmesh/node/internal/drain"
-	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // NewDrainer returns a Drainer, which moves all messages off this node, with the default options for a drain.
@@ -18,16 +14,6 @@ func (n *Node) NewDrainer(defaults DrainOptions) *Drainer {
 
 // Ready reports whether the node takes publishes: not while it drains or stops.
 func (n *Node) Ready() bool { return n.broker.Refusal() == nil }
-
-// Quiesce rejects publishes, stops deliveries and waits until consumers have answered their messages in flight or ctx is done.
-// This avoids redelivering messages that were almost finished.
-func (n *Node) Quiesce(ctx context.Context) {
-	n.refuse(queue.ErrExiting)
-	n.broker.Suspend(true)
-	for ctx.Err() == nil && n.broker.InFlight() > 0 {
-		sleep.For(ctx, drain.Poll)
-	}
-}
 
 // refuse sends publishers and polling workers elsewhere, or accepts them again if reason is nil.
 func (n *Node) refuse(reason error) {

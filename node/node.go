@@ -242,7 +242,7 @@ func New(o Options) *Node {
 		JournalUsage: n.journalUsage, DataPath: o.Queues.dir, Log: o.Log,
 	})
 	n.IdleChannels = n.intents.IdleChannels
-	claimCall.Handle(n.peers, o.Queues.answerClaims)
+	claimCall.Handle(n.peers, n.answerClaims)
 	hashCall.Handle(n.peers, func(context.Context, peers.None) (uint64, error) { return o.Registry.Hash(), nil })
 	n.peers.Announce(n.o.Queues.Journals.HasLocal())
 	n.sender.ReceiveForwarded(n.startForwarded, n.receiveForwarded)

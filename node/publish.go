@@ -177,8 +177,8 @@ func awaitBacklog(t *queue.Topic) {
 }
 
 // republish publishes dead letters or messages that a user moves: at the topic's home if it has one, and otherwise
-// here. Without a journal for them, a sidecar passes them to another node. A permanent node does so only if they can
-// travel as a plain publish, which carries neither a channel nor the source of a dead letter.
+// here. Without a journal for them, a sidecar or a stopping node passes them to another node. Other nodes do so
+// only if they can travel as a plain publish, which carries neither a channel nor the source of a dead letter.
 func (n *Node) republish(a queue.Again) error {
 	if err := n.policies.CheckOpen(a.Topic); err != nil {
 		return err
@@ -205,7 +205,8 @@ func (n *Node) republish(a queue.Again) error {
 		}
 	}
 	err := n.broker.Republish(a)
-	if n.o.Sidecar && errors.Is(err, queue.ErrNoQuorum) { // it will never have a journal for them
+	isStopping := errors.Is(n.broker.Refusal(), queue.ErrExiting)
+	if (n.o.Sidecar || isStopping) && errors.Is(err, queue.ErrNoQuorum) { // it will get no journal for them
 		return n.sender.Republish(a, err)
 	}
 	n.Replication.requestJournal(err)

@@ -93,11 +93,10 @@ func (rn *Replication) Look() {
 	}
 }
 
-// Yield stops this node's deliveries, and hands the leadership of its replicated journals to other
-// nodes. It is called before a stop, and does nothing if replication is off.
+// Yield hands the leadership of this node's replicated journals to other nodes. It is a step of a
+// stop, and does nothing if replication is off.
 func (rn *Replication) Yield(ctx context.Context) {
 	if rn.replicas != nil {
-		rn.o.Queues.Suspend(true) // or the next leaders would relay to this node's consumers, which are about to be cut off
 		rn.replicas.Yield(ctx)
 	}
 }
@@ -106,7 +105,8 @@ func (rn *Replication) Yield(ctx context.Context) {
 func (rn *Replication) nodes() (all []replicas.Node) {
 	for _, m := range rn.peers.Members() {
 		n := replicas.Node{
-			ID: m.ID, Name: m.Name, Zone: m.Region + "/" + m.Zone, Draining: m.Draining, Note: rn.o.Registry.NoteOf(m.ID, registry.JournalNote),
+			ID: m.ID, Name: m.Name, Zone: m.Region + "/" + m.Zone, Draining: m.Draining, Stopping: m.Stopping,
+			Note: rn.o.Registry.NoteOf(m.ID, registry.JournalNote),
 		}
 		if m.Met != nil {
 			n.Instance, n.Alive = m.Met.Instance, m.Alive

@@ -35,6 +35,8 @@ func (p *Pages) nodeTags(n *admin.NodeRow) (tags []tag) {
 		tags = append(tags, tag{"dead", "bad", n.Why})
 	case !n.Answers:
 		tags = append(tags, tag{"no answer", "bad", n.Why})
+	case n.Stopping:
+		tags = append(tags, tag{"stopping", "warn", "it waits for its running jobs, and takes no new work"})
 	case n.Status == "suspect":
 		tags = append(tags, tag{"suspect", "warn", "it has missed recent probes of other nodes"})
 	case n.Health != "" && n.Health != "OK":
@@ -44,7 +46,7 @@ func (p *Pages) nodeTags(n *admin.NodeRow) (tags []tag) {
 	}
 	if n.Vitals != nil && n.Vitals.Drain != nil {
 		tags = append(tags, drainTag(n.Vitals.Drain))
-	} else if n.Draining {
+	} else if n.Draining && !n.Stopping {
 		tags = append(tags, tag{"draining", "warn", "mesh-aware publishers use other nodes"})
 	}
 	if n.Sidecar {

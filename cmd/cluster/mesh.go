@@ -23,10 +23,10 @@ type Report struct {
 	Raw json.RawMessage // the whole answer
 }
 
-// alive counts the members that are alive, and those of them that are not sidecars.
+// alive counts the members that are alive and not stopping, and those of them that are not sidecars.
 func (r *Report) alive() (all, permanent int) {
 	for _, m := range r.Members {
-		if m.Status != "alive" {
+		if m.Status != "alive" || m.Stopping {
 			continue
 		}
 		all++
@@ -135,6 +135,8 @@ func condition(m *api.Member) string {
 		return "refused: its release is too old"
 	case m.Error != "":
 		return m.Error
+	case m.Stopping:
+		return "stopping"
 	case m.Self:
 		return "the node that was asked"
 	case m.ClockAheadMs != 0:

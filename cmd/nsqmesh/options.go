@@ -113,7 +113,7 @@ func (o *Options) sections() []section {
 		}},
 		{"Stop and drain", []option{
 			{name: "stop-grace", field: &o.StopGrace, check: checkNotNegative, nsqmeshOnly: true,
-				help: "time that a stop (SIGTERM) waits for consumers to finish their messages in flight; 0 does not wait"},
+				help: "longest time that a stop (SIGTERM) waits for running and prefetched jobs, which otherwise run again; 0 does not wait"},
 			{name: "drain-wait", field: &o.DrainWait, check: checkNotNegative, nsqmeshOnly: true,
 				help: "time that draining waits for consumers before the remaining messages go to other nodes"},
 			{name: "drain-timeout", field: &o.DrainTimeout, check: checkPositive, nsqmeshOnly: true,

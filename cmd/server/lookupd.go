@@ -32,7 +32,6 @@ func (s *Server) startLookupd() {
 	s.serveHTTP("lookupd HTTPS", s.listeners.lookupHTTPS, s.withMeshAPI(s.lookupdAPI, admin.APIPort{Lookupd: true}), s.tls.clients)
 	s.serveHTTP("lookupd HTTP", s.listeners.lookupHTTP, s.plainLookupd(), nil)
 	s.life.onStop("watchers", func() { close(done) })
-	s.life.onStop("consumers", s.quiesce)
 	s.join() // late, so that it stops early and other nodes stop sending clients here
 	s.runRaft()
 }
@@ -46,7 +45,7 @@ func (s *Server) lookupAPI(done <-chan struct{}) http.Handler {
 		NotReady: s.notReady, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
 	}
 	if s.mesh != nil {
-		o.Raft = catalogGroup{s.raft}
+		o.Raft = catalogGroup{s.raft, s.registry}
 		o.Mesh = members{s.mesh, s.registry, s.node}
 	}
 	return httpapi.NewLookupd(o)

@@ -113,7 +113,6 @@ func (s *Server) join() {
 	if s.mesh != nil {
 		s.life.run("mesh", s.mesh.Run)
 		s.life.onStop("membership", s.announceStop)
-		s.life.onStop("receipts", s.quiesceInMesh)
 	}
 	if s.hasOthers {
 		s.life.run("join the mesh", s.firstSync)

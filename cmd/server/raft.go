@@ -48,7 +48,7 @@ func (s *Server) openRaft() error {
 		return err
 	}
 	m.Handle(raftstore.CallKind, store.Answer)
-	s.raft, s.catalog = store, catalogGroup{store}
+	s.raft, s.catalog = store, catalogGroup{store, s.registry}
 	return nil
 }
 
@@ -80,18 +80,16 @@ func (s *Server) runRaft() {
 	s.life.run("raft", store.Run)
 }
 
-// transferLeadershipOnStop makes a stopping node hand the leadership of the catalog group to another
-// voter, which saves an election. A drained node leaves the group instead. It is called at the end
-// of a start, because the steps of a stop run in reverse order.
-func (s *Server) transferLeadershipOnStop() {
-	if store := s.raft; store != nil {
-		s.life.onStop("raft leadership", func() {
-			if !s.isDrained() {
-				store.TransferLeadership()
-			} else if err := store.Leave(s.graceCtx); err != nil {
-				s.log.Warn("failed to leave the catalog group, this node keeps its seat", "err", err)
-			}
-		})
+// yieldCatalog makes a stopping node hand the leadership of the catalog group to another voter, which
+// saves an election. A drained node leaves the group instead.
+func (s *Server) yieldCatalog() {
+	if s.raft == nil {
+		return
+	}
+	if !s.isDrained() {
+		s.raft.TransferLeadership()
+	} else if err := s.raft.Leave(s.graceCtx); err != nil {
+		s.log.Warn("failed to leave the catalog group, this node keeps its seat", "err", err)
 	}
 }
 
@@ -129,19 +127,32 @@ func (p raftMembership) Members() []raftstore.MeshNode {
 }
 
 // catalogGroup adapts the raft store for the node and the HTTP API.
-type catalogGroup struct{ *raftstore.Store }
+type catalogGroup struct {
+	*raftstore.Store
+	registry *registry.Registry
+}
 
 func (g catalogGroup) Apply(ctx context.Context, cmd []byte) ([]byte, error) {
 	answer, err := g.Store.Apply(ctx, cmd)
 	return answer, quorumError(err)
 }
 
+// Status describes the group. A stopping node still votes, but does not count as alive, or a check
+// would allow the next node to stop.
 func (g catalogGroup) Status() api.Raft {
 	st := g.Store.Status()
+	quorum := st.Quorum()
+	for _, n := range g.registry.Notes(registry.CatalogNote) {
+		for i := range st.Servers {
+			if n.Node.Stopping && st.Servers[i].Node == n.Owner {
+				st.Servers[i].Alive = false
+			}
+		}
+	}
 	voters, alive, spares := st.Seats()
 	r := api.Raft{
 		Candidate: st.Candidate, Role: st.Role, Authority: st.Authority, ClusterID: st.Cluster, Generation: st.Generation,
-		Leader: st.Leader, LastLeader: st.LastLeader, Quorum: st.Quorum(), Voters: voters, VotersAlive: alive, VotersWanted: st.Wanted, Spares: spares, LeaderlessMs: st.Leaderless.Milliseconds(), Term: st.Term, LastIndex: st.LastIndex,
+		Leader: st.Leader, LastLeader: st.LastLeader, Quorum: quorum, Voters: voters, VotersAlive: alive, VotersWanted: st.Wanted, Spares: spares, LeaderlessMs: st.Leaderless.Milliseconds(), Term: st.Term, LastIndex: st.LastIndex,
 		CommitIndex: st.CommitIndex, AppliedIndex: st.Applied, SnapshotIndex: st.Snapshot, Snapshots: st.Snapshots,
 		SnapshotAgeMs: ageMs(st.SnapshotAge), LastContactMs: ageMs(st.LastContact),
 		Retired: st.Retired, Servers: []api.RaftServer{},

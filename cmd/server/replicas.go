@@ -1,25 +1,19 @@
 package server
 
 import (
-	"context"
 	"fmt"
 	"log/slog"
 
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
 
-// startReplicas opens this node's replicas. At a stop, the node first transfers the leadership of the journals that it leads.
+// startReplicas opens this node's replicas.
 func (s *Server) startReplicas() {
 	if s.mesh == nil {
 		return
 	}
 	s.life.run("topics of other nodes", s.node.RunMissing)
 	s.life.run("replicated journals", s.node.Replication.Run)
-	s.life.onStop("leadership of replicated journals", func() {
-		ctx, cancel := context.WithTimeout(s.graceCtx, s.opts.StopGrace)
-		defer cancel()
-		s.node.Replication.Yield(ctx)
-	})
 }
 
 // Copies lists the replicated journals in the data directory of a stopped node.

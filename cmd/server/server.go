@@ -14,7 +14,7 @@
 // # Inside
 //
 // Server.start lists the steps of a start in order. Each part gets only the values that it needs, and registers its stop
-// function when it is created. This package contains no message handling.
+// function when it is created. stop.go has the steps of a stop. This package contains no message handling.
 package server
 
 import (
@@ -41,7 +41,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore"
@@ -73,9 +72,6 @@ type Server struct {
 	// them.
 	graceCtx    context.Context
 	cancelGrace context.CancelFunc
-
-	// quiesced is set once the stop has waited for consumers, so that it does not wait twice.
-	quiesced bool
 
 	// reload, drain and checkConfig each hold at most one pending request. Drain signals drain. Reload
 	// signals reload for certificates, keys and users, and checkConfig for the config file.
@@ -222,26 +218,6 @@ func (s *Server) Run(ctx context.Context) error {
 	return err
 }
 
-// stop saves the messages in memory, and then stops the node's components. Saving comes first because many components
-// wait for clients or other nodes, and the process may be killed meanwhile.
-func (s *Server) stop() error {
-	s.ready.stopping.Store(true)
-	if s.users != nil {
-		s.users.Release(false) // logins that wait for the first sync fail
-	}
-	if s.node != nil {
-		s.node.Workers.Refuse(queue.ErrExiting)
-	}
-	if s.broker != nil {
-		if err := s.broker.Save(); err != nil {
-			s.log.Error("failed to save messages, trying again at the end of the stop", "err", err)
-		} else {
-			s.log.Info("messages saved")
-		}
-	}
-	return s.life.stop()
-}
-
 // Ready returns a channel that is closed once the node serves clients. It stays open if the start fails, so also wait for Run.
 func (s *Server) Ready() <-chan struct{} { return s.announced }
 
@@ -320,7 +296,6 @@ func (s *Server) serve() error {
 	s.life.run("guards", func(ctx context.Context) error { return s.securityMonitor.run(ctx, s.reload, s.opts.OnState) })
 	s.life.onSignal("drains", s.drain, s.drainOnSignal)
 	s.announce()
-	s.transferLeadershipOnStop()
 	if s.opts.TuneGC {
 		s.life.run("memory", releaseStartupMemory)
 	}
@@ -353,14 +328,3 @@ func (s *Server) announce() {
 
 // name returns --node-name or, if that is empty, a name that is short enough to read and lasts as long as the node's id.
 func (s *Server) name() string { return cmp.Or(s.opts.NodeName, fmt.Sprintf("node-%.8s", s.id)) }
-
-// quiesce waits up to --stop-grace for consumers to finish their messages in flight. Only its first call does so.
-func (s *Server) quiesce() {
-	if s.quiesced {
-		return
-	}
-	s.quiesced = true
-	ctx, cancel := context.WithTimeout(s.graceCtx, s.opts.StopGrace)
-	defer cancel()
-	s.node.Quiesce(ctx)
-}

@@ -50,12 +50,3 @@ func (s *Server) clients() []nsqd.ClientStats {
 func (s *Server) disconnect(address string) int {
 	return s.tcp.Disconnect(address) + s.node.Workers.Disconnect(address)
 }
-
-// quiesceInMesh makes a stopping node wait for its consumers before it leaves the mesh, instead of
-// afterwards, if HTTP workers have unanswered messages. A load balancer may send their answers to
-// other nodes, which can pass them on only while this node is a member.
-func (s *Server) quiesceInMesh() {
-	if s.node.Workers.HasUnanswered() {
-		s.quiesce()
-	}
-}

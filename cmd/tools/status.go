@@ -133,6 +133,8 @@ func statusCell(n *admin.NodeRow, p cli.Paint) string {
 		return p.Bad("no answer")
 	case !n.Answers:
 		return p.Bad(n.Status)
+	case n.Stopping:
+		return p.Warn("stopping")
 	case n.Draining:
 		return p.Warn("draining")
 	}

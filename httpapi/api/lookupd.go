@@ -82,6 +82,7 @@ type Member struct {
 	Empty            bool    `json:"empty,omitempty"` // it has left and holds nothing, so it is forgotten after ten minutes
 
 	Sidecar      bool `json:"sidecar,omitempty"`       // it comes and goes, so it gets no replica, home or vote
+	Stopping     bool `json:"stopping,omitempty"`      // it only waits for its running jobs, and counts as stopped in checks
 	CleanRestart bool `json:"clean_restart,omitempty"` // the node that answers has seen its run before this one stop cleanly
 }
 

@@ -342,6 +342,9 @@ func (c *conn) subscribe(first, second []byte) error {
 	if err := c.flush(); err != nil { // creating a topic may take long
 		return err
 	}
+	if c.server.dismissing.Load() {
+		return errDismissed
+	}
 	c.consumer.refuse, c.consumer.reportRetries = c.refuseResponse, c.negotiated.reportRetries
 	c.negotiated.terms.Worker = c.workerName()
 	sub, err := c.join(topic, channel)

@@ -141,6 +141,9 @@ type Server struct {
 	// maxLingeringInNode limits it.
 	lingering atomic.Int64
 
+	// dismissing is set for good by DismissIdleConsumers.
+	dismissing atomic.Bool
+
 	// deliveries provides the goroutines for consumer.run.
 	deliveries stack.Pool
 

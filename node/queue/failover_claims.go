@@ -7,6 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // A consumer's node may outlive the leader that has delivered a durable message, so the next leader
@@ -26,6 +27,10 @@ type recovery struct {
 	// answered remembers the latest answers of local consumers, in case a new leader asks for them.
 	answered delivery.RecentAnswers
 
+	// awaited knows which answers a leader has yet to fetch, for which a stop waits. It is nil
+	// until awaitedAnswers is called, which keeps idle channels small.
+	awaited *delivery.Awaited
+
 	// expected holds claims for transferred messages that the channel has yet to read. Those
 	// messages go to a proxy, and are not delivered again.
 	expected delivery.Claims
@@ -33,6 +38,13 @@ type recovery struct {
 	// relayed is set once the channel has had messages of a journal that another node leads. Answers
 	// to relayed messages are remembered from then on.
 	relayed bool
+}
+
+func (r *recovery) awaitedAnswers() *delivery.Awaited {
+	if r.awaited == nil {
+		r.awaited = new(delivery.Awaited)
+	}
+	return r.awaited
 }
 
 // LenderShift is the lowest bit of the part of a message's relay tag that names its source node.
@@ -43,36 +55,70 @@ const LenderShift = 24
 const noSourceNode = math.MaxUint32
 
 // Claims tells a new leader which of the asked deliveries this node's consumers still hold (Touched)
-// or have answered. A node that stops reports none as held: its consumers are about to be cut off,
-// and the leader would wait for their timeouts.
+// or have answered.
 func (c *Channel) Claims(asked []Delivery) (all []Claim) {
+	if c.options.stopping.Load() && seeded.Sometimes(seeded.DisclaimAtStop, 1) {
+		return nil
+	}
 	isAsked := make(map[Delivery]bool, len(asked))
 	for _, d := range asked {
 		isAsked[d] = true
 	}
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
-	if z := c.contents.quarantine; z != nil { // or the next leader would count a last attempt that has not begun
-		z.giveUpRelayed(c, Returned, func(m *message.Message) bool { return isAsked[delivery.Of(m)] })
-	}
+	c.recovery.returnUnsent(func(m *message.Message) bool { return isAsked[delivery.Of(m)] })
 	_, now := c.contents.clock()
-	staying := !c.options.stopping.Load()
 	redelivered := map[Delivery]bool{} // an attempt that was returned has the same number the next time
 	for f := range c.contents.inFlight.all {
 		if f.consumer.isProxy() || !isAsked[delivery.Of(&f.message)] {
 			continue
 		}
 		redelivered[delivery.Of(&f.message)] = true
-		ownWhileDraining := c.pausedBy&suspended != 0 && f.message.Origin != message.FromRelay
-		if staying && !ownWhileDraining && f.consumer.isConnected() {
-			claim := Claim{Delivery: delivery.Of(&f.message), Outcome: Touched, Left: time.Duration(f.deadline - now)}
-			if c.isLastAttempt(&f.message) {
-				claim.Failure = c.contents.inFlight.failure(f, TimedOut)
-			}
-			all = append(all, claim)
+		// The next leader of a replicated journal may ask before this node has disowned its messages.
+		isBeingDrained := c.pausedBy&suspended != 0 && !c.recovery.isStoredByOthers(&f.message)
+		if !isBeingDrained && f.consumer.isConnected() {
+			all = append(all, c.recovery.claimOf(f, now))
 		}
 	}
-	return append(all, withoutObsolete(c.recovery.answered.Claims(isAsked, now), redelivered)...)
+	all = append(all, withoutObsolete(c.recovery.answered.Claims(isAsked, now), redelivered)...)
+	c.recovery.awaitedAnswers().Polled(isAsked, all, now)
+	return all
+}
+
+// returnUnsent gives up relayed messages that still wait here for a consumer. The next leader would
+// otherwise deliver them too, and count an attempt that has not begun. c.mu is held.
+func (r *recovery) returnUnsent(which filter) {
+	c := r.channel
+	if z := c.contents.quarantine; z != nil {
+		z.giveUpRelayed(c, Returned, which)
+	}
+	if c.inlet == nil {
+		return
+	}
+	for _, m := range c.inlet.arrived.Extract(math.MaxInt, which) {
+		r.remember(&m, Returned, 0)
+		c.answerRelay(&m, Returned, 0)
+	}
+}
+
+// claimOf returns the claim for a message that a local consumer holds. A stopping node may be gone
+// before the next poll, so each of its claims says what that would mean. c.mu is held.
+func (r *recovery) claimOf(f *flight, now int64) Claim {
+	c := r.channel
+	claim := Claim{Delivery: delivery.Of(&f.message), Outcome: Touched, Left: time.Duration(f.deadline - now)}
+	isAboutToTimeOut := claim.Left < time.Second
+	switch {
+	case c.options.stopping.Load() && !isAboutToTimeOut:
+		claim.Verdict, claim.Failure = CutOff, c.failureByStop(f)
+	case c.isLastAttempt(&f.message):
+		claim.Failure = c.contents.inFlight.failure(f, TimedOut)
+	}
+	return claim
+}
+
+// isStoredByOthers reports whether a message is relayed, or in a replicated journal. c.mu is held.
+func (r *recovery) isStoredByOthers(m *message.Message) bool {
+	return m.Origin == message.FromRelay || r.channel.contents.storeOf(m.Origin).replicated
 }
 
 // withoutObsolete removes the Returned and Postponed answers of attempts that were made again, which
@@ -109,6 +155,7 @@ func (r *recovery) disown(s Store) {
 		if f.consumer.isConnected() && isCopy(&f.message) {
 			q.answerJournal(&f.message, Returned)
 			q.inFlight.markRelayed(f, noSourceNode)
+			r.awaitedAnswers().Expect(delivery.Of(&f.message), q.monotonic())
 			r.relayed = true
 		}
 	}
@@ -156,6 +203,7 @@ func (r *recovery) reown(m *message.Message) bool {
 	if f == nil {
 		return false
 	}
+	r.awaitedAnswers().Forget(delivery.Of(m))
 	c.contents.inFlight.markOwn(f, m.Origin)
 	c.contents.order.EnterInFlight(f.message)
 	f.consumer.extend(slot, f.deadline) // the store may have missed a TOUCH
@@ -213,6 +261,9 @@ func (r *recovery) remember(m *message.Message, outcome Outcome, delay time.Dura
 	c := r.channel
 	if !m.StoredElsewhere() || !r.mayChangeLeader(m) {
 		return
+	}
+	if c.options.stopping.Load() && r.isStoredByOthers(m) {
+		r.awaitedAnswers().PassedOn(c.contents.monotonic())
 	}
 	var now int64
 	if outcome.WithoutVerdict() == Requeued { // only a delay needs the clock

@@ -107,14 +107,14 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 	}
 	_, now := c.contents.clock()
 	claim := claims[delivery.Of(&f.message)]
-	if claim != nil && claim.Failure.Worker != "" {
-		c.contents.inFlight.explain(f, claim.Failure.Cleaned())
+	if claim != nil && claim.Outcome != Kept {
+		p.explain(f, claim)
 	}
 	switch {
 	case claim == nil || claim.Outcome == Kept: // none of the nodes that have answered claims it
 		if hadConsumer := !p.unclaimed[id]; hadConsumer {
 			if claim == nil || claim.Left == 0 { // no node that is worth waiting for has it any more
-				return p.abandon(slot, requeue)
+				return p.lose(slot, requeue)
 			}
 			break // its consumer may be on a node that has not answered, so the deadline stands
 		}
@@ -147,6 +147,28 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 		return c.endDelivery(slot, by, max(delay-claim.Ago, 0), requeue)
 	}
 	return requeue
+}
+
+// explain attaches what a claim says about the worker to a message in flight. Only the latest claim
+// decides whether a stop is to blame. c.mu is held.
+func (p *proxy) explain(f *flight, claim *Claim) {
+	why := claim.Failure.Cleaned()
+	if claim.Verdict == CutOff {
+		why.Outcome = CutOff
+	}
+	if why.Worker != "" || why.Outcome == CutOff || p.channel.isCutOff(f) {
+		p.channel.contents.inFlight.explain(f, why)
+	}
+}
+
+// lose handles a delivery that its consumer's node no longer claims. If that node has stopped, a job
+// without a key comes again at once. c.mu is held.
+func (p *proxy) lose(slot uint32, requeue []message.Message) []message.Message {
+	c := p.channel
+	if c.isCutOff(c.contents.inFlight.at(slot)) && !c.contents.hasKeys() {
+		return c.endDelivery(slot, byStop, 0, requeue)
+	}
+	return p.abandon(slot, requeue)
 }
 
 // mayBeRepeated reports whether a postponed message must go on holding its key. If its delay ended

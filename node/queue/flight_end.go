@@ -27,6 +27,7 @@ const (
 	byDisconnect                     // the consumer is gone, and the policy has requeue-on-disconnect
 	byOperator                       // a user took the message away from its consumer
 	byFailover                       // no node claims a delivery of the journal's previous leader
+	byStop                           // the consumer's node has stopped, and the job outlasted its grace
 	byClaimedFinish                  // a node reports a FIN that did not get here directly
 	byRelayedDisconnect              // the consumer of a relayed message is gone; the source node decides what follows
 	byRelayedAgain                   // the source node of a relayed message has taken it back, or sent it once more
@@ -61,6 +62,7 @@ var endings = [causes]ending{
 	byDisconnect:        {outcome: TimedOut, count: (*counts).addRequeue, isError: true},
 	byOperator:          {outcome: Requeued, count: (*counts).addRequeue},
 	byFailover:          {outcome: TimedOut},
+	byStop:              {outcome: TimedOut, isError: true},
 	byClaimedFinish:     {outcome: Finished},
 	byRelayedDisconnect: {outcome: Abandoned},
 	byRelayedAgain:      {outcome: Superseded},
@@ -197,6 +199,9 @@ func (c *Channel) causeOfRequeue(m *message.Message, outcome Outcome, asked time
 func (c *Channel) timeOut(slot uint32, requeue []message.Message) []message.Message {
 	f := c.contents.inFlight.at(slot)
 	c.contents.quarantine.timedOut(f)
+	if c.isCutOff(f) {
+		return c.endDelivery(slot, byStop, c.retryDelay(&f.message, 0), requeue)
+	}
 	if !f.abandoned { // otherwise it says nothing about the other consumers of that node
 		c.dispatcher.TimedOut(&f.consumer.recipient, time.Duration(f.delivered), time.Duration(c.contents.monotonic()))
 	}

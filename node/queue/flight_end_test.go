@@ -22,6 +22,7 @@ var runbookRows = map[cause]string{
 	byDisconnect: "The consumer disconnected, under `requeue-on-disconnect`",
 	byOperator:   "An operator requeued it",
 	byFailover:   "No node claimed it after a failover",
+	byStop:       "The consumer's node stopped",
 
 	byClaimedFinish: "", byRelayedDisconnect: "", byRelayedAgain: "", byDeadLetterStored: "", byDeadLetterUnset: "",
 }

@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -15,9 +16,13 @@ import (
 // suspended topic or channel gives nothing to its channels or consumers; FIN, REQ and TOUCH go on.
 
 // Refuse makes every topic refuse publishes for that reason, or accept them again if it is nil. With
-// a reason, it returns only when all publishes that began earlier have ended.
+// a reason, it returns only when all publishes that began earlier have ended. In a stop,
+// ErrExiting is final, whatever becomes of a drain.
 func (b *Broker) Refuse(reason error) {
 	b.mu.Lock()
+	if b.options.stopping.Load() && errors.Is(b.refusal, ErrExiting) {
+		reason = b.refusal
+	}
 	b.refusal = reason
 	b.mu.Unlock()
 	topics := b.Topics()
@@ -41,9 +46,10 @@ func (b *Broker) Refusal() error {
 
 // Suspend stops or resumes deliveries to consumers, and from topics to their channels, for a drain
 // or a stop. Ephemeral topics and channels keep delivering, because their messages are not moved to
-// other nodes.
+// other nodes. Nothing resumes after Save.
 func (b *Broker) Suspend(on bool) {
 	b.mu.Lock()
+	on = on || b.options.stopping.Load()
 	b.suspended = on
 	b.mu.Unlock()
 	topics := slices.DeleteFunc(b.Topics(), func(t *Topic) bool { return names.Ephemeral(t.name) })
@@ -61,17 +67,12 @@ func (b *Broker) Suspend(on bool) {
 // InFlight counts the messages that connected consumers have to finish, without those of ephemeral
 // channels.
 func (b *Broker) InFlight() (n int) {
-	for _, t := range b.Topics() {
-		for _, c := range t.route.Load().channels {
-			if c.Ephemeral() || names.Ephemeral(t.name) {
-				continue
-			}
-			c.mu.Lock()
-			for _, s := range c.consumers {
-				n += s.unanswered()
-			}
-			c.mu.Unlock()
+	for c := range b.lastingChannels() {
+		c.mu.Lock()
+		for _, s := range c.consumers {
+			n += s.unanswered()
 		}
+		c.mu.Unlock()
 	}
 	return n
 }

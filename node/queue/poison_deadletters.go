@@ -23,6 +23,10 @@ const (
 	deadRetry = time.Second
 )
 
+// unknownEnd is the error of a message that is found to have no attempt left. No store records how
+// a delivery has ended.
+const unknownEnd = "a node stopped or crashed during its last attempt, or max-attempts was lowered"
+
 // deadLetters publishes the dead letters of a channel. Channel.mu guards it.
 type deadLetters struct {
 	// Subscription is a stand-in consumer that has the letters in flight, without a timeout.
@@ -46,7 +50,7 @@ func (d *deadLetters) add(m *message.Message, last *Failure) {
 		return
 	}
 	f, _ := q.inFlight.get(id)
-	q.inFlight.explain(f, *cmp.Or(last, &Failure{Outcome: Returned, ID: m.ID}))
+	q.inFlight.explain(f, *cmp.Or(last, &Failure{Outcome: Returned, ID: m.ID, Error: unknownEnd}))
 	if !d.publishing {
 		d.publishing = true
 		go d.publish(nil)

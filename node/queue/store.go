@@ -63,6 +63,7 @@ const (
 	Rejected   = delivery.Rejected
 	Postponed  = delivery.Postponed
 	Reclaimed  = delivery.Reclaimed
+	CutOff     = delivery.CutOff
 )
 
 // Store is a Source whose messages belong to this node: the channel counts them and applies its

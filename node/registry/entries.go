@@ -263,6 +263,9 @@ type Node struct {
 
 	// Sidecar is set if the node comes and goes, and so gets no replica, home or vote.
 	Sidecar bool
+
+	// Stopping is set, together with Draining, from the beginning of a stop. The node is expected back.
+	Stopping bool
 }
 
 // Producer is an nsqd as lookups list it: a node's own, or a stock one that registered with a node.
@@ -297,7 +300,10 @@ func (n Node) encode() string {
 	}
 	b = append(b, bit(n.Draining), byte(n.NodeIDOrigin))
 	b = append(binary.AppendVarint(b, int64(n.NodeID)), bit(n.Relays))
-	if n.Sidecar {
+	if n.Sidecar || n.Stopping {
+		b = append(b, bit(n.Sidecar))
+	}
+	if n.Stopping {
 		b = append(b, 1)
 	}
 	return string(b)
@@ -310,7 +316,7 @@ func decodeNode(value string) Node {
 		Version: r.text(maxText), Zone: r.text(maxText), Region: r.text(maxText),
 		TCPPort: r.signed(), HTTPPort: r.signed(), LookupTCPPort: r.signed(), LookupHTTPPort: r.signed(),
 		Draining: r.octet() == 1, NodeIDOrigin: NodeIDOrigin(r.octet()), NodeID: r.signed(),
-		Relays: r.octet() == 1, Sidecar: r.octet() == 1,
+		Relays: r.octet() == 1, Sidecar: r.octet() == 1, Stopping: r.octet() == 1,
 	}
 }
 

@@ -106,7 +106,7 @@ func (x *index) set(d *document, s subject, e entry) {
 	case kindNode:
 		n := decodeNode(e.value)
 		gone := e.deleted || n.TCPPort == 0 // a node without a TCP port is no producer
-		p := &producer{Producer: n.Producer(), draining: n.Draining, relays: n.Relays, sidecar: n.Sidecar}
+		p := &producer{Producer: n.Producer(), draining: n.Draining, stopping: n.Stopping, relays: n.Relays, sidecar: n.Sidecar}
 		x.setProducer(x.source(d, nodeItself), p, gone)
 	case kindNsqd:
 		nsqd, silent := decodeNsqd(e.value)

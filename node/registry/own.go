@@ -34,10 +34,20 @@ func (r *Registry) SetNode(n Node) {
 func (r *Registry) SetDraining(on bool) {
 	r.mu.Lock()
 	defer r.commitAndUnlock()
-	if n := r.own.node; n.Draining != on {
+	if n := r.own.node; n.Draining != on && !n.Stopping {
 		n.Draining = on
 		r.put(key(kindNode), n.encode(), noExpiry)
 	}
+}
+
+// SetStopping publishes that this node has begun to stop, so that producers go elsewhere until its next
+// start. Call SetNode first.
+func (r *Registry) SetStopping() {
+	r.mu.Lock()
+	defer r.commitAndUnlock()
+	n := r.own.node
+	n.Draining, n.Stopping = true, true
+	r.put(key(kindNode), n.encode(), noExpiry)
 }
 
 // SetTopics publishes all topics of this node's nsqd after a start. A topic or channel keeps the creation stamp that it had

@@ -13,7 +13,9 @@ type producerKey struct{ owner, nsqd string }
 type producer struct {
 	Producer
 	producerKey
-	draining bool
+
+	// draining is set while publishers should go elsewhere, and stopping if a stop is the reason.
+	draining, stopping bool
 
 	// relays is set if the producer is a node that relays messages to the consumers of other nodes.
 	relays bool
@@ -36,6 +38,8 @@ type address struct {
 func (p *producer) address() address { return address{p.BroadcastAddress, p.TCPPort} }
 
 func (p *producer) isNode() bool { return p.nsqd == nodeItself }
+
+func (p *producer) leavesForGood() bool { return p.draining && !p.stopping }
 
 func (p *producer) canRelay() bool { return p.relays }
 

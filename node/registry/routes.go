@@ -64,7 +64,7 @@ func (r Routes) PublishersJSON() []byte {
 // It is empty if the answers are those of the View.
 func (r Routes) Basis() (basis []byte) {
 	if r.isExternal() {
-		basis = strconv.AppendBool(r.external(true).json, r.self().draining)
+		basis = strconv.AppendBool(r.external(true).json, r.self().leavesForGood())
 	}
 	for _, p := range r.View.producers.standIns() {
 		basis = append(basis, p.json...)
@@ -99,10 +99,10 @@ func (r Routes) external(withHTTPPort bool) *producer {
 }
 
 // hides reports whether an answer for an outside client omits p, because this node serves the client
-// in p's place. served says for which producers it can. A draining node is about to stop serving, so
-// it hides none.
+// in p's place. served says for which producers it can. A node that is drained will not return,
+// so it hides none.
 func (r Routes) hides(p *producer, served func(*producer) bool) bool {
-	return p != r.self() && !r.self().draining && served(p)
+	return p != r.self() && !r.self().leavesForGood() && served(p)
 }
 
 // throughExternal returns the producers to list for an outside client: external, which is this node

@@ -12,6 +12,7 @@ func TestRoutesLeadToEveryMessage(t *testing.T) {
 	kinds := map[string]Node{
 		"a": {Relays: true}, "b": {Relays: true}, "draining": {Relays: true, Draining: true}, "norelay": {},
 		"side": {Relays: true, Sidecar: true}, "side2": {Relays: true, Sidecar: true}, "side-norelay": {Sidecar: true},
+		"stopping": {Relays: true, Draining: true, Stopping: true},
 	}
 	for name, c := range map[string]struct {
 		nodes                              string // the first is asked, and those with a star have the topic
@@ -43,6 +44,8 @@ func TestRoutesLeadToEveryMessage(t *testing.T) {
 		"outside, no relay here":     {outside: true, nodes: "norelay a*", want: "a"},
 		"outside, forbidden":         {outside: true, nodes: "a* b*", forbidden: true, want: "a b"},
 		"outside, draining here":     {outside: true, nodes: "draining* a*", want: "out a"},
+		"outside, stopping here":     {outside: true, nodes: "stopping* a*", want: "out:0"},
+		"publisher, stopping here":   {outside: true, publish: true, nodes: "stopping* a*", want: "out"},
 		"outside, tombstoned here":   {outside: true, nodes: "a* b*", tombstoned: "a", want: "b"},
 		"outside, all tombstoned":    {outside: true, nodes: "a b*", tombstoned: "b", want: ""},
 		"publisher outside":          {outside: true, publish: true, nodes: "a b* norelay", want: "out"},

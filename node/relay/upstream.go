@@ -417,6 +417,11 @@ func (u *upstream) answer(number uint64, answers []queue.Answer, urgent bool) {
 	}
 	u.mu.Lock()
 	defer u.mu.Unlock()
+	u.sendAnswers(number, answers, urgent)
+}
+
+// sendAnswers is answer with u.mu held, and also sends a frame without answers.
+func (u *upstream) sendAnswers(number uint64, answers []queue.Answer, urgent bool) {
 	u.answered++
 	f := answerFrame{u.answered, number, answers, u.failures}
 	u.answers, u.failures = append(u.answers, f), nil

@@ -111,15 +111,11 @@ func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (catchingUp 
 		clear(mg.since)
 	}
 	if to := mg.g.drainSuccessor(st, nodes); to != "" {
-		mg.transferLeadership(ctx, to, pauseTimeout)
+		mg.transferLeadership(ctx, to, mg.g.patience(nodes))
 		return false
 	}
 	if to := mg.successor(st, nodes); to != "" {
-		patience := pauseTimeout
-		if mg.g.r.isHome(mg.g.id) {
-			patience = homePause
-		}
-		mg.transferLeadership(ctx, to, patience)
+		mg.transferLeadership(ctx, to, mg.g.patience(nodes))
 		return false
 	}
 	s := mg.g.membership()
@@ -193,7 +189,7 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 			stuck := mg.isStuck(m, st, node)
 			lostReplica := mg.since.Lasts("without "+m.Server, node.Alive && node.lacksReplica(mg.g.id, m.Server)) > 2*gossipDelay
 			dead := mg.since.Lasts("dead "+m.Server, !node.Alive) > grace
-			draining := mg.since.Lasts("draining "+m.Server, node.Alive && node.Draining) > drainGrace
+			draining := mg.since.Lasts("draining "+m.Server, node.Alive && node.leavesForGood()) > drainGrace
 			silent := node.Alive && m.Silent > max(grace, gossipDelay)
 			state.Gone = mg.g.o.Forgotten(NodeOf(m.Server)) || unknown || damaged || stuck || lostReplica
 			state.Overdue = dead || silent || draining || node.Sidecar
@@ -289,6 +285,15 @@ func (g *group) drainSuccessor(st raftstore.MemberStatus, nodes map[string]Node)
 func (g *group) canYield() bool {
 	m := g.currentState().member
 	return m != nil && m.Leads() && g.drainSuccessor(m.Status(), g.r.nodes()) != ""
+}
+
+// patience returns how long a transfer of the leadership waits for consumers' answers. A home waits only
+// for a moment, unless this node leaves for good, after which the next leader cannot ask it for them.
+func (g *group) patience(nodes map[string]Node) time.Duration {
+	if g.r.isHome(g.id) && !nodes[g.o.Node].leavesForGood() {
+		return homePause
+	}
+	return pauseTimeout
 }
 
 // transferLeadership makes another member the leader. It first pauses deliveries, and gives consumers some time to

@@ -58,7 +58,7 @@ func hasZonesFor(replicas int, nodes map[string]Node) bool {
 	zones, usable := map[string]int{}, 0
 	maxPerZone := (replicas - 1) / 2 // the largest minority
 	for _, n := range nodes {
-		if !n.Draining && !n.Sidecar && !n.onlyNamed && zones[n.Zone] < maxPerZone {
+		if !n.leavesForGood() && !n.Sidecar && !n.onlyNamed && zones[n.Zone] < maxPerZone {
 			zones[n.Zone]++
 			usable++
 		}

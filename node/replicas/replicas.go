@@ -61,6 +61,7 @@ type Node struct {
 	Instance uint64 // changes with each start
 	Alive    bool
 	Draining bool   // or stopping
+	Stopping bool   // it is expected back, and keeps its replicas
 	Sidecar  bool   // its replicas are to move to other nodes
 	Note     string // the note that it announced
 
@@ -69,6 +70,9 @@ type Node struct {
 
 // stays reports whether a node is up, and will keep its replicas.
 func (n Node) stays() bool { return n.Alive && !n.Draining && !n.Sidecar }
+
+// leavesForGood reports whether a node is being drained, and not just stopped.
+func (n Node) leavesForGood() bool { return n.Draining && !n.Stopping }
 
 // Broker delivers the messages of journals that this node leads.
 type Broker interface {

@@ -206,6 +206,8 @@ func problemOf(id string, m raftstore.ReplicaStatus, node Node) string {
 		return "is on a disk that is nearly full"
 	case node.Sidecar:
 		return "is on a sidecar, and waits for a permanent node to take it"
+	case node.Stopping:
+		return "is on a node that is stopping"
 	case node.Draining:
 		return "is on a node that is leaving"
 	case !m.Voter || !m.InStep:

@@ -12,7 +12,9 @@ const (
 	KeepExpired     Fault = "keep-expired"     // only a delivery drops an expired message
 	DeleteUnasked   Fault = "delete-unasked"   // a channel that is idle on one node is deleted, whatever the others say
 	FilterFieldless Fault = "filter-fieldless" // a filter drops bodies that lack its field
+	SkipGrace       Fault = "skip-grace"       // a stopping node waits for no job
+	DisclaimAtStop  Fault = "disclaim-at-stop" // a stopping node tells the next leader that its consumers hold nothing
 )
 
 var ofQueues = []Fault{SkipChannel, MissChannel, KeepEphemeral, DropTimedOut, ChangeID, ReverseBatch, RequeueToFront, KeepExpired, DeleteUnasked,
-	FilterFieldless}
+	FilterFieldless, SkipGrace, DisclaimAtStop}

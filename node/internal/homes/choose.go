@@ -68,8 +68,8 @@ func (h *Homes) isDown(p location, members peers.Members) bool {
 	return len(h.nodesOf(p, members).Where(isUp)) <= p.home().Replicas/2
 }
 
-// pinned returns the location that a policy's home setting names, even if it is down. It returns none if that journal
-// no longer exists, or if that node drains or is a sidecar.
+// pinned returns the location that a policy's home setting names, even if it is down or stopping. It returns none if
+// that journal no longer exists, or if that node drains or is a sidecar.
 func (h *Homes) pinned(limits policy.Limits, members peers.Members) location {
 	if limits.Safety().Replicated() {
 		if p := (location{limits.Safety(), limits.Home.ID}); !p.isZero() && len(h.nodesOf(p, members)) > 0 {
@@ -79,7 +79,7 @@ func (h *Homes) pinned(limits policy.Limits, members peers.Members) location {
 	}
 	for _, m := range members {
 		named := m.ID == limits.Home.ID || limits.NamesNode(m.Name)
-		if named && !m.Sidecar && (!isUp(m) || h.stays(m)) {
+		if named && !m.Sidecar && (!isUp(m) || (m.Stopping && !m.Self) || h.stays(m)) {
 			return location{limits.Safety(), m.ID}
 		}
 	}

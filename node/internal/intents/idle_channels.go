@@ -2,6 +2,7 @@ package intents
 
 import (
 	"context"
+	"errors"
 	"maps"
 	"math"
 	"slices"
@@ -145,8 +146,11 @@ func (ic *IdleChannels) toAsk() peers.Members {
 }
 
 // answer returns how much longer this node wants to keep a channel: 0 if it lacks the channel, and forever if the
-// channel is in use.
+// channel is in use. A stopping node keeps all, as one that is down does, because it sends its consumers away.
 func (ic *IdleChannels) answer(_ context.Context, name api.QueueName) (keep time.Duration, _ error) {
+	if errors.Is(ic.intents.broker.Refusal(), queue.ErrExiting) {
+		return math.MaxInt64, nil
+	}
 	t, c := ic.intents.findChannel(name.Topic, name.Channel)
 	if c == nil {
 		return 0, nil

@@ -207,10 +207,7 @@ func TestRefusalEndsPollsButNotReceipts(t *testing.T) {
 		if _, err := n.receive(t.Context(), pollOf("", 1, 0)); err != queue.ErrExiting {
 			t.Errorf("a new poll ended with %v", err)
 		}
-		before := n.HasUnanswered()
-		if n.wantCause(Accepted, finish, held...); !before || n.HasUnanswered() {
-			t.Error("HasUnanswered does not follow the receipt")
-		}
+		n.wantCause(Accepted, finish, held...)
 	})
 }
 

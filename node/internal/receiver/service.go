@@ -170,15 +170,6 @@ func (s *Service) Stats() (all []Stats) {
 	return all
 }
 
-// HasUnanswered reports whether a worker holds a receipt that is still valid.
-func (s *Service) HasUnanswered() bool {
-	return slices.ContainsFunc(s.workers(), func(w *worker) bool {
-		w.mu.Lock()
-		defer w.mu.Unlock()
-		return len(w.jobs) > 0
-	})
-}
-
 // Disconnect ends the polls and receipts of the worker that has an address in Stats, and returns how many workers
 // those were. Their messages in flight are abandoned, as after a lost connection.
 func (s *Service) Disconnect(address string) (n int) {

@@ -61,17 +61,15 @@ func (s *Sender) sendByUplink(ctx context.Context, sh *shipment) Result {
 	return r
 }
 
-// Republish stores a sidecar's dead letters or moved messages in the replicated journal of another node. reason is the
-// error with which storing them here has failed.
+// Republish stores dead letters or moved messages in the replicated journal of another node. reason is the error with
+// which storing them here has failed.
 func (s *Sender) Republish(a queue.Again, reason error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), publishTimeout)
-	defer cancel()
 	s.o.Broker.Number(a.Messages)
 	b := Batch{Topic: a.Topic, Channel: a.Channel, Messages: a.Messages, Safety: s.safetyOf(a.Topic)}
-	if !s.usesUplink(b) { // the policy has just changed
+	if !b.Safety.Replicated() { // the policy has just changed
 		return reason
 	}
-	r := s.sendByUplink(ctx, &shipment{Batch: b, letters: a.Letters, kind: Moved, timeout: targetTimeout, repeatable: true})
+	r := s.forwardOnce(&shipment{Batch: b, letters: a.Letters, kind: Moved, timeout: targetTimeout, repeatable: true})
 	if r.Outcome != Stored {
 		return s.giveUp(a.Topic, reason, r)
 	}

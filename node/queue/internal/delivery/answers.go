@@ -20,10 +20,12 @@ type RecentAnswers struct {
 	// has failed. It is nil unless expire is scheduled.
 	logs map[Source]*answerLog
 
-	// olderFailures and newerFailures are two generations of failed last attempts. They are apart
-	// from the logs, so that a FIN does not pay for them.
-	olderFailures, newerFailures map[Delivery]Failure
+	// failures is apart from the logs, so that a FIN does not pay for it. It is nil while it is empty.
+	failures *lastFailures
 }
+
+// lastFailures holds two generations of failed last attempts.
+type lastFailures struct{ older, newer map[Delivery]Failure }
 
 // Source is a store, or a node that relays.
 type Source struct {
@@ -54,10 +56,12 @@ const failuresKept = 4096
 
 // RememberFailure keeps who failed a delivery whose answer it remembers.
 func (r *RecentAnswers) RememberFailure(d Delivery, f Failure) {
-	if r.newerFailures == nil || len(r.newerFailures) >= failuresKept {
-		r.olderFailures, r.newerFailures = r.newerFailures, map[Delivery]Failure{}
+	if r.failures == nil {
+		r.failures = &lastFailures{newer: map[Delivery]Failure{}}
+	} else if len(r.failures.newer) >= failuresKept {
+		r.failures.older, r.failures.newer = r.failures.newer, map[Delivery]Failure{}
 	}
-	r.newerFailures[d] = f
+	r.failures.newer[d] = f
 }
 
 // Claims returns how consumers have answered the asked deliveries, for a new leader that may have
@@ -73,7 +77,9 @@ func (r *RecentAnswers) Claims(asked map[Delivery]bool, now int64) (all []Claim)
 					postponed = append(postponed, a.claim(now))
 				default:
 					claim := a.claim(now)
-					claim.Failure = cmp.Or(r.newerFailures[claim.Delivery], r.olderFailures[claim.Delivery])
+					if f := r.failures; f != nil {
+						claim.Failure = cmp.Or(f.newer[claim.Delivery], f.older[claim.Delivery])
+					}
 					all = append(all, claim)
 				}
 			}
@@ -88,7 +94,7 @@ func (r *RecentAnswers) Claims(asked map[Delivery]bool, now int64) (all []Claim)
 // Forget drops all answers.
 func (r *RecentAnswers) Forget() {
 	clear(r.logs)
-	r.olderFailures, r.newerFailures = nil, nil
+	r.failures = nil
 }
 
 // expireLater schedules expire. r is a part of its channel, so the timer holds it weakly,
@@ -113,7 +119,7 @@ func (r *RecentAnswers) expire() {
 	if len(r.logs) > 0 {
 		r.expireLater()
 	} else {
-		r.logs, r.olderFailures, r.newerFailures = nil, nil, nil
+		r.logs, r.failures = nil, nil
 	}
 }
 

@@ -29,6 +29,10 @@ const (
 
 	// Reclaimed travels like a verdict. An operator has requeued the message at its consumer's node.
 	Reclaimed
+
+	// CutOff travels like a verdict too. The consumer's node stops, which ends the delivery unless an
+	// answer comes first.
+	CutOff
 )
 
 // IsVerdict reports whether o is Rejected or Postponed.
@@ -93,7 +97,8 @@ type Claim struct {
 	Delay time.Duration `json:"delay,omitempty"`
 	Ago   time.Duration `json:"ago,omitempty"`
 
-	// Verdict is Rejected or Postponed if the REQ said so, and otherwise zero.
+	// Verdict is Rejected or Postponed if the REQ said so, CutOff while a consumer has the message
+	// at a stopping node, and otherwise zero.
 	Verdict Outcome `json:"verdict,omitempty"`
 
 	// Failure names the worker of a last attempt, for its dead letter.

@@ -1,0 +1,126 @@
+package server
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// A stop has these steps:
+//
+//  1. End the deliveries, and save the messages in memory. This comes first, because whoever sent
+//     the signal may kill the process at any moment.
+//  2. Tell the mesh, so that publishers' lookups drop this node.
+//  3. Hand over the leadership of the catalog and the replicated journals, and then refuse publishes.
+//     Consumers keep their jobs, about which the new leaders ask this node (queue.Channel.Claims).
+//  4. Wait for the running jobs, whatever their durability and their workers' protocol.
+//  5. Let the last answers reach the nodes that store those jobs.
+//  6. Stop the node's parts in the reverse order of their start, which leaves the mesh.
+//
+// Until step 6 the node is a full member: its replicas vote, its relay carries answers both ways,
+// and consumers' lookups list it, because some clients close their connections to unlisted nodes.
+// Steps 3 and 4 share the deadline of --stop-grace. Hurry ends the waits of steps 3 to 5.
+
+const (
+	// jobPoll is the time between two looks at the running jobs, each of which visits all channels.
+	jobPoll = 50 * time.Millisecond
+
+	// longStop is the time after which a waiting node sends its idle consumers elsewhere, and says
+	// for whom it waits. A stop with the default grace ends before that.
+	longStop = 5 * time.Second
+
+	// waitReportPeriod is the time between two log lines about the running jobs.
+	waitReportPeriod = 15 * time.Second
+
+	// lastAnswersTimeout limits step 5, in which a journal may have no leader. A shorter one repeats
+	// finished jobs on a busy machine, and a longer one holds up the stop of a whole mesh.
+	lastAnswersTimeout = 2 * time.Second
+)
+
+// stop stops the node, or those parts of it that have started.
+func (s *Server) stop() error {
+	s.ready.stopping.Store(true)
+	if s.users != nil {
+		s.users.Release(false) // logins that wait for the first sync fail
+	}
+	if s.node != nil {
+		s.node.Workers.Refuse(queue.ErrExiting)
+	}
+	if s.broker != nil {
+		if err := s.broker.Save(); err != nil {
+			s.log.Error("failed to save messages, trying again at the end of the stop", "err", err)
+		} else {
+			s.log.Info("messages saved")
+		}
+	}
+	if s.ready.started.Load() {
+		s.finishWork()
+	}
+	return s.life.stop()
+}
+
+// finishWork takes steps 2 to 5 of a stop.
+func (s *Server) finishWork() {
+	began := time.Now()
+	grace, cancel := context.WithTimeout(s.graceCtx, s.opts.StopGrace)
+	defer cancel()
+
+	s.registry.SetStopping()
+	s.broker.Suspend(true) // also for the channels that are created from now on
+
+	s.yieldCatalog()
+	s.node.Replication.Yield(grace)
+	s.broker.Refuse(queue.ErrExiting)
+
+	s.awaitJobs(grace, began)
+
+	last, cancel := context.WithTimeout(s.graceCtx, min(lastAnswersTimeout, s.opts.StopGrace))
+	defer cancel()
+	s.node.SendLastAnswers(last)
+}
+
+// awaitJobs returns when no job runs, or ctx is done. began is when the grace began.
+func (s *Server) awaitJobs(ctx context.Context, began time.Time) {
+	var reported time.Time
+	for jobs := s.broker.RunningJobs(); len(jobs) > 0; jobs = s.broker.RunningJobs() {
+		if ctx.Err() != nil {
+			s.log.Warn("stopping although jobs still run: a longer --stop-grace lets them finish", describeJobs(jobs)...)
+			return
+		}
+		if waited := time.Since(began); waited >= longStop {
+			if slices.ContainsFunc(s.meshMembers(), servesConsumers) {
+				s.tcp.DismissIdleConsumers()
+			}
+			if time.Since(reported) >= waitReportPeriod {
+				reported = time.Now()
+				s.log.Info("waiting for running jobs", append(describeJobs(jobs), "left", (s.opts.StopGrace-waited).Round(time.Second))...)
+			}
+		}
+		sleep.For(ctx, jobPoll)
+	}
+}
+
+// servesConsumers reports whether a member could take the consumers of a node that stops.
+func servesConsumers(m api.Member) bool {
+	return m.Present() && !m.Draining && !m.Sidecar && m.TCPPort != 0
+}
+
+// describeJobs returns the log attributes for running jobs, which are given as counts by worker.
+func describeJobs(byWorker map[string]int) []any {
+	const maxNamed = 10
+	total := 0
+	for _, n := range byWorker {
+		total += n
+	}
+	workers := slices.Sorted(maps.Keys(byWorker))
+	if len(workers) > maxNamed {
+		workers = append(workers[:maxNamed], "and others")
+	}
+	return []any{"jobs", total, "workers", strings.Join(workers, "; ")}
+}
