@@ -9,6 +9,7 @@ x-node: &node
   build: {context: .., dockerfile: deploy/Dockerfile}
   # This also starts the nodes after a reboot. A node that exits would join again, so drain one with --stay, and then stop it.
   restart: unless-stopped
+  # If you raise --stop-grace for long jobs, raise this by as much.
   stop_grace_period: 60s
   read_only: true
   cap_drop: [ALL]

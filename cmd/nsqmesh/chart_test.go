@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/base64"
+	"fmt"
 	"io"
 	"os/exec"
 	"path/filepath"
@@ -98,6 +99,20 @@ func TestChartRestartsNodesOnlyForWhatTheyDoNotReload(t *testing.T) {
 	}
 	if withoutReloads == plain || withoutReloads == pods(off+","+retains) {
 		t.Error("the nodes would not get an option, or a policy that they do not reload")
+	}
+}
+
+func TestChartAddsTheStopGraceToThePodsTime(t *testing.T) {
+	const timing, others = "timing: {stopDelaySeconds: 10, drainSeconds: 30, stopSeconds: 50}", 100
+	for config, seconds := range map[string]int{
+		"": 5, "stop_grace: 0": 0, "stop_grace: 1h30m": 5400, "stop_grace: 1.5 Minutes": 90,
+		"stop_grace: PT10M": 600, "stop-grace: 1500ms": 2, "stop_grace: 3600000": 3600,
+	} {
+		values := tempFile(t, timing+"\nconfig: {"+config+"}")
+		out, errOut, _ := helm(t, "template", chartFolder, "--values="+values, "--show-only=templates/statefulset.yaml")
+		if !strings.Contains(out, fmt.Sprintf("terminationGracePeriodSeconds: %d\n", others+seconds)) {
+			t.Errorf("%q does not add %d seconds: %s%s", config, seconds, out, errOut)
+		}
 	}
 }
 

@@ -54,7 +54,7 @@ func serve(parse func(args, environ []string, stderr io.Writer) (*Options, error
 	settings.ProcessMetrics = func(w io.Writer) error {
 		return errors.Join(process.WriteMetrics(w), metrics.WriteLog(w, stderr.Dropped()))
 	}
-	settings.OnState = notifySystemd(std.Environ, settings.Log)
+	settings.OnState = notifySystemdOfNode(std.Environ, settings.StopGrace, settings.Log)
 	node := server.New(settings)
 	ctx, stop := context.WithCancel(context.Background())
 	ended := make(chan struct{})

@@ -37,7 +37,7 @@ func TestSystemd(t *testing.T) {
 		t.Fatal(err)
 	}
 	o := opts.forServer(io.Discard)
-	o.OnState = notifySystemd([]string{"NOTIFY_SOCKET=" + socket}, o.Log)
+	o.OnState = notifySystemdOfNode([]string{"NOTIFY_SOCKET=" + socket}, 10*time.Minute, o.Log)
 	node, ended := server.New(o), make(chan error)
 	ctx, stop := context.WithCancel(t.Context())
 	go func() { ended <- node.Run(ctx) }()
@@ -47,6 +47,7 @@ func TestSystemd(t *testing.T) {
 	hears("READY=1")
 	stop()
 	hears("STOPPING=1")
+	hears("EXTEND_TIMEOUT_USEC=720000000")
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}

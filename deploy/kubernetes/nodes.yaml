@@ -16,6 +16,7 @@ spec:
       annotations: {prometheus.io/scrape: "true", prometheus.io/port: "4151", prometheus.io/path: /metrics}
     spec:
       # Five minutes for the drain of a node that is scaled away, and three for a stop, which writes all queues to the disk.
+      # If you raise --stop-grace for long jobs, raise this by as much.
       terminationGracePeriodSeconds: 500
       serviceAccountName: nsqmesh
       securityContext:

@@ -18,6 +18,7 @@ policies: {}
 # More options, by the config keys of docs/reference/options.md. A change restarts the nodes, one at a time.
 config: {}
 #  max_msg_size: 4194304
+#  stop_grace: 10m # how long a stopping node waits for running jobs; its pod gets that much longer to end
 
 login:
   # The web UI asks for a password, and commands that handle messages for a token. The chart adds the admin's token "kubectl" for those.
@@ -69,7 +70,7 @@ timing:
   stopDelaySeconds: 5
   # The longest drain of a node that is scaled away.
   drainSeconds: 600
-  # The longest stop, which writes all queues to the disk.
+  # The longest stop, which writes all queues to the disk. The chart adds config.stop_grace.
   stopSeconds: 180
 
 service:

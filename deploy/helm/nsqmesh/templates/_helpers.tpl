@@ -79,6 +79,26 @@ admin: 4171
 {{- end }}
 {{- end }}
 
+{{/* config.stop_grace in whole seconds. A node reads 90s, 1h30m, 10 min and PT10M, and a bare number as milliseconds. */}}
+{{- define "nsqmesh.stopGraceSeconds" -}}
+{{- $grace := "5s" }}
+{{- range $key, $value := .Values.config }}
+{{- if eq ($key | lower | replace "-" "_") "stop_grace" }}
+{{- $grace = regexReplaceAll "[ ,_]" (toJson $value | lower) "" }}
+{{- end }}
+{{- end }}
+{{- $units := dict "^(ms|milli|$)" 0.001 "^s" 1 "^m(in|$)" 60 "^h" 3600 "^d" 86400 "^w" 604800 }}
+{{- $seconds := 0 }}
+{{- range $part := regexFindAll "[0-9.]+\\pL*" $grace -1 }}
+{{- range $names, $unit := $units }}
+{{- if regexMatch $names (regexFind "\\pL+" $part | trimSuffix "and") }}
+{{- $seconds = addf $seconds (mulf (regexFind "[0-9.]+" $part) $unit) }}
+{{- end }}
+{{- end }}
+{{- end }}
+{{- ceil $seconds | int64 }}
+{{- end }}
+
 {{/* The part of the config file whose change restarts the nodes. They reload policies, unless that is turned off. */}}
 {{- define "nsqmesh.readAtStart" -}}
 {{ include "nsqmesh.options" . }}

@@ -24,7 +24,7 @@ spec:
     spec:
       serviceAccountName: {{ $name }}
       # An upper limit: a restart takes only as long as the node needs to stop.
-      terminationGracePeriodSeconds: {{ add $timing.stopDelaySeconds $drainWait $timing.stopSeconds }}
+      terminationGracePeriodSeconds: {{ add $timing.stopDelaySeconds $drainWait (include "nsqmesh.stopGraceSeconds" .) $timing.stopSeconds }}
       securityContext: {{ include "nsqmesh.podSecurityContext" $ }}
       {{- if .Values.placement.oneNodePerMachine }}
       affinity:
