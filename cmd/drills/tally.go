@@ -17,6 +17,7 @@ type tally struct {
 	seen                  map[int64]bool
 	newest                map[int64]int64 // id, by key
 	duplicates, reordered int
+	repeats               int // deliveries after the first attempt, which a publish that was stored twice does not cause
 	last                  time.Time
 	pause                 time.Duration // the longest between two deliveries
 }
@@ -37,6 +38,9 @@ func (t *tally) HandleMessage(m *nsq.Message) error {
 		t.pause = max(t.pause, time.Since(t.last))
 	}
 	t.last = time.Now()
+	if m.Attempts > 1 {
+		t.repeats++
+	}
 	switch {
 	case t.seen[id]:
 		t.duplicates++

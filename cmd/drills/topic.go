@@ -14,6 +14,10 @@ const (
 	keys       = 5
 	keyedTopic = "keyed" // deploy/drills gives it a policy that keeps the order of each key
 
+	// Each job of longTopic takes jobTime, which deploy/drills covers with the nodes' stop grace.
+	longTopic = "long"
+	jobTime   = 15 * time.Second
+
 	publishInterval       = 100 * time.Millisecond
 	messagesPerConnection = 10 // new connections give every pod a share, also one that has just started
 )
@@ -34,10 +38,19 @@ func (t *topic) channels() []*tally { return []*tally{t.service, t.lookup, t.bac
 
 // subscribe connects a consumer as soon as the Service leads to a pod, and returns a function that stops it.
 func (t *topic) subscribe(channel *tally, byLookup bool) (stop func()) {
-	consumer, err := nsq.NewConsumer(t.name, channel.name, advisedConfig())
+	config, handler, handlers := advisedConfig(), nsq.Handler(channel), 1
+	if t.name == longTopic && channel != t.backlog {
+		handlers = 4 * int(jobTime/publishInterval) // so that no job waits for a handler
+		config.MaxInFlight = handlers
+		handler = nsq.HandlerFunc(func(m *nsq.Message) error {
+			defer time.Sleep(jobTime)
+			return channel.HandleMessage(m)
+		})
+	}
+	consumer, err := nsq.NewConsumer(t.name, channel.name, config)
 	must(err)
 	consumer.SetLoggerLevel(nsq.LogLevelError)
-	consumer.AddHandler(channel)
+	consumer.AddConcurrentHandlers(handler, handlers)
 	await(func() bool {
 		if byLookup {
 			err = consumer.ConnectToNSQLookupd(*service + ":4161")
@@ -108,5 +121,8 @@ func (t *topic) report() bool {
 	}
 	fmt.Printf("%-10s %4d acknowledged, %d missing, %d twice, %d out of key order; pause %.1f s by Service, %.1f s by lookup\n",
 		t.name, t.next-t.first, missing, duplicates, reordered, t.service.pause.Seconds(), t.lookup.pause.Seconds())
+	if t.name == longTopic { // its consumer at the Service gets nothing while its pod waits for it
+		return missing == 0 && t.service.repeats+t.lookup.repeats == 0
+	}
 	return missing == 0 && reordered == 0 && max(t.service.pause, t.lookup.pause) < *maxPause
 }

@@ -37,3 +37,13 @@ func TestLossDisorderAndPausesFailADrill(t *testing.T) {
 		})
 	}
 }
+
+func TestRepeatedLongJobFailsADrill(t *testing.T) {
+	for attempts, passes := range map[uint16]bool{1: true, 2: false} {
+		topic := newTopic(longTopic)
+		topic.lookup.HandleMessage(&nsq.Message{Attempts: attempts, Body: fmt.Appendf(nil, bodyFormat, 0, topic.first)})
+		if topic.report() != passes {
+			t.Errorf("attempt %d: got the opposite", attempts)
+		}
+	}
+}
