@@ -270,6 +270,23 @@ func TestWorkersMayAskAgainWhileTheAuthorizationServerFails(t *testing.T) {
 	mustPost(t, "known", finish, "")
 }
 
+func TestAuthorizationServerMayRefuseWithStatus200(t *testing.T) {
+	t.Parallel()
+	authServer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		fmt.Fprint(w, strings.TrimPrefix(req.FormValue("secret"), "answer="))
+	}))
+	defer authServer.Close()
+	at := startNode(t, func(o *Options) { o.AuthHTTPAddresses = []string{authServer.URL} }).Addresses().HTTP
+	for status, answers := range map[int][]string{
+		http.StatusUnauthorized:       {`{"authorizations":[]}`, `{"message":"unknown secret"}`, `{"ttl":-5}`, `[]`, `null`, `false`, ``},
+		http.StatusServiceUnavailable: {`<h1>Back soon</h1>`, `{"ttl":6`, `{"ttl":60,"authorizations":7}`},
+	} {
+		for _, answer := range answers {
+			wantAnswer(t, "answer="+answer, "POST", at+pollJobs, status)
+		}
+	}
+}
+
 func TestWorkersNeedTLSWhereverConsumersDo(t *testing.T) {
 	t.Parallel()
 	cert, key := certtest.New(t).Issue("node")

@@ -230,11 +230,13 @@ type authEntry struct {
 // ParseAuthorization reads the answer of an authorization server that arrived now. One bad entry makes the whole answer invalid.
 func ParseAuthorization(body []byte, now time.Time) (*Principal, error) {
 	var answer authAnswer
-	if err := json.Unmarshal(body, &answer); err != nil {
-		return nil, fmt.Errorf("decode authorization: %w", err)
+	err := json.Unmarshal(body, &answer)
+	// Some servers refuse with status 200 and no ttl. An answer that is not JSON, such as a proxy's page, is an outage.
+	if answer.TTL <= 0 && (json.Valid(body) || len(bytes.TrimSpace(body)) == 0) {
+		return nil, fmt.Errorf("authorization has ttl %d: %w", answer.TTL, errQueryRefused)
 	}
-	if answer.TTL <= 0 {
-		return nil, fmt.Errorf("authorization has ttl %d", answer.TTL)
+	if err != nil {
+		return nil, fmt.Errorf("decode authorization: %w", err)
 	}
 	a := &Principal{
 		Name:    answer.Identity,
