@@ -106,11 +106,11 @@ func (s *MeshState) missingFields(setting string) map[string]string {
 }
 
 // lacksJobIDs returns an alert for each topic with replace whose publishers send no ids. A topic that
-// stores some ids has the right field, and merely mixes jobs with and without one.
+// stores some ids may mix jobs with and without one on purpose, so it gets only a note.
 func lacksJobIDs(s *MeshState) (list []Alert) {
 	fields := s.missingFields(policy.ReplaceSetting)
 	for _, topic := range slices.Sorted(maps.Keys(fields)) {
-		if t := s.topic(topic); t != nil && t.JobIDs > 0 {
+		if s.storesJobIDs(topic) {
 			continue
 		}
 		text := fmt.Sprintf("no recent body has an id for replace=%s, so those jobs cannot be rescheduled or cancelled", fields[topic])
@@ -119,10 +119,30 @@ func lacksJobIDs(s *MeshState) (list []Alert) {
 	return list
 }
 
+func (s *MeshState) storesJobIDs(topic string) bool {
+	t := s.topic(topic)
+	return t != nil && t.JobIDs > 0
+}
+
+// jobIDNotes returns a note for each field of replace that only the older jobs of some topics have.
+func (s *MeshState) jobIDNotes() (notes []string) {
+	byField := map[string][]string{}
+	for topic, field := range s.missingFields(policy.ReplaceSetting) {
+		if s.storesJobIDs(topic) {
+			byField[field] = withNames(byField[field], topic)
+		}
+	}
+	for _, field := range slices.Sorted(maps.Keys(byField)) {
+		notes = append(notes, fmt.Sprintf("no recent body in %s has an id for replace=%s, so those jobs replace no others, "+
+			"and cannot be rescheduled or cancelled", theTopics(byField[field]), field))
+	}
+	return notes
+}
+
 // fieldNotes returns notes on fields that may not work as meant. A wide pattern for key or dedupe often covers topics
 // that do not need it, so these are no alerts.
 func (s *MeshState) fieldNotes() []string {
-	notes := describeClashes(s.fileGroups(), false)
+	notes := append(describeClashes(s.fileGroups(), false), s.jobIDNotes()...)
 	for _, c := range []struct{ setting, effect string }{
 		{policy.Key, "those messages share one key"},
 		{policy.Dedupe, "repeated publishes are stored"},

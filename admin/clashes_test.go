@@ -73,12 +73,13 @@ func TestMissingFieldIsAWarningOnlyForReplace(t *testing.T) {
 	}
 }
 
-func TestJobsWithoutIDsAreNoWarningWhileTheTopicStoresIDs(t *testing.T) {
+func TestJobsWithoutIDsAreOnlyANoteWhileTheTopicStoresIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFakeFleet(2, encodeTopics(api.Topic{Name: "jobs", MissingFields: map[string]string{"replace": "/id"}}))
 		f.nodes[1].stats = encodeTopics(api.Topic{Name: "jobs", JobIDs: 5}) // the home
-		if got := laterState(t, f.admin()).Alerts(); len(got) > 0 {
-			t.Errorf("got the alerts %v", got)
+		o := laterState(t, f.admin()).Overview()
+		if len(o.Alerts) > 0 || len(o.Notes) != 1 || !strings.Contains(o.Notes[0], "jobs has an id for replace=/id") {
+			t.Errorf("got the alerts %v and the notes %q", o.Alerts, o.Notes)
 		}
 	})
 }
