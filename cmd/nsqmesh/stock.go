@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"path/filepath"
 	"slices"
@@ -15,10 +16,21 @@ import (
 // obsoleteKeys maps the config keys that only earlier nsqds read to their successors.
 var obsoleteKeys = map[string]string{"verbose": "log_level", "worker_id": "id", "max_message_size": "max_msg_size"}
 
-// runAsDaemon runs a command line whose first word is the path of one of NSQ's daemons. ran is false for any other.
+// stockTools maps NSQ's tools to our commands for the same jobs. They are no aliases, because they behave differently.
+var stockTools = map[string]string{
+	"to_nsq": "pub", "nsq_tail": "tail", "nsq_stat": "stat", "nsq_to_file": "to-file", "nsq_to_http": "to-http", "nsq_to_nsq": "mirror",
+}
+
+const notIncluded = `nsqmesh: NSQ's %[1]s is not included (did you mean %[2]s?)
+Run %[1]s from NSQ's own image or package; it works with a mesh.
+Or use nsqmesh %[2]s, which differs a little: see nsqmesh help %[2]s.
+`
+
+// runAsDaemon runs a command line whose first word is the path of one of NSQ's daemons. For one of NSQ's tools it says
+// what to run instead. ran is false for any other word.
 func runAsDaemon(line []string, std cli.Stdio) (status int, ran bool) {
 	var d daemon
-	switch strings.TrimSuffix(filepath.Base(line[0]), ".exe") {
+	switch name := strings.TrimSuffix(filepath.Base(line[0]), ".exe"); name {
 	case "nsqd":
 		return serve(parseNsqd, line[1:], std), true
 	case "nsqlookupd":
@@ -26,6 +38,10 @@ func runAsDaemon(line []string, std cli.Stdio) (status int, ran bool) {
 	case "nsqadmin":
 		d = nsqadmin()
 	default:
+		if ours, isTool := stockTools[name]; isTool {
+			fmt.Fprintf(std.Err, notIncluded, name, ours)
+			return 2, true
+		}
 		return 0, false
 	}
 	return cli.UntilSignal(func(ctx context.Context) int { return d.serve(ctx, line[1:], std) }), true
