@@ -229,9 +229,11 @@ func (m *Mesh) Run(ctx context.Context) error {
 	}
 	m.arrival.ranAlone = m.cfg.Imposes() != nil
 	sockets.Go(m.transport.readPackets)
-	sockets.Go(func() { acceptAll(proxyheader.Watch(m.transport.listener, m.log), m.transport.acceptStream) })
+	sockets.Go(func() {
+		acceptAll(proxyheader.WatchPort(m.transport.listener, m.log, proxyheader.Gossip), m.transport.acceptStream)
+	})
 	if m.linkListener != nil {
-		sockets.Go(func() { acceptAll(proxyheader.Watch(m.linkListener, m.log), m.acceptLink) })
+		sockets.Go(func() { acceptAll(proxyheader.WatchPort(m.linkListener, m.log, proxyheader.Links), m.acceptLink) })
 	}
 	for {
 		err := m.runMembership(ctx)

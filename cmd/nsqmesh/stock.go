@@ -40,7 +40,7 @@ func runAsDaemon(line []string, std cli.Stdio) (status int, ran bool) {
 	default:
 		if ours, isTool := stockTools[name]; isTool {
 			fmt.Fprintf(std.Err, notIncluded, name, ours)
-			return 2, true
+			return cli.ExitUsage, true
 		}
 		return 0, false
 	}

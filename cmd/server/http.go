@@ -25,7 +25,7 @@ func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config
 	api, config = s.securePort(l, s.withAnonymousLimit(l, api), config)
 	server := httpapi.NewServer(api, s.log)
 	s.listeners.connections.limitHTTP(server)
-	l = proxyheader.Watch(l, s.log)
+	l = proxyheader.WatchPort(l, s.log, s.listeners.kindOfHTTP(l, config))
 	serve := func() error { return server.Serve(l) }
 	if config != nil {
 		server.TLSConfig = config.Clone()
@@ -42,6 +42,19 @@ func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config
 	}
 	s.life.serve(name, func() error { return ignoreClosed(serve()) })
 	s.life.onStopErr(name, func() error { return shutdownHTTP(server) })
+}
+
+// kindOfHTTP says what one of the HTTP listeners serves. config is nil without TLS.
+func (l *listeners) kindOfHTTP(one net.Listener, config *tls.Config) proxyheader.Port {
+	switch {
+	case config != nil:
+		return proxyheader.HTTPS
+	case one == l.lookupHTTP:
+		return proxyheader.LookupHTTP
+	case one == l.admin:
+		return proxyheader.AdminHTTP
+	}
+	return proxyheader.NsqdHTTP
 }
 
 // ignoreClosed returns nil for the errors that a deliberate shutdown causes.

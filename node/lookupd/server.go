@@ -53,6 +53,8 @@ func New(o Options, r *registry.Registry) *Server {
 // fatal is an error that is sent to the client before its connection is closed. V1 knows no other kind.
 type fatal string
 
+const errBadProtocol fatal = "E_BAD_PROTOCOL"
+
 func (f fatal) Error() string { return string(f) }
 
 // session is the connection of one nsqd.
@@ -65,7 +67,6 @@ type session struct {
 	nsqd     *registry.RegisteredNsqd // nil before IDENTIFY
 
 	proxies *proxyheader.Detector
-	proxied bool // it began with a PROXY header, which proxies has logged
 }
 
 func newSession(o Options, r *registry.Registry, proxies *proxyheader.Detector, conn net.Conn) *session {
@@ -101,7 +102,7 @@ func (s *session) Serve() {
 	}
 	log := s.o.Log.With("remote", s.conn.RemoteAddr().String())
 	if f, ok := errors.AsType[fatal](err); ok {
-		if !s.proxied {
+		if f != errBadProtocol { // readMagic has logged that
 			log.Warn("nsqd sent an invalid command", "err", f)
 		}
 		_ = s.writeAnswer([]byte(f))
@@ -135,8 +136,10 @@ func (s *session) readMagic() error {
 	}
 	if string(got[:]) != magic {
 		rest, _ := s.r.Peek(s.r.Buffered())
-		s.proxied = s.proxies.Check(s.o.Log, s.conn, string(got[:])+string(rest))
-		return fatal("E_BAD_PROTOCOL")
+		if !s.proxies.CheckPort(s.o.Log, s.conn, proxyheader.LookupTCP, string(got[:])+string(rest)) {
+			s.o.Log.Warn("client sent a bad protocol magic", "remote", s.conn.RemoteAddr().String(), "first_bytes", string(got[:]))
+		}
+		return errBadProtocol
 	}
 	return s.conn.SetReadDeadline(time.Time{})
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"io"
 	"net"
 	"sync"
@@ -15,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/groupcommit"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -145,7 +147,7 @@ func (c *conn) endedByStop(err error) bool {
 func (c *conn) logEnd(err error) {
 	log := c.server.o.Log.With("client", c.raw.RemoteAddr())
 	f, refused := errors.AsType[*failure](err)
-	if refused && !f.isAccessDenial() && !errors.Is(f, errProxyHeader) { // those two are logged already, with a rate limit
+	if refused && !f.isAccessDenial() && !errors.Is(f, errOtherProtocol) { // those two are logged already, with a rate limit
 		log.Info("client refused", "err", f, "cause", f.err)
 	}
 	log.Debug("client disconnected", "err", err)
@@ -159,10 +161,10 @@ func (c *conn) commandLoop() error {
 		return err
 	}
 	if string(magic) != magicV2 {
-		if c.server.proxies.Check(c.server.o.Log, c.raw, string(magic)+string(c.in.unread)) {
-			return fail(badProtocol, "").because(errProxyHeader)
+		if c.server.proxies.CheckPort(c.server.o.Log, c.raw, proxyheader.NsqdTCP, string(magic)+string(c.in.unread)) {
+			return fail(badProtocol, "").because(errOtherProtocol)
 		}
-		return fail(badProtocol, "")
+		return fail(badProtocol, "").because(fmt.Errorf("bad protocol magic %+q", magic))
 	}
 	c.setHeartbeat()
 	for {

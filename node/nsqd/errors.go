@@ -77,9 +77,9 @@ func (f *failure) because(err error) *failure {
 }
 
 var (
-	errLineTooLong = errors.New("command line too long")
-	errProxyHeader = errors.New("PROXY protocol header")
-	errClosed      = errors.New("connection is closed")
+	errLineTooLong   = errors.New("command line too long")
+	errOtherProtocol = errors.New("a PROXY header, or the protocol of another port")
+	errClosed        = errors.New("connection is closed")
 )
 
 // readFailure returns the failure for an error while reading a part of a command. If the error comes from an earlier command, which was

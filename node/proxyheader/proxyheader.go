@@ -1,5 +1,6 @@
 // Package proxyheader recognizes the header of the PROXY protocol, which a load balancer can send before its client's
-// bytes. No port accepts it, so every connection fails, and the log must say why.
+// bytes. No port accepts it, so every connection fails, and the log must say why. It does the same for clients that were
+// given the wrong port (ports.go).
 //
 // This package is a part of the program and may change.
 package proxyheader
@@ -35,11 +36,17 @@ func (d *Detector) Check(log *slog.Logger, conn net.Conn, first string) bool {
 }
 
 // Watch returns a listener that checks its connections as they are read, for protocols that a library parses.
-func Watch(l net.Listener, log *slog.Logger) net.Listener { return &listener{Listener: l, log: log} }
+func Watch(l net.Listener, log *slog.Logger) net.Listener { return WatchPort(l, log, 0) }
+
+// WatchPort is like Watch, with Detector.CheckPort.
+func WatchPort(l net.Listener, log *slog.Logger, port Port) net.Listener {
+	return &listener{Listener: l, log: log, port: port}
+}
 
 type listener struct {
 	net.Listener
 	log      *slog.Logger
+	port     Port
 	detector Detector
 }
 
@@ -62,16 +69,17 @@ func (l *listener) Accept() (net.Conn, error) {
 type watched struct {
 	socket
 	listener *listener
-	first    string // up to length bytes
+	first    string // up to shown bytes
+	checked  bool   // no further byte can change the verdict
 	unread   []byte // read ahead of the caller
 }
 
 func (c *watched) Read(b []byte) (int, error) {
-	if len(c.first) < length && len(c.unread) == 0 {
-		if len(b) >= length {
+	if !c.checked && len(c.unread) == 0 {
+		if len(b) >= shown {
 			return c.readAndCheck(b)
 		}
-		ahead := make([]byte, length) // because a caller may give up after one wrong byte
+		ahead := make([]byte, shown) // because a caller may give up after one wrong byte
 		n, err := c.readAndCheck(ahead)
 		if n == 0 {
 			return 0, err
@@ -88,7 +96,8 @@ func (c *watched) Read(b []byte) (int, error) {
 
 func (c *watched) readAndCheck(b []byte) (int, error) {
 	n, err := c.socket.Read(b)
-	c.first += string(b[:min(n, length-len(c.first))])
-	c.listener.detector.Check(c.listener.log, c, c.first)
+	c.first += string(b[:min(n, shown-len(c.first))])
+	l := c.listener
+	c.checked = l.detector.CheckPort(l.log, c, l.port, c.first) || len(c.first) == shown
 	return n, err
 }

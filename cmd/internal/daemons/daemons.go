@@ -25,11 +25,11 @@ func listen(protocol, address string, log *slog.Logger) (net.Listener, error) {
 }
 
 // serveHTTP reports the daemon as serving, and blocks until ctx is done.
-func serveHTTP(ctx context.Context, o *server.Options, l net.Listener, h http.Handler) error {
+func serveHTTP(ctx context.Context, o *server.Options, l net.Listener, port proxyheader.Port, h http.Handler) error {
 	s := httpapi.NewServer(h, o.Log)
 	defer func() { _ = s.Close() }()
 	failed := make(chan error, 1)
-	go func() { failed <- s.Serve(proxyheader.Watch(l, o.Log)) }()
+	go func() { failed <- s.Serve(proxyheader.WatchPort(l, o.Log, port)) }()
 	o.OnState(server.Serving)
 	defer o.OnState(server.Stopping)
 	select {

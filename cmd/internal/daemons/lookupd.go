@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/node/lookupd"
+	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -50,7 +51,7 @@ func RunLookupd(ctx context.Context, o *server.Options) error {
 	defer fail(nil)
 	go func() { fail(known.Run(running)) }()
 	go func() { fail(registrations.Serve(tcp)) }()
-	if err := serveHTTP(running, o, web, api); err != nil || ctx.Err() != nil {
+	if err := serveHTTP(running, o, web, proxyheader.LookupHTTP, api); err != nil || ctx.Err() != nil {
 		return err
 	}
 	return context.Cause(running)

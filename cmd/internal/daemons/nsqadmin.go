@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 )
 
 // Nsqadmin holds the options of an nsqadmin that a node does not have.
@@ -46,7 +47,7 @@ func (n *Nsqadmin) Run(ctx context.Context, o *server.Options) error {
 	if err != nil {
 		return err
 	}
-	return serveHTTP(ctx, o, l, n.guard(a.Gate, a.Handler(pages.New(a).Handler())))
+	return serveHTTP(ctx, o, l, proxyheader.AdminHTTP, n.guard(a.Gate, a.Handler(pages.New(a).Handler())))
 }
 
 // guard gives admins only what NSQ's nsqadmin offers, because the nsqds behind it may be private. Others only view.

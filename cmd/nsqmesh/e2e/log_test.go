@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"regexp"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -123,5 +124,45 @@ func TestEveryPortIgnoresProbesAndNamesAProxyHeader(t *testing.T) {
 				t.Errorf("%d handshakes are logged, want one for each HTTPS port", n)
 			}
 		})
+	}
+}
+
+func TestAWrongPortIsNamed(t *testing.T) {
+	t.Parallel()
+	p := startNode(t, t.TempDir(), append(newSecuredMesh(t, certtest.New(t)).flags(), "--lookup-tcp-address=127.0.0.1:0")...)
+	a := p.addr
+	all := []string{a.TCP, a.HTTP, a.HTTPS, a.LookupTCP, a.LookupHTTP, a.LookupHTTPS, a.AdminHTTP, a.Gossip, a.Cluster}
+	secure := []string{a.HTTPS, a.LookupHTTPS, a.AdminHTTP}
+	clients := []struct {
+		sends, logged, hint string
+		unnamedAt           []string
+	}{
+		{"  V2AUTH\n\x00\x00\x00\x06hidden", `  V2AUTH\n`, "--tcp-address", []string{a.TCP}},
+		{"  V1PING\n", `  V1PING\n`, "--lookup-tcp-address", []string{a.LookupTCP}},
+		{"POST /pub?topic=t HTTP/1.0\r\n\r\n", "POST /pub", "--http-address", append(secure, a.HTTP)},
+		{"GET /lookup?topic=t HTTP/1.0\r\n\r\n", "GET /lookup", "--lookup-http-address", append(secure, a.LookupHTTP)},
+		{"\x16\x03\x01\x00\x00", `\x16\x03`, "https-address", append(secure, a.Cluster)},
+		{"\xf4\x01x\x06", `\xf4`, "--gossip-address", []string{a.Gossip}},
+		{"\x00\x00\x00\x05\x01NSQM", `\x01NSQM`, "--cluster-address", []string{a.Cluster}},
+	}
+	for _, address := range append(all, all...) {
+		for _, c := range clients {
+			sendAndHangUp(t, address, c.sends)
+		}
+	}
+	sendAndHangUp(t, a.TCP, "AMQP")
+	sendAndHangUp(t, a.LookupTCP, "AMQP")
+	p.stop()
+	log := p.Log.String()
+	for _, address := range all {
+		for _, c := range clients {
+			warning := regexp.MustCompile("wrong port.*" + c.hint + ".*" + regexp.QuoteMeta(c.logged) + ".* address=" + address + " ")
+			if n := len(warning.FindAllString(log, -1)); n > 1 || (n == 0) != slices.Contains(c.unnamedAt, address) {
+				t.Errorf("%d warnings name %s for %q at %s", n, c.hint, c.sends, address)
+			}
+		}
+	}
+	if strings.Count(log, "AMQP") != 2 || strings.Contains(log, "hidden") {
+		t.Error("the log must show the magic of an unknown protocol, and no secret")
 	}
 }
