@@ -11,6 +11,7 @@
 //	orphans    the names and intents of nodes that are forgotten
 //	catalog    the intents that a mesh with raft has agreed on
 //	store      the files that keep intents and creation stamps over a restart
+//	kept       the intents of other nodes that the store has too, for a node that has missed them
 //
 // Registry.mu guards all of them. A View never changes and is read without a lock. Nothing outside the package is called while the
 // lock is held, except for the Membership. Wall clocks of two nodes are never compared: an entry that expires is sent with its
@@ -150,6 +151,8 @@ type Registry struct {
 	// considers them.
 	ownDeletes []ownDelete
 
+	kept keptIntents
+
 	// away and lastAway say whether a node was away at Run's last check, and when one last was.
 	// Deletes are kept for appliedLife beyond that, so that the node can apply them.
 	away     bool
@@ -208,6 +211,7 @@ func New(o Options, members Membership) *Registry {
 	}
 	r.nodeID.warned, r.newPolicies = map[string]bool{}, map[string]bool{}
 	r.noteVersions, r.noteOwners = map[NoteKind]uint64{}, map[NoteKind]map[*document]struct{}{}
+	r.kept = keptIntents{byKey: map[string]keptIntent{}, unchecked: map[subject]struct{}{}}
 	r.own = newDocument(o.ID)
 	r.own.recentLimit = maxRecent
 	r.own.generation, r.own.alive, r.own.updatedAt = o.Generation, true, time.Now()
@@ -358,6 +362,10 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 		if !e.deleted && s.kind == kindDelete && !s.ephemeral() {
 			r.noteUnsavedDelete()
 		}
+		if !e.deleted && s.mayBeKept() {
+			r.yieldToAuthor(d, k, e)
+		}
+		r.recheckIntentsAfter(s)
 	}
 }
 

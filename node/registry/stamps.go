@@ -3,15 +3,18 @@ package registry
 // Replicated journals keep the counters of creation stamps, because they outlive the nodes whose documents have the stamps.
 
 // CreationCounter returns the logical time at which this node created a topic or channel, to compare with deletes. For
-// a queue that is not registered yet, it returns a time after all known deletes.
+// a queue that is not registered yet, it returns the time of its original if it is being copied, and
+// otherwise a time after all known deletes.
 func (r *Registry) CreationCounter(topic, channel string) uint64 {
-	stamp, registered := r.Created(topic, channel)
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if !registered {
-		stamp = r.nextStamp()
+	if v, registered := r.registered(registrationKey(topic, channel)); registered {
+		return v.stamp.Counter
 	}
-	return stamp.Counter
+	if o := r.copying[topic]; o != nil && !o.had[channel] && !o.stamps[channel].IsZero() {
+		return o.stamps[channel].Counter
+	}
+	return r.nextStamp().Counter
 }
 
 // DeletedSince reports whether a topic or channel was deleted after the logical time created.

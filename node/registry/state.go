@@ -222,7 +222,11 @@ func (s topicState) obsolete(d *document, channels dirty.Channels) (keys []strin
 // older entry for that queue, which would count again without it.
 func (x *index) needsDelete(k string, e entry) bool {
 	s, _ := parseKey(k)
-	deleted := decodeStamped(e.value, x.own.owner).stamp
+	return x.hidesEntries(s, decodeStamped(e.value, x.own.owner).stamp)
+}
+
+// hidesEntries reports whether some node or the catalog has an entry about a queue that is older than its delete.
+func (x *index) hidesEntries(s subject, deleted Stamp) bool {
 	hidden := func(kind byte, channel string, stamp Stamp) bool {
 		return kind != kindDelete && (s.channel == "" || channel == s.channel) && stamp.Less(deleted)
 	}

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // DocumentStatus describes this node's copy of one node's document.
@@ -109,7 +111,7 @@ func (r *Registry) HasDocument(owner string) bool {
 	return r.docs.all[owner] != nil
 }
 
-// Lacks returns those of a topic's channels that a node has not registered.
+// Lacks returns those of a topic's channels that a node has not registered since their last delete.
 func (r *Registry) Lacks(owner, topic string, channels []string) (missing []string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -117,12 +119,60 @@ func (r *Registry) Lacks(owner, topic string, channels []string) (missing []stri
 	if d == nil {
 		return channels
 	}
+	s := r.index.state(topic)
 	for _, channel := range channels {
-		if !d.has(key(kindChannel, topic, channel)) {
+		if s.lacks(d, channel) {
 			missing = append(missing, channel)
 		}
 	}
 	return missing
+}
+
+// BehindDeletes compares a node's registrations with the known deletes of a topic. stale is set if the node
+// still has the topic, or a channel, from before its delete. absent is set if it lacks the topic or one of
+// the given channels, and that name has been deleted before. Either way, it may not know that delete.
+func (r *Registry) BehindDeletes(owner, topic string, channels []string) (stale, absent bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s, d := r.index.state(topic), r.docs.all[owner]
+	if s.deletes.ofTopic.IsZero() && s.deleted.len() == 0 && s.committed.deleted.len() == 0 {
+		return false, false
+	}
+	if d == nil {
+		return false, true
+	}
+	isAbsent := func(channel string) bool {
+		return !s.deletes.latest(channel).IsZero() && !d.has(registrationKey(topic, channel))
+	}
+	stale = slices.ContainsFunc(s.names, func(n nameIndex) bool { return !names.Ephemeral(n.channel) && s.isStale(d, n.channel) })
+	return stale, isAbsent("") || slices.ContainsFunc(channels, isAbsent)
+}
+
+// lacks reports whether a document has not registered a channel since its last delete.
+func (s topicState) lacks(d *document, channel string) bool {
+	return !d.has(key(kindChannel, s.topic, channel)) || s.isStale(d, channel)
+}
+
+// isStale reports whether a document has a channel, or the topic for "", that a delete of that name covers.
+func (s topicState) isStale(d *document, channel string) bool {
+	i, deleted := s.intent(Delete, channel)
+	if !deleted || seeded.Sometimes(seeded.SendToDeleted, 1) {
+		return false
+	}
+	k := registrationKey(s.topic, channel)
+	return d.has(k) && i.Covers(decodeStamped(d.entries[k].value, d.owner).stamp)
+}
+
+// OnOtherLiveNode reports whether another node that is up has a channel, or the topic if channel is empty.
+func (r *Registry) OnOtherLiveNode(topic, channel string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for stmt := range r.index.state(topic).holders(channel) {
+		if stmt.from.nsqd == nodeItself && stmt.from.doc != r.own && stmt.from.doc.alive {
+			return true
+		}
+	}
+	return false
 }
 
 // documents returns the state of some documents, sorted by owner. r.mu is held.

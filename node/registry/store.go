@@ -200,6 +200,9 @@ func (r *Registry) restore(s savedState) {
 // entryToSave converts this node's entry with a key to its form on disk. An expiry is saved as the time that is left.
 // Whether one of the node's own queues is paused is left out, because nsqd.dat has that.
 func (r *Registry) entryToSave(k string) savedEntry {
+	if i, kept := r.kept.byKey[k]; kept {
+		return i.toSave(k, r.clock.now())
+	}
 	v, _ := r.registered(k)
 	s := savedEntry{Key: k, Stamp: v.stamp, Policy: v.text, Shared: v.shared, Paused: v.flag && !isRegistration(k[0])}
 	if expires := r.own.entries[k].expires; expires != 0 {
@@ -208,11 +211,14 @@ func (r *Registry) entryToSave(k string) savedEntry {
 	return s
 }
 
-// stateToSave returns the whole content of the state file: this node's persistent entries, and the
-// loaded registrations that it has not published yet. r.mu is held.
+// stateToSave returns the whole content of the state file: this node's persistent entries, the loaded
+// registrations that it has not published yet, and the intents that it keeps for others. r.mu is held.
 func (r *Registry) stateToSave() savedState {
 	s := savedState{Format: stateFormat, Owner: r.opts.ID, Counter: r.counter, Created: map[string]Stamp{}}
 	for k := range r.unpublished {
+		s.add(r.entryToSave(k))
+	}
+	for k := range r.kept.byKey {
 		s.add(r.entryToSave(k))
 	}
 	for k, e := range r.own.entries {
@@ -351,6 +357,7 @@ func (r *Registry) saveLocked(now instant) error {
 		r.mu.Unlock()
 		return nil
 	}
+	r.checkKeptIntents()
 	rewrite := st.log == nil || st.logged > max(st.size, minLogSize)
 	var all savedState
 	logged := loggedChange{Counter: r.counter}

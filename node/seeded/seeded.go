@@ -35,7 +35,7 @@ const (
 // Faults returns all faults.
 func Faults() []Fault {
 	return append([]Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained,
-		DeliverUnwritten, StoreLocally, ReplaceHome, RememberUnstored, BackupUnheld, ForgetDeliveries}, slices.Concat(ofQueues, ofJoins, ofStorage)...)
+		DeliverUnwritten, StoreLocally, ReplaceHome, RememberUnstored, BackupUnheld, ForgetDeliveries}, slices.Concat(ofQueues, ofJoins, ofDeletes, ofStorage)...)
 }
 
 // ClockVariable is the environment variable that names a file with an offset for the wall clock of a seeded binary: seconds, as an

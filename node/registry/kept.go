@@ -1,0 +1,141 @@
+package registry
+
+import (
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+)
+
+// A node that has missed a delete fills the deleted queue until it learns of it, and then loses those
+// messages. One that has missed the create of a channel leaves that channel out. It must therefore learn
+// of both from any node that it meets, also if they have all restarted and the author is away. So each node
+// keeps such intents of the others on its disk, for as long as some node may not have applied them.
+//
+// That costs no gossip. While the node runs, it passes on the author's document anyway. Only after a
+// restart is the copy an entry of its own document, and only until the author is back.
+
+// keptIntents holds the intents of other nodes that this node saves with its own entries.
+type keptIntents struct {
+	byKey map[string]keptIntent
+
+	// unchecked holds the intents for which the next save must decide again whether to keep them.
+	unchecked map[subject]struct{}
+
+	// inDoubt is set if some are kept only because a member's document was missing.
+	inDoubt bool
+}
+
+// keptIntent is a delete or create with its original stamp and expiry.
+type keptIntent struct {
+	stamped
+	expires instant // 0 in a create
+}
+
+// toSave returns the form on disk. There a delete never counts as recent, because the time of a crash is
+// unknown, and a start must not refuse consumers for a delete that is long past.
+func (i keptIntent) toSave(k string, now instant) savedEntry {
+	saved := savedEntry{Key: k, Stamp: i.stamp, Paused: i.flag}
+	if i.expires != 0 {
+		saved.Remaining = max(time.Millisecond, min(i.expires-now, intentLife-recentDelete)).Milliseconds()
+	}
+	return saved
+}
+
+// mayBeKept reports whether an entry is a delete, or the create of a channel, that outlives a restart.
+func (s subject) mayBeKept() bool {
+	return (s.kind == kindDelete || (s.kind == kindCreate && s.channel != "")) && !s.ephemeral()
+}
+
+// recheckIntentsAfter schedules the decision whether to keep the intents that a changed entry concerns. r.mu is held.
+func (r *Registry) recheckIntentsAfter(changed subject) {
+	if changed.kind == kindNode && r.kept.inDoubt {
+		r.kept.inDoubt = false
+		for k := range r.kept.byKey {
+			intent, _ := parseKey(k)
+			r.recheck(intent)
+		}
+	}
+	r.recheck(changed)
+	t := r.index.topics[changed.topic]
+	if t == nil || changed.ephemeral() {
+		return
+	}
+	recheckIfAny := func(kind byte, channel string) {
+		if len(t.statements(kind, channel)) > 0 {
+			r.recheck(subject{kind: kind, topic: t.topic, channel: channel})
+		}
+	}
+	recheckIfAny(kindDelete, "")
+	if changed.channel != "" {
+		recheckIfAny(kindDelete, changed.channel)
+		recheckIfAny(kindCreate, changed.channel)
+		return
+	}
+	for _, n := range t.names {
+		recheckIfAny(kindCreate, n.channel)
+	}
+}
+
+func (r *Registry) recheck(intent subject) {
+	if intent.mayBeKept() && r.opts.DataPath != "" && !seeded.Sometimes(seeded.ForgetDeletes, 1) {
+		r.kept.unchecked[intent] = struct{}{}
+		r.saveWithin(saveDelay)
+	}
+}
+
+// checkKeptIntents makes the scheduled decisions, and adds their changes to the save that is beginning. r.mu is held.
+func (r *Registry) checkKeptIntents() {
+	if len(r.kept.unchecked) == 0 {
+		return
+	}
+	inDoubt := len(r.remembered()) > 0 // without its document, a member may have any queue
+	r.kept.inDoubt = r.kept.inDoubt || inDoubt
+	for intent := range r.kept.unchecked {
+		k := key(intent.kind, intent.topic, intent.channel)
+		i, found := r.foreignIntent(intent, k)
+		old, wasKept := r.kept.byKey[k]
+		switch keep := found && (inDoubt || r.index.isPending(intent, i.stamp)); {
+		case keep && i != old:
+			r.kept.byKey[k] = i
+			r.store.changed[k] = struct{}{}
+		case !keep && wasKept:
+			delete(r.kept.byKey, k)
+			r.store.changed[k] = struct{}{}
+		}
+	}
+	r.kept.unchecked = map[subject]struct{}{}
+}
+
+// foreignIntent returns the intent with the key k that is in force, if only the documents of other nodes have it.
+func (r *Registry) foreignIntent(intent subject, k string) (i keptIntent, found bool) {
+	for _, d := range r.index.state(intent.topic).copiesOfIntent(intent.kind, intent.channel) {
+		if d == r.own {
+			return keptIntent{}, false
+		}
+		if e := d.entries[k]; !found || e.expires < i.expires {
+			i, found = keptIntent{decodeStamped(e.value, d.owner), e.expires}, true
+		}
+	}
+	return i, found
+}
+
+// isPending reports whether some node has yet to apply a delete, or the create of a channel.
+func (x *index) isPending(intent subject, stamp Stamp) bool {
+	if intent.kind == kindDelete {
+		return x.hidesEntries(intent, stamp)
+	}
+	s := x.state(intent.topic)
+	return slices.ContainsFunc(s.name("").of(kindTopic), func(holder statement) bool {
+		return s.isStale(holder.from.doc, "") || s.lacks(holder.from.doc, intent.channel)
+	})
+}
+
+// yieldToAuthor removes this node's copy of an intent from its document, if d shows that the author is
+// back with the original. Otherwise every restart would add a copy to the registry. r.mu is held.
+func (r *Registry) yieldToAuthor(d *document, k string, e entry) {
+	original := decodeStamped(e.value, d.owner).stamp
+	if own, has := r.ownValue(k); has && d != r.own && d.alive && original.Node == d.owner && own.stamp == original {
+		r.remove(k)
+	}
+}

@@ -1,0 +1,97 @@
+package registry
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// resetBehindAHolder has author delete the topic t and create its channel again, which the node
+// with the data directory dir learns and holder does not.
+func resetBehindAHolder(t *testing.T, dir string) (r, author, holder *Registry) {
+	r, author, holder = New(Options{ID: id(1), Generation: 1, DataPath: dir}, &fakeMembership{}), newTest(2), newTest(3)
+	runUntilCleanup(t, r)
+	holder.SetTopic("t", with("c"))
+	pull(t, author, holder)
+	deleteTopic(author, "t")
+	createChannel(author, "t", "c")
+	time.Sleep(time.Minute)
+	pull(t, r, author)
+	time.Sleep(2 * saveDelay)
+	return r, author, holder
+}
+
+func TestMissedIntentsOutliveARestartWithoutTheirAuthor(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		r, author, _ := resetBehindAHolder(t, dir)
+		restarted := reopened(t, dir)
+		for _, k := range []string{"d/t", "m/t/c"} {
+			got, _ := restarted.ownValue(k)
+			if want, _ := author.ownValue(k); got != want {
+				t.Errorf("%s is %v after the restart, want %v", k, got, want)
+			}
+			if r.own.has(k) {
+				t.Errorf("%s was gossiped twice before the restart", k)
+			}
+		}
+		if left := restarted.own.entries["d/t"].expires.Round(time.Minute); left != intentLife-time.Minute {
+			t.Errorf("a delete of a minute ago expires in %v", left)
+		}
+
+		restarted.Connect(&fakeMembership{})
+		pull(t, restarted, author)
+		if keys := restarted.own.liveKeys(); len(keys) > 0 {
+			t.Errorf("%q are still gossiped beside their originals", keys)
+		}
+		if err := restarted.closeStore(); err != nil {
+			t.Fatal(err)
+		}
+		if got := reopened(t, dir).IntentsOf("t"); len(got) != 2 {
+			t.Errorf("a second restart leaves %v", got)
+		}
+	})
+}
+
+func TestIntentsOfOthersLeaveTheDiskOnceAllHaveAppliedThem(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		r, author, holder := resetBehindAHolder(t, dir)
+		pull(t, holder, author)
+		holder.RemoveTopic("t")
+		holder.SetTopic("t", with("c"))
+		pull(t, r, holder)
+		time.Sleep(2 * saveDelay)
+		if got := reopened(t, dir).IntentsOf("t"); len(got) > 0 {
+			t.Errorf("the disk still has %v", got)
+		}
+	})
+}
+
+func TestKeptDeleteIsNotRecentAfterACrash(t *testing.T) {
+	dir := t.TempDir()
+	synctest.Test(t, func(t *testing.T) {
+		r, author, _ := resetBehindAHolder(t, dir)
+		deleteTopic(author, "t")
+		pull(t, r, author)
+		time.Sleep(time.Hour)
+		restarted := reopened(t, dir)
+		if _, deleted := restarted.Deleted("t", ""); !deleted || restarted.RecentlyDeleted("t") {
+			t.Errorf("deleted: %t; recently: %t", deleted, restarted.RecentlyDeleted("t"))
+		}
+	})
+}
+
+func TestJournalOfACopyGetsTheStampOfTheOriginal(t *testing.T) {
+	r, other := newTest(1), newTest(2)
+	other.SetTopic("t", with("c"))
+	pull(t, r, other)
+	end := r.Inherit("t")
+	created := r.CreationCounter("t", "c")
+	end()
+	deleteChannel(other, "t", "c")
+	pull(t, r, other)
+	if !r.DeletedSince("t", "c", created) {
+		t.Error("the copy survives the delete of its original")
+	}
+}
