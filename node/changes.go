@@ -2,10 +2,13 @@ package node
 
 import (
 	"context"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/intents"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
 
 // This file has the methods by which ports and the server reach the parts that create, delete, pause and empty queues.
@@ -90,4 +93,37 @@ func KeepChannelNames(ctx context.Context) context.Context { return intents.Keep
 // ReportDrops returns a context for one delete or empty, which then adds to report what it has dropped on all nodes.
 func ReportDrops(ctx context.Context, report *api.Dropped) context.Context {
 	return intents.ReportDrops(ctx, report)
+}
+
+// The sender and the mover are built before the intents, so they reach them through these three.
+
+func (n *Node) shareDeletes(ctx context.Context, node, topic string, channels []string) error {
+	return n.intents.ShareDeletes(ctx, node, topic, channels)
+}
+
+func (n *Node) mayLackDelete(node, topic string, channels []string) bool {
+	return n.intents.MayLackDelete(node, topic, channels)
+}
+
+func (n *Node) openForMove(topic string, channels ...string) (*queue.Topic, error) {
+	return n.intents.Channels.OpenForMove(topic, channels...)
+}
+
+// followers returns the ids of the nodes in whose replicas a new channel of a topic will appear: those
+// of the journals that this node owns, and of others that it leads and that have the topic.
+func (n *Node) followers(topic string) (ids []string) {
+	others := n.peers.Others()
+	for _, j := range n.Replication.Status() {
+		takesTopic := j.OwnerID == n.registry.ID() && j.Replicas == n.policies.For(topic).Replicas
+		deliversTopic := j.Role == replicas.RoleLeader && n.Replication.replicas.Holds(j.ID, topic)
+		if !takesTopic && !deliversTopic {
+			continue
+		}
+		for _, m := range others {
+			if slices.ContainsFunc(j.Members, func(c replicas.Copy) bool { return c.Node == m.Name }) {
+				ids = append(ids, m.ID)
+			}
+		}
+	}
+	return ids
 }

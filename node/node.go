@@ -93,7 +93,7 @@ type Options struct {
 	Copies func(topic string) []Copy
 
 	// OwnJournal returns the id of the journal that a node owns with that number of replicas, and
-	// creates it if necessary. It is nil on a node that keeps no replicas.
+	// creates it if necessary. It is nil outside a mesh.
 	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
 
 	// Users gets the users of the mesh, if ProtectedLinks says that a key or certificates protect the links. It is nil without a users file.
@@ -218,10 +218,12 @@ func New(o Options) *Node {
 	n.sender = transfer.New(transfer.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, PolicyOf: n.policies.For, MaxMsgSize: o.MaxMsgSize, Log: o.Log,
 		MayHaveCopy: n.o.mayHaveCopy, Sidecar: o.Sidecar, OwnJournal: n.o.ownJournal, Fences: n.fences,
+		ShareDeletes: n.shareDeletes, MayLackDelete: n.mayLackDelete,
 	})
 	n.mover = move.New(move.Options{
 		Broker: n.broker, Journals: o.Queues.Journals, Peers: n.peers, Sidecar: o.Sidecar, Space: o.Disk.Space, Log: o.Log,
 		MayHaveCopy: n.o.mayHaveCopy, Targets: n.sender.Targets, Admit: n.admitLog, PassOrigins: n.sender.Origins.Pass,
+		ShareDeletes: n.shareDeletes, Open: n.openForMove,
 	})
 	n.homes = homes.New(homes.Options{
 		Broker: n.broker, Journals: o.Queues.Journals, Registry: o.Registry, Peers: n.peers, Policies: n.Policies, PolicyOf: n.policies.For,
@@ -239,7 +241,7 @@ func New(o Options) *Node {
 	n.intents = intents.New(intents.Options{
 		Broker: n.broker, Registry: o.Registry, Peers: n.peers, Catalog: o.Catalog, Policies: n.policies,
 		Homes: n.homes, Sender: n.sender, KnownChannels: n.KnownChannels, Tombstoned: o.Tombstoned,
-		JournalUsage: n.journalUsage, DataPath: o.Queues.dir, Log: o.Log,
+		JournalUsage: n.journalUsage, Followers: n.followers, DataPath: o.Queues.dir, Log: o.Log,
 	})
 	n.IdleChannels = n.intents.IdleChannels
 	claimCall.Handle(n.peers, n.answerClaims)

@@ -59,6 +59,7 @@ func (n *Node) findOrCreate(name string) (*queue.Topic, error) {
 	if err := n.mayCreate(name); err != nil {
 		return nil, err
 	}
+	n.intents.EndOldPause(name, "")
 	return n.broker.Topic(name)
 }
 
@@ -73,6 +74,7 @@ func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
 	if err != nil {
 		return nil, err
 	}
+	n.intents.EndOldPause(topic, channel)
 	return t.Channel(channel)
 }
 
@@ -299,7 +301,7 @@ func (n *Node) receiveMoved(b transfer.Batch) transfer.Result {
 		return transfer.Decline(err)
 	}
 	defer n.broker.KeepIdle()() // the topic must not be deleted as idle meanwhile
-	t, err := n.broker.Topic(b.Topic)
+	t, err := n.openForMove(b.Topic)
 	switch {
 	case err != nil:
 		return transfer.Decline(err)
@@ -311,7 +313,7 @@ func (n *Node) receiveMoved(b transfer.Batch) transfer.Result {
 	n.intents.Channels.BringBack(b.Topic)
 	accept := t.Accept
 	if b.Channel != "" {
-		c, err := t.Channel(b.Channel)
+		c, err := n.channelForMoved(t, b)
 		if err != nil {
 			return transfer.Decline(err)
 		}
@@ -323,6 +325,21 @@ func (n *Node) receiveMoved(b transfer.Batch) transfer.Result {
 		return transfer.ResultOf(t.MakeRoom(func() error { return accept(b.Messages) }))
 	}
 	return transfer.ResultOf(accept(b.Messages))
+}
+
+// channelForMoved returns the channel that a batch names. An operator who sends dead letters back asks
+// for their channel, but a drain must not bring back one that is deleted.
+func (n *Node) channelForMoved(t *queue.Topic, b transfer.Batch) (*queue.Channel, error) {
+	if !b.Drained {
+		return t.Channel(b.Channel)
+	}
+	if _, err := n.openForMove(b.Topic, b.Channel); err != nil {
+		return nil, err
+	}
+	if c := t.FindChannel(b.Channel); c != nil {
+		return c, nil
+	}
+	return nil, queue.ErrChannelNotFound
 }
 
 // admitLog returns an error if this node must refuse durable messages that another node wants to move here. If it only

@@ -58,6 +58,11 @@ func (a arrival) do() (reply, error) {
 			return reply{}, err
 		}
 	}
+	if len(a.Outlines) > 0 {
+		if err := a.h.o.Mover.OpenQueues(a.Topic, a.Outlines); err != nil {
+			return reply{}, err
+		}
+	}
 	s := a.h.stateOf(a.Topic)
 	s.noteMu.Lock()
 	defer s.noteMu.Unlock()

@@ -251,8 +251,7 @@ func (k *ChannelKeeper) Need(t *queue.Topic, channel string) error {
 	if t.FindChannel(channel) != nil { // another copy was first
 		return nil
 	}
-	wasDeleted := k.isDeleted(t.Name(), channel) || k.registry.RecentlyDeleted(t.Name())
-	if wasDeleted && !k.registry.Known(t.Name(), channel) { // a known channel has been created again
+	if k.wouldRevive(t.Name(), channel) {
 		return errChannelDeleted
 	}
 	wanted, _ := k.missing(t)
@@ -262,6 +261,38 @@ func (k *ChannelKeeper) Need(t *queue.Topic, channel string) error {
 		return nil // Run retries the other channels
 	}
 	return err
+}
+
+// wouldRevive reports whether a channel was deleted, alone or just now with its topic, and has not been created again.
+func (k *ChannelKeeper) wouldRevive(topic, channel string) bool {
+	wasDeleted := k.isDeleted(topic, channel) || k.registry.RecentlyDeleted(topic)
+	return wasDeleted && !k.registry.Known(topic, channel)
+}
+
+// copyQueues returns a topic that other nodes have, after creating it and some of its channels where
+// they are missing. It asks allowed just before each, with "" for the topic, because a new queue may
+// wait for its journal, and the next one may be deleted meanwhile.
+func (k *ChannelKeeper) copyQueues(topic string, channels []string, allowed func(channel string) bool) (*queue.Topic, error) {
+	t := k.broker.FindTopic(topic)
+	lacks := func(channel string) bool { return channel != "" && t.FindChannel(channel) == nil }
+	if t != nil && !slices.ContainsFunc(channels, lacks) {
+		return t, nil
+	}
+	k.broker.AwaitSync() // before beginCopy, whose lock the first sync needs
+	defer k.beginCopy(topic)()
+	var err error
+	if t = k.broker.FindTopic(topic); t == nil {
+		if !allowed("") {
+			return nil, queue.ErrTopicNotFound
+		}
+		t, err = k.broker.Topic(topic)
+	}
+	for _, channel := range channels {
+		if err == nil && lacks(channel) && allowed(channel) {
+			_, err = t.Channel(channel)
+		}
+	}
+	return t, err
 }
 
 // ForRelay returns the channel from which to relay messages to another node's consumers, and creates it if needed. An

@@ -3,6 +3,9 @@
 //	intents.go, scope.go, lookup.go   record a change, and tell the other nodes (neighbours.go)
 //	apply.go                          applies it to the queues of this node
 //	channels.go, missing.go           create the queues that other nodes have
+//	replicated.go                     takes a new channel to the nodes with its replicas
+//	transfers.go                      orders deletes and the messages that travel between nodes
+//	ephemeral.go                      ends the pause of an ephemeral queue that is gone
 //	comeback.go                       creates a channel again that was deleted on this node alone
 //	empty.go, dropcounts.go           empty a queue, and count what a change has dropped
 //	idle_topics.go, idle_channels.go  delete what nobody uses
@@ -14,6 +17,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/homes"
@@ -39,6 +43,7 @@ type Options struct {
 	KnownChannels func(topic string) []string
 	Tombstoned    func(ctx context.Context, topic string) bool // by a stock nsqlookupd; nil is never
 	JournalUsage  func() (own, copies []map[string]journal.Usage)
+	Followers     func(topic string) []string // the nodes with replicas of this node's journals of a topic
 	DataPath      string
 	Log           *slog.Logger
 }
@@ -85,6 +90,7 @@ func New(o Options) *Intents {
 	dropCountCall.Handle(o.Peers, in.dropCounts.take)
 	idleCall.Handle(o.Peers, in.IdleChannels.answer)
 	copyCall.Handle(o.Peers, in.answerCopy)
+	replicaChannelCall.Handle(o.Peers, in.answerReplicaChannel)
 	EmptyCall.Handle(o.Peers, in.Emptier.answer)
 	in.answerNeighbours()
 	return in
@@ -95,6 +101,7 @@ func (in *Intents) CreateTopic(topic string) error {
 	if err := in.policies.CheckTopicLimit(topic); err != nil {
 		return err
 	}
+	in.EndOldPause(topic, "")
 	_, err := in.broker.Topic(topic)
 	if err == nil {
 		in.Local.Register(topic)
@@ -108,6 +115,7 @@ func (in *Intents) CreateChannel(topic, channel string) error {
 	if t == nil {
 		return queue.ErrTopicNotFound
 	}
+	in.EndOldPause(topic, channel)
 	_, err := t.Channel(channel)
 	if err == nil {
 		in.Local.Register(topic)
@@ -116,12 +124,22 @@ func (in *Intents) CreateChannel(topic, channel string) error {
 	return err
 }
 
-// spread tells all nodes of a new channel at once if waiting for gossip could make it miss a publish: when the topic
-// has a home, or was just deleted, since a node that recreates such a topic does not ask others for its channels.
+// spread tells other nodes of a new channel at once if waiting for gossip could make it miss a publish.
+// All nodes need it if the topic has a home, or was just deleted, since a node that recreates such a
+// topic does not ask others for its channels.
 func (in *Intents) spread(topic, channel string) {
-	if !names.Ephemeral(channel) && (in.policies.For(topic).Homed() || in.registry.RecentlyDeleted(topic)) {
-		in.neighbours.tell(in.peers.Others(), news{topic, channel})
+	if names.Ephemeral(channel) {
+		return
 	}
+	limits := in.policies.For(topic)
+	var told sync.WaitGroup
+	if limits.Homed() || in.registry.RecentlyDeleted(topic) {
+		told.Go(func() { in.neighbours.tell(in.peers.Others(), news{topic, channel}) })
+	}
+	if !limits.Homed() && limits.Replicas > 1 {
+		in.spreadToReplicas(api.QueueName{Topic: topic, Channel: channel})
+	}
+	told.Wait()
 }
 
 // Pause pauses or resumes a channel, or the topic if channel is empty.

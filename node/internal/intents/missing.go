@@ -109,27 +109,15 @@ func (m *MissingQueues) Run(ctx context.Context) error {
 // Copy creates a queue if the registry lists it, and reports whether it exists now. It leaves a channel
 // that was deleted on this node alone to the ChannelKeeper, which knows when that must come back.
 func (m *MissingQueues) Copy(topic, channel string) bool {
-	if m.local.has(topic, channel) {
-		return true
-	}
-	m.broker.AwaitSync() // before beginCopy, whose lock the first sync needs
-	defer m.channels.beginCopy(topic)()
-	if !m.local.has(topic, "") && m.mayCopy(topic, channel) {
-		if _, err := m.broker.Topic(topic); err != nil {
-			return false
-		}
-	}
-	// A new topic may have waited for its journal, so the channel may have been deleted meanwhile.
-	if t := m.broker.FindTopic(topic); t != nil && channel != "" && t.FindChannel(channel) == nil && m.mayCopy(topic, channel) {
-		_, err := t.Channel(channel)
-		return err == nil
-	}
-	return m.local.has(topic, channel)
+	_, err := m.channels.copyQueues(topic, []string{channel}, func(string) bool {
+		return m.isWanted(topic, channel) && !m.registry.RecentlyDeleted(topic)
+	})
+	return err == nil && m.local.has(topic, channel)
 }
 
-// mayCopy reports whether the registry lists a queue, and no delete keeps it off this node.
-func (m *MissingQueues) mayCopy(topic, channel string) bool {
-	return m.registry.Known(topic, channel) && !m.registry.RecentlyDeleted(topic) && !m.isDeclined(topic, channel)
+// isWanted reports whether the registry lists a queue, and it was not deleted on this node alone.
+func (m *MissingQueues) isWanted(topic, channel string) bool {
+	return m.registry.Known(topic, channel) && !m.isDeclined(topic, channel)
 }
 
 func (m *MissingQueues) isDeclined(topic, channel string) bool {

@@ -62,7 +62,7 @@ func (c *Copy) Ahead(ctx context.Context) error {
 
 // Rest copies the remaining messages of the logs, which are out of use by now, and returns the cursors and settings of
 // each by its name. It adds the creation stamps that a local journal lacks, so that a delete also reaches the unused
-// copy.
+// copy. The target has applied the known deletes when it returns.
 func (c *Copy) Rest(ctx context.Context) (map[string]journal.Outline, error) {
 	if err := c.copyUntil(ctx, math.MaxInt64); err != nil {
 		return nil, err
@@ -80,7 +80,9 @@ func (c *Copy) Rest(ctx context.Context) (map[string]journal.Outline, error) {
 		}
 		all[log.Name().String()] = o
 	}
-	return all, nil
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	return all, c.mover.o.ShareDeletes(ctx, c.Taker.ID, c.Topic, channelsOf(all))
 }
 
 // Close cancels the reservations of disk space, and clears the progress that the copy has reported.

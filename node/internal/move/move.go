@@ -56,6 +56,12 @@ type Options struct {
 	// Admit returns an error if this node must not take messages that need some safety.
 	Admit func(topic string, safety policy.Safety, batch []message.Message) error
 
+	// ShareDeletes returns once a node has applied the known deletes of a topic, and may create the given channels.
+	ShareDeletes func(ctx context.Context, node, topic string, channels []string) error
+
+	// Open returns a topic for a log that arrives, and creates it and those of the channels that are not deleted.
+	Open func(topic string, channels ...string) (*queue.Topic, error)
+
 	// PassOrigins tells a node where the dead letters among some messages come from.
 	PassOrigins func(ctx context.Context, to peers.Member, topic string, batch []message.Message) error
 

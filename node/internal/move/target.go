@@ -26,6 +26,9 @@ func (m *Mover) answerStep(ctx context.Context, s step) (reply, error) {
 	if !names.ValidTopic(name.Topic) || name.Move == "" {
 		return reply{Refusal: "invalid name of a log"}, nil
 	}
+	if err := m.admit(s, name.Topic); err != nil {
+		return reply{Refusal: err.Error()}, nil
+	}
 	topic := m.stateOf(name.Topic)
 	topic.taking.Lock()
 	defer topic.taking.Unlock()
@@ -37,16 +40,44 @@ func (m *Mover) answerStep(ctx context.Context, s step) (reply, error) {
 	return r, nil
 }
 
+// admit returns an error if this node must refuse a step, and otherwise creates the queues that it needs.
+func (m *Mover) admit(s step, topic string) error {
+	if s.Do == doResolve || s.Do == doForget {
+		return nil
+	}
+	if s.targetChoosesJournal() { // at each step, as this node may begin to drain
+		if err := m.o.Admit(topic, s.Safety, s.Messages); err != nil {
+			return err
+		}
+	}
+	return m.OpenQueues(topic, s.Outlines)
+}
+
+func (s step) targetChoosesJournal() bool { return s.Safety > 0 }
+
+// OpenQueues creates the topic and the channels of logs that are arriving, as copies that a delete on its way
+// removes too. It leaves those beyond the node's limits to the logs, which create them when they are shown.
+func (m *Mover) OpenQueues(topic string, outlines map[string]journal.Outline) error {
+	_, err := m.o.Open(topic, channelsOf(outlines)...)
+	if len(outlines) > 0 && errors.Is(err, queue.ErrTooMany) {
+		return nil
+	}
+	return err
+}
+
+func channelsOf(outlines map[string]journal.Outline) (channels []string) {
+	for _, o := range outlines {
+		for _, cursor := range o.Cursors {
+			channels = append(channels, cursor.Channel)
+		}
+	}
+	return channels
+}
+
 // executeStep executes one step of a move on its target. The source offers a log, appends its messages, completes the
 // copy, and says that the move may be forgotten. After an error it sends doResolve, which confirms a complete copy and
 // drops any other.
 func (m *Mover) executeStep(s step, name journal.Name) (reply, error) {
-	targetChoosesJournal := s.Safety > 0
-	if targetChoosesJournal && s.Do != doResolve && s.Do != doForget { // at each step, as this node may begin to drain
-		if err := m.o.Admit(name.Topic, s.Safety, s.Messages); err != nil {
-			return reply{}, err
-		}
-	}
 	if s.Do == doOffer {
 		return m.acceptOffer(s, name)
 	}
@@ -62,7 +93,7 @@ func (m *Mover) executeStep(s step, name journal.Name) (reply, error) {
 		return reply{}, log.Publish(s.Messages)
 	case s.Do == doComplete && arriving && len(s.Outlines) == 1:
 		t := m.o.Broker.FindTopic(name.Topic)
-		if t != nil && targetChoosesJournal { // the log comes from another node, as in a drain
+		if t != nil && s.targetChoosesJournal() { // the log comes from another node, as in a drain
 			return reply{}, t.MakeRoom(func() error { return complete(log, s.Outlines) })
 		}
 		return reply{}, complete(log, s.Outlines)
@@ -81,12 +112,9 @@ func (m *Mover) executeStep(s step, name journal.Name) (reply, error) {
 // acceptOffer begins a move on its target. It chooses a journal that is safe enough, unless the source has named one,
 // and creates an empty log there that channels do not see yet.
 func (m *Mover) acceptOffer(s step, name journal.Name) (reply, error) {
-	if m.o.Journals.Mesh.Deleted(name.Topic, "", 0) { // do not bring back a topic that was deleted a moment ago
+	t := m.o.Broker.FindTopic(name.Topic)
+	if t == nil {
 		return reply{}, queue.ErrTopicNotFound
-	}
-	t, err := m.o.Broker.Topic(name.Topic)
-	if err != nil {
-		return reply{}, err
 	}
 	if s.Journal == "" {
 		var safety policy.Safety

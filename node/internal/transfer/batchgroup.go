@@ -23,7 +23,7 @@ type batchGroup struct {
 
 // StartAtHome is like PublishAtHome for a batch of a group, in a topic that is away and has neither dedupe nor replace.
 // It does not block, and the group's Wait passes the result to done. It reports false, and has sent nothing, unless it
-// knows the home's leader and that has all channels.
+// knows the home's leader and that has all channels and deletes.
 func (s *Sender) StartAtHome(g *queue.PutGroup, t *queue.Topic, p *policy.Limits, batch []message.Message,
 	startOver func() error, done func(error)) bool {
 	leader, known := s.leaders.Load(p.Home)
@@ -31,7 +31,7 @@ func (s *Sender) StartAtHome(g *queue.PutGroup, t *queue.Topic, p *policy.Limits
 		return false
 	}
 	to := leader.(Target)
-	if len(s.lackedChannels(to.ID, t)) > 0 {
+	if len(s.lackedChannels(to.ID, t)) > 0 || s.o.MayLackDelete(to.ID, t.Name(), nil) {
 		return false
 	}
 	sh := shipmentForHome(t, p, batch)

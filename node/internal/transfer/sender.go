@@ -43,6 +43,11 @@ type Options struct {
 	// MayHaveCopy is false for a node that certainly has no copy of a replicated journal.
 	MayHaveCopy func(node, journal string) bool
 
+	// ShareDeletes returns once a node has applied the known deletes of a topic, and may create the
+	// given channels. MayLackDelete reports, without blocking, whether it has anything to do.
+	ShareDeletes  func(ctx context.Context, node, topic string, channels []string) error
+	MayLackDelete func(node, topic string, channels []string) bool
+
 	// Sidecar is set if this node forwards all publishes to replicated topics. OwnJournal makes another node create a journal.
 	Sidecar    bool
 	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
@@ -144,12 +149,21 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to string) Result {
 	}
 	ctx, stop := s.limitOffer(ctx, sh, to)
 	defer stop()
-	if !sh.home.IsZero() || s.usesUplink(sh.Batch) { // the batch must reach every channel that this node has
-		if err := s.sendChannels(ctx, to, sh.Topic); err != nil {
-			return Decline(err)
-		}
+	if err := s.prepare(ctx, sh, to); err != nil {
+		return Decline(err)
 	}
 	return s.sendTogether(ctx, to, sh)[0]
+}
+
+// prepare gives a node the deletes and the channels that must be there before a shipment.
+func (s *Sender) prepare(ctx context.Context, sh *shipment, to string) error {
+	if err := s.o.ShareDeletes(ctx, to, sh.Topic, []string{sh.Channel}); err != nil {
+		return err
+	}
+	if sh.home.IsZero() && !s.usesUplink(sh.Batch) {
+		return nil
+	}
+	return s.sendChannels(ctx, to, sh.Topic)
 }
 
 // limitOffer returns a context that ends when a node has had its time to store a shipment.

@@ -1,0 +1,68 @@
+package intents
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+)
+
+// Messages travel between nodes on other connections than deletes, so either can overtake the other.
+// This file has what the sender and the receiver do about that.
+
+var errDeletePending = errors.New("it has yet to apply a delete")
+
+// MayLackDelete reports whether ShareDeletes has work to do. It does not block.
+func (in *Intents) MayLackDelete(node, topic string, channels []string) bool {
+	stale, absent := in.registry.BehindDeletes(node, topic, channels)
+	return stale || absent
+}
+
+// ShareDeletes returns once another node has applied the deletes of a topic that are known here. Call it
+// before sending messages there, which such a delete would otherwise remove. channels are those that
+// the node will create for the messages. If it lacks one whose name was deleted before, it also
+// learns that the name is in use again, without waiting for gossip.
+func (in *Intents) ShareDeletes(ctx context.Context, node, topic string, channels []string) error {
+	if node == in.registry.ID() || !in.MayLackDelete(node, topic, channels) {
+		return nil
+	}
+	invariants.Sometimes("a delete is sent ahead of messages")
+	isStale := func() bool {
+		stale, _ := in.registry.BehindDeletes(node, topic, nil)
+		return stale
+	}
+	in.Local.Refresh(topic)
+	t := telling{digest: string(in.registry.Digest())}
+	if isStale() { // only then, because applying deletes needs the catalog's quorum
+		t.news = news{topic: topic}
+	}
+	err := in.neighbours.tellOne(ctx, node, t)
+	if err == nil {
+		err = in.peers.CatchUp(ctx, node)
+	}
+	if err == nil && isStale() {
+		err = errDeletePending
+	}
+	if err != nil {
+		return fmt.Errorf("pass on the deletes of topic %s: %w", topic, err)
+	}
+	return nil
+}
+
+// OpenForMove returns a topic for messages that move here from another node, and gives it those of their
+// channels that are not deleted. New queues keep the stamps of their originals, so that a delete on its
+// way removes them too.
+func (k *ChannelKeeper) OpenForMove(topic string, channels ...string) (*queue.Topic, error) {
+	if seeded.Sometimes(seeded.RestampInMoves, 1) {
+		_ = k.broker.Ensure(queue.Names{Topic: topic, Channels: channels})
+	}
+	return k.copyQueues(topic, channels, func(channel string) bool {
+		if channel == "" {
+			return !k.registry.StillDeleted(topic)
+		}
+		return !k.wouldRevive(topic, channel)
+	})
+}
