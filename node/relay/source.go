@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -221,6 +222,7 @@ func (s *source) endPull(node *upstream) {
 // offer records that another node has messages for this channel, and pulls them if consumers have room. The source
 // attaches to the channel only now, because that slows the channel down.
 func (s *source) offer(o offer, need time.Duration) {
+	invariants.Lag()
 	s.attaching.Lock()
 	defer s.attaching.Unlock()
 	if s.retired {

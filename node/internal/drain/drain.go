@@ -15,6 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/move"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -181,6 +182,7 @@ func (d *Drainer) Cancel() error {
 		cancel()
 		d.mu.Unlock()
 		<-done
+		invariants.Lag()
 		d.mu.Lock()
 	}
 	if d.hasLeft() {

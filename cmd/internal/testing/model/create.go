@@ -13,13 +13,15 @@ import (
 
 // Create creates them on one node.
 func (m *Model) Create(node int, topic, channel string) func(Outcome) {
-	return m.create(node, topic, channel, func() {})
+	return m.create(node, topic, channel, func() { m.topic(topic).channel(channel).askedAt[node] = true })
 }
 
 // Subscribe is like Create, and the other nodes follow as far as the relay is on.
 func (m *Model) Subscribe(node int, topic, channel string) func(Outcome) {
 	return m.create(node, topic, channel, func() {
-		if t := m.topic(topic); !m.anyPolicy(t, func(p policy) bool { return p.noRelay }) {
+		t := m.topic(topic)
+		t.channel(channel).askedAt[node] = true
+		if !m.anyPolicy(t, func(p policy) bool { return p.noRelay }) {
 			m.want(t.channel(channel), node)
 		}
 	})
@@ -46,11 +48,12 @@ func (m *Model) create(node int, topic, channel string, then func()) func(Outcom
 	t := m.topic(topic)
 	c := t.channel(channel)
 	m.use(t, channel)
-	began, safe := m.now(), !m.deleting(&t.name) && !m.deleting(&c.name)
+	safe := !m.Deleting(Consumer{node, topic, channel})
+	earlierDeletes := len(t.deletes) + len(c.deletes)
 	return func(o Outcome) {
 		m.advance()
 		m.use(t, channel)
-		if o == OK && safe && m.up[node] && !ephemeral(channel) && !t.deletedSince(began) && !c.deletedSince(began) {
+		if o == OK && safe && m.up[node] && !ephemeral(channel) && len(t.deletes)+len(c.deletes) == earlierDeletes {
 			c.on[node] = cmp.Or(c.on[node], m.now())
 			then()
 		}
@@ -98,5 +101,6 @@ func (m *Model) spreadChannels(t *topic) {
 // mayVanish records that no node need have the channel any more.
 func (c *channel) mayVanish() {
 	clear(c.on)
+	clear(c.askedAt)
 	c.wanted = nil
 }

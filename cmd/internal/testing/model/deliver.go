@@ -139,10 +139,6 @@ func (m *Model) objection(c Consumer, msg *message, d *debt, attempts int) (prom
 	return "", ""
 }
 
-func (m *Model) surelyDeleted(c *change) bool {
-	return c != nil && m.everywhere(c) && m.steadyFor(Settle) && m.now()-c.at >= Settle
-}
-
 // ahead returns a message that had to come before this one: a channel on one node is first in, first out, and what comes back goes to the
 // end. Only a sole consumer on that node can tell.
 func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {

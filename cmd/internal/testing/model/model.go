@@ -8,7 +8,8 @@
 //	model.go     machines, faults, and how long news takes
 //	crash.go     which messages a crash may take
 //	clocks.go    what may be off where clocks differ
-//	names.go     topics and channels: delete, pause, look up
+//	names.go     topics and channels: pause, look up
+//	deletes.go   what a delete removes, and what it must spare
 //	create.go    which nodes have a channel
 //	policy.go    policies of topics
 //	channels.go  policies of channels
@@ -170,6 +171,7 @@ func (m *Model) Down(node int, blow Blow) {
 		}
 	}
 	for _, t := range m.topics {
+		m.noteUndated(t, node)
 		t.forgetNewNames(node, m.savedUntil(node))
 		t.homeless = t.homeless || blow == Wipe
 		for _, msg := range t.messages {
@@ -342,7 +344,7 @@ const (
 
 // change is a call to one node that holds for all: a policy, a pause or a delete.
 type change struct {
-	at        time.Duration
+	began, at time.Duration         // when its call began, and when it ended if it has
 	knownTo   map[int]time.Duration // the nodes that surely have it, and since when
 	refused   bool
 	mayBeVoid bool // an OK does not prove that it had an effect
@@ -361,7 +363,7 @@ func (c *change) isKnownTo(node int) bool {
 // begin returns a change that may be in force anywhere from now on, and the function to call with its outcome.
 func (m *Model) begin(node int) (*change, func(Outcome)) {
 	m.advance()
-	c := &change{at: m.now(), knownTo: map[int]time.Duration{}}
+	c := &change{began: m.now(), at: m.now(), knownTo: map[int]time.Duration{}}
 	m.changes = append(m.changes, c)
 	m.vouched, m.spared, m.well = false, false, false
 	return c, func(o Outcome) {
@@ -416,7 +418,7 @@ type version[T any] struct {
 // add adds a change that is made on a node.
 func (s *setting[T]) add(m *Model, node int, c *change, value T) {
 	c.contested = slices.ContainsFunc(*s, func(v version[T]) bool {
-		undisturbed := m.calm() && m.troubled < v.at
+		undisturbed := v.answered && m.calm() && m.troubled < v.at
 		return !v.refused && !v.isKnownTo(node) && !undisturbed
 	})
 	*s = append(*s, version[T]{c, value})

@@ -14,6 +14,8 @@ type name struct {
 	used    time.Duration // when a call that may create it last began or ended; 0 is never
 	deletes []*change
 	paused  setting[bool]
+
+	localDeletes []localDelete // those among deletes that had scope=local
 }
 
 type topic struct {
@@ -30,6 +32,7 @@ type topic struct {
 	trimmed  map[string]int       // by channel; see trimmedUnread
 	config   map[int]Settings     // policies in the config files of nodes, or of EveryNode
 	eras     []*era
+	undated  bool                  // see noteUndated
 	homeless bool                  // its home may be a node that has lost its disk
 	ids      map[string][]*message // by the id in their bodies
 	jobs     map[string][]*message // by the job in their bodies
@@ -39,6 +42,7 @@ type topic struct {
 type channel struct {
 	name
 	on        map[int]time.Duration // the nodes that surely have it, and since when
+	askedAt   map[int]bool          // the nodes at which a client has created it, and which so have its topic too
 	wanted    *change               // a node that knows of this has the channel as soon as it has the topic; may be nil
 	offeredBy []int                 // the nodes that had it, if it spreads only to those that create the topic later
 	consumers []int                 // the node of each consumer that is connected, or connects
@@ -62,7 +66,7 @@ func (m *Model) topic(name string) *topic {
 
 func (t *topic) channel(name string) *channel {
 	if t.channels[name] == nil {
-		t.channels[name] = &channel{on: map[int]time.Duration{}, left: map[int]time.Duration{}}
+		t.channels[name] = &channel{askedAt: map[int]bool{}, on: map[int]time.Duration{}, left: map[int]time.Duration{}}
 	}
 	return t.channels[name]
 }
@@ -112,10 +116,12 @@ func (m *Model) sure(c *channel) bool {
 	return len(c.on) > 0
 }
 
-// sureFor reports whether a channel is on every node that may store a message.
+// sureFor reports whether a channel is on every node that may store a message. A home gets the
+// channels of the node that forwards to it.
 func (m *Model) sureFor(c *channel, msg *message) bool {
 	_, has := c.on[msg.node]
-	return (has && !msg.roaming) || m.sure(c)
+	homed := !slices.ContainsFunc(m.policiesOn(msg.topic, msg.node), func(p policy) bool { return !p.homed() })
+	return (has && (!msg.roaming || homed)) || m.sure(c)
 }
 
 // forgetNewNames records that a crash may lose the channels that a node has not written down yet.
@@ -128,6 +134,7 @@ func (t *topic) forgetNewNames(node int, savedUntil time.Duration) {
 		}
 		if since, has := c.on[node]; has && (interrupted || since > savedUntil) {
 			delete(c.on, node)
+			delete(c.askedAt, node)
 			for _, msg := range t.messages {
 				if d := msg.debts[name]; d != nil {
 					msg.loose, d.exact = true, false
@@ -135,66 +142,6 @@ func (t *topic) forgetNewNames(node int, savedUntil time.Duration) {
 			}
 		}
 	}
-}
-
-// Delete says that a call begins which deletes a channel, or the topic if channel is empty. It returns the function to call with the
-// outcome. Each node deletes what it holds when the news arrives, so messages are not safe until it is everywhere: in a calm
-// mesh, until the call returns.
-func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
-	t := m.topic(topic)
-	del, end := m.begin(node)
-	n := t.named(channel)
-	// The node asks all others first. One that is down or cut off may have created the name again without anybody learning of it.
-	if len(m.up) > 1 && len(t.deletes)+len(n.deletes) > 0 && !m.calm() {
-		del.mayBeVoid = true
-	}
-	n.deletes = append(n.deletes, del)
-	for _, msg := range t.messages {
-		if del.mayBeVoid {
-			break
-		}
-		if channel == "" && msg.acknowledged && (msg.deleted == nil || msg.deleted.refused) {
-			msg.deleted = del
-		} else if d := msg.debts[channel]; d != nil && msg.acknowledged && !msg.loose && (d.deleted == nil || d.deleted.refused) {
-			d.deleted = del
-		}
-	}
-	m.shake(t)
-	removed := m.unlessRefused(func() {
-		for name, c := range t.channels {
-			if channel == "" || channel == name {
-				c.mayVanish()
-			}
-		}
-		t.remove(channel, byDelete)
-	})
-	told := m.telling(del, end)
-	return func(o Outcome) {
-		removed(o)
-		told(o)
-	}
-}
-
-// spendDeletes ends the deletes that all members have, when a node joins. They cover nothing of that node.
-func (m *Model) spendDeletes() {
-	members := slices.Collect(maps.Keys(m.up))
-	for _, c := range m.changes {
-		c.spent = c.spent || (c.answered && !slices.ContainsFunc(members, func(node int) bool { return !c.isKnownTo(node) }))
-	}
-}
-
-// deleting reports whether a delete may still reach a node that is up.
-func (m *Model) deleting(n *name) bool {
-	return slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.refused && !c.told && !c.spent && !m.everywhere(c) })
-}
-
-func (n *name) deletedSince(at time.Duration) bool {
-	return slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.refused && c.at >= at })
-}
-
-// mayExist reports whether a name was used, and not surely deleted since.
-func (m *Model) mayExist(n *name) bool {
-	return n.used > 0 && !slices.ContainsFunc(n.deletes, func(c *change) bool { return !c.mayBeVoid && c.at-n.used > Settle && m.everywhere(c) })
 }
 
 // Pause says that a call begins which pauses or resumes a channel, or the topic if channel is empty. It returns the function to call with
@@ -247,6 +194,14 @@ func (m *Model) surePause(t *topic, n *name) *change {
 		}
 	}
 	return pause
+}
+
+// MustServe reports whether nothing may keep the waiting messages of any node from a consumer.
+func (m *Model) MustServe(c Consumer) bool {
+	m.advance()
+	t := m.topic(c.Topic)
+	everPaused := len(t.named(c.Channel).paused) > 0
+	return m.calm() && !everPaused && !m.anyPolicy(t, func(p policy) bool { return p.noRelay })
 }
 
 // pausedBefore reports whether all nodes were told of a pause before a message was published, and no fault can have made one forget it.
@@ -311,13 +266,13 @@ func (m *Model) checkNames(node int, listed map[string][]string) {
 		if _, has := listed[name]; !has && m.surelyPublishedTo(t) {
 			m.Broken("names", "node %d does not list topic %s", node, name)
 		}
-		if _, has := listed[name]; has && !m.mayExist(&t.name) && len(t.letters) == 0 {
+		if _, has := listed[name]; has && !m.mayExist(t, &t.name) && len(t.letters) == 0 {
 			m.Broken("names", "node %d lists topic %s, which was deleted or never created", node, name)
 		}
 		for channel, c := range t.channels {
 			has, settled := slices.Contains(listed[name], channel), m.now()-c.used >= Settle
 			switch {
-			case has && !m.mayExist(&c.name):
+			case has && !m.mayExist(t, &c.name):
 				m.Broken("names", "node %d lists channel %s of %s, which was deleted or never created", node, channel, name)
 			case has && ephemeral(channel) && len(c.consumers) == 0 && m.now()-c.used >= Recovery && m.steadyFor(Recovery):
 				m.Broken("names", "node %d lists channel %s of %s, which has no consumer", node, channel, name)

@@ -183,7 +183,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 			sends: map[string]int{}, spooled: map[string]int{}, trimmable: map[string]bool{},
 			debts: map[string]*debt{anyChannel: {must: true}}}
 		for name, c := range t.channels {
-			if m.mayExist(&c.name) || len(c.consumers) > 0 {
+			if m.mayExist(t, &c.name) || len(c.consumers) > 0 {
 				msg.debts[name] = &debt{must: true, exact: true, since: b.began, notBefore: b.began + delay}
 			}
 		}
@@ -269,19 +269,20 @@ func (m *Model) weaken(msg *message) {
 	held := slices.Contains(t.paused.possible(m), true) || m.mayMeetStop(msg)
 	placed := false
 	for name, c := range t.channels {
-		if m.deleting(&c.name) {
+		if m.deletingOn(msg.node, &c.name) {
 			msg.waive()
 		}
 		if len(c.consumers) > 0 && ephemeral(name) && msg.survives == Stop {
 			msg.waive()
 		}
 		if d := msg.debts[name]; d != nil {
-			there := m.sureFor(c, msg) && !m.deleting(&c.name)
+			m.noteRevival(msg, c)
+			there := m.sureFor(c, msg) && !m.deletingOn(msg.node, &c.name)
 			d.must = d.must && there
 			if d.must && c.on[msg.node] == 0 && m.catchesUpOn(msg.node, c.wanted) {
 				invariants.Sometimes("check: a node that starts owes a publish to a channel that it has missed")
 			}
-			d.exact = d.exact && d.must && steady && onePolicy && !held && predictable && !m.deleting(&t.name)
+			d.exact = d.exact && d.must && steady && onePolicy && !held && predictable && !m.deleting(&t.name) && !m.deleting(&c.name)
 			if len(m.operating) > 0 { // the operator's call may reach it
 				d.exact = false
 			}
@@ -294,7 +295,7 @@ func (m *Model) weaken(msg *message) {
 	if msg.loose = msg.loose || held || !placed; !msg.loose {
 		delete(msg.debts, anyChannel)
 	}
-	if m.deleting(&t.name) {
+	if m.deletingOn(msg.node, &t.name) {
 		msg.loose = true
 		msg.remove("", byDelete)
 	}

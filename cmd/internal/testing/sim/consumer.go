@@ -27,10 +27,11 @@ type consumer struct {
 	long      time.Duration
 	longEvery int
 
-	stop     context.CancelFunc
-	ended    chan struct{}
-	politely atomic.Bool
-	address  atomic.Value // its end of the latest connection, a string
+	stop       context.CancelFunc
+	ended      chan struct{}
+	politely   atomic.Bool
+	subscribed atomic.Bool  // over TCP, and still connected
+	address    atomic.Value // its end of the latest connection, a string
 }
 
 func (w *world) startConsumer(s Step) *consumer {
@@ -50,7 +51,9 @@ func (w *world) startConsumer(s Step) *consumer {
 		}
 		for ctx.Err() == nil {
 			c.session(ctx)
-			sleep.For(ctx, time.Second)
+			if wasSubscribed := c.subscribed.Swap(false); !wasSubscribed || w.script[0].text("reconnect", "") == "" {
+				sleep.For(ctx, time.Second)
+			}
 		}
 	}()
 	return c
@@ -72,6 +75,7 @@ func (c *consumer) session(ctx context.Context) {
 	}
 	var ended func()
 	var created func(model.Outcome)
+	meetsDelete := c.mayBeDeleted()
 	w.tell(func(m *model.Model) { ended, created = m.Connect(c.Consumer), m.Subscribe(c.Node, c.Topic, c.Channel) })
 	defer w.tell(func(*model.Model) { ended() })
 
@@ -96,6 +100,10 @@ func (c *consumer) session(ctx context.Context) {
 	w.say("  %v subscribes: %s", c, a.text)
 	if w.tell(func(*model.Model) { created(a.outcome) }); a.outcome != model.OK {
 		return
+	}
+	c.subscribed.Store(true)
+	if meetsDelete {
+		handlers.Go(func() { c.outlastDelete(connected) })
 	}
 	var serial *shift
 	if c.serial {
@@ -126,6 +134,27 @@ func (c *consumer) session(ctx context.Context) {
 			handlers.Go(func() { job() })
 		}
 	}
+}
+
+func (c *consumer) mayBeDeleted() (deleting bool) {
+	c.w.tell(func(m *model.Model) { deleting = m.Deleting(c.Consumer) })
+	return deleting
+}
+
+// outlastDelete tells the model of a subscription that began during a delete, once it has survived
+// that. A delete ends the connections of its channel.
+func (c *consumer) outlastDelete(connected context.Context) {
+	for c.mayBeDeleted() {
+		if !sleep.For(connected, 100*time.Millisecond) {
+			return
+		}
+	}
+	c.w.judged(func(m *model.Model) func(model.Outcome) { return m.Subscribe(c.Node, c.Topic, c.Channel) }, func() model.Outcome {
+		if sleep.For(connected, time.Second) {
+			return model.OK
+		}
+		return model.Unknown
+	})
 }
 
 // receive tells the model of a message.

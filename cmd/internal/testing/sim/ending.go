@@ -13,7 +13,10 @@ import (
 )
 
 // ending follows every script, so a script need not say what it expects.
-var ending = Script{{Verb: "heal"}, {Verb: "restore"}, {Verb: "probe"}, {Verb: "look"}, {Verb: "consume-all"}, {Verb: "await-whole"}, {Verb: "look"}}
+var ending = Script{
+	{Verb: "heal"}, {Verb: "restore"}, {Verb: "probe"}, {Verb: "look"}, {Verb: "await-served"}, {Verb: "consume-all"},
+	{Verb: "await-whole"}, {Verb: "look"},
+}
 
 // restore starts the nodes that are down, replaces those that are gone, and gives the mesh its time to recover. Consumers go on as they
 // are, however slow.
@@ -53,6 +56,35 @@ func (w *world) probe(Step) {
 	}
 }
 
+// awaitServed checks that the consumers which finish their jobs get the waiting messages. consumeAll
+// cannot, because it replaces them, which cures one that a node has lost track of.
+func (w *world) awaitServed(Step) {
+	for _, c := range w.consumers {
+		var still standstills
+		for queue := [2]string{c.Topic, c.Channel}; c.mustBeServed(); time.Sleep(time.Second) {
+			counts, _ := w.counts()
+			if stuck := still.note(map[[2]string]model.Counts{queue: counts[queue]}, w.longestStandstill()); stuck != "" {
+				w.broken("progress", "the %v is idle for %v, while messages wait", c, w.longestStandstill())
+				return
+			}
+			if len(still) == 0 {
+				break
+			}
+		}
+	}
+}
+
+func (c *consumer) mustBeServed() (must bool) {
+	if c.subscribed.Load() && c.answer == "finish" {
+		c.w.tell(func(m *model.Model) { must = m.MustServe(c.Consumer) })
+	}
+	return must
+}
+
+// longestStandstill returns how long messages may wait beside an idle consumer. A journal counts a delayed
+// message as waiting by the wall clock, while its key waits by the monotonic clock.
+func (w *world) longestStandstill() time.Duration { return 2*model.Settle + w.script.skew() }
+
 // consumeAll resumes all channels and consumes them. Then the model's debts must be paid, and the queues empty.
 func (w *world) consumeAll(Step) {
 	for id := range w.consumers {
@@ -77,8 +109,7 @@ func (w *world) consumeAll(Step) {
 	}
 	began, allowed := time.Now(), patience+w.timeAtLimits()+w.script.skew()
 	var still standstills
-	// A journal counts a delayed message as waiting by the wall clock, while its key waits by the monotonic clock.
-	longestStandstill := 2*model.Settle + w.script.skew()
+	longestStandstill := w.longestStandstill()
 	for shown := began; ; { // when the queues last showed a message
 		time.Sleep(min(time.Second+time.Since(began)/4, model.Settle))
 		var owed []string

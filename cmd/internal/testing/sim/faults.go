@@ -193,6 +193,7 @@ func (w *world) drain(s Step) {
 	if n.process != draining && n.process != nil { // on a lossy link the call may have reached the new process, so that gets a cancel
 		draining, a = n.process, answer{}
 	}
+	w.draining = n.number
 	w.endDrain = func() {
 		if n.process == draining {
 			w.followDrain(n, a, leave)
@@ -216,7 +217,10 @@ func (w *world) awaitDrain(Step) {
 func (w *world) followDrain(n *node, first answer, leave bool) {
 	var drain api.Drain
 	answered := first.into(&drain)
-	for end := time.Now().Add(patience); answered && drain.State != "failed" && (leave || drain.State != "drained"); {
+	isOver := func() bool {
+		return drain.State == "failed" || (!leave && (drain.State == "drained" || drain.State == "serving"))
+	}
+	for end := time.Now().Add(patience); answered && !isOver(); {
 		if time.Now().After(end) {
 			w.broken("progress", "the drain of node %d neither ends nor fails: %+v", n.number, drain)
 			return

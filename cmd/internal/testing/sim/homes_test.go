@@ -63,7 +63,7 @@ func byHand(t *testing.T, first string, test func(w *world, take func(steps stri
 	stalled := inWorld(t, script, nil, func(w *world) {
 		takeAll := func(steps []Step) {
 			for _, s := range steps {
-				verbs[s.Verb].take(w, s)
+				w.take(s)
 			}
 		}
 		takeAll(script)

@@ -61,6 +61,9 @@ func Plan(seed uint64) Script {
 	if p.IntN(2) == 0 {
 		p.add(consumeLine + "ready={1,5,5} work={10ms,100ms}")
 	}
+	if p.nodes <= 5 && p.IntN(3) == 0 {
+		p.take(pick(p, p.plannedChanges()...))
+	}
 	p.add("{look,wait for=2s,wait for=2s,wait for=7s}")
 
 	if p.replicated() && !p.weakened && p.IntN(2) == 0 { // first, while each node still leads a journal
@@ -158,7 +161,7 @@ var (
 	closing   = one("close id={1,2,3} how={politely,abruptly,by-operator}")
 	replaying = one("replay node=NODE TOPIC {CHANNEL,CHANNEL,channel=late} from={start,start,start,end,5s,1h,1h}")
 	creating  = one("create node=NODE TOPIC {CHANNEL,channel=late} {,port=lookupd}")
-	deleting  = one("delete node=NODE TOPIC {,CHANNEL} {,port=lookupd}")
+	deleting  = one("delete node=NODE TOPIC {,CHANNEL} {,port=lookupd,scope=local}")
 	looking   = one("{look node=NODE,probe}")
 )
 
@@ -281,7 +284,7 @@ func (p *planner) setUp(keys, replace, channelPolicies bool) {
 	}
 	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} {,,,lag=2ms,lag=30ms} "+
 		"{,sync=2ms,sync=20ms} {,batch=1,batch=2,batch=7} {,,,,,users=yes} {,finish=relayed} {,,,,memory-limit=30000,memory-limit=150000} "+
-		"seed=%d %s", p.nodes, p.IntN(1000), group)
+		"{,reconnect=at-once} seed=%d %s", p.nodes, p.IntN(1000), group)
 	if upgraded { // the release had no config file
 		p.add("upgrade")
 		verbs = verbs[1:]

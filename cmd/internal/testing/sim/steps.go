@@ -22,10 +22,10 @@ type verb struct {
 
 const (
 	meshArgs = "nodes=N zones=N mem-queue-size=N memory-limit=N raft-bootstrap-expect=N replica-grace=D users=yes keys=N retries=N " +
-		"jobs=N seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed"
+		"jobs=N seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed reconnect=at-once"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	crashArgs   = "crash=N how=kill|power-cut skip=N down=D"
-	consumeArgs = "id=N ready=N work=D answer=finish|requeue|ignore|touch|reject|postpone|late every=N delay=D"
+	consumeArgs = "id=N ready=N work=D answer=finish|requeue|ignore|touch|reject|postpone|late every=N delay=D until=subscribed"
 	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|tcp-burst|http|http-lines|http-batch "
 )
 
@@ -35,7 +35,7 @@ var verbs = map[string]verb{
 	"configure": {func(*world, Step) {}, policyArgs()}, // a policy in a node's config file, from its first start on
 	"wait":      {func(_ *world, s Step) { time.Sleep(s.duration("for", model.Settle)) }, "for=D"},
 
-	"publish": {(*world).publishNow, publishArgs},
+	"publish": {(*world).publishNow, publishArgs + overlapArg},
 	"traffic": {(*world).startTraffic, publishArgs + "every=D"},
 	"hum":     {(*world).hum, "node=N every=D"},
 	"repeat":  {(*world).repeat, "node=N"},
@@ -46,15 +46,15 @@ var verbs = map[string]verb{
 	"follow":  {(*world).follow, "topic=S channel=S id=N ready=N work=D fail-every=N"},
 	"close":   {(*world).closeConsumer, "id=N how=politely|abruptly|by-operator"},
 
-	"create":    {(*world).create, queueArgs + "port=nsqd|lookupd"},
-	"delete":    {(*world).delete, queueArgs + "port=nsqd|lookupd"},
-	"pause":     {(*world).pause, queueArgs},
-	"unpause":   {(*world).pause, queueArgs},
-	"empty":     {(*world).empty, queueArgs},
-	"policy":    {(*world).setPolicy, policyArgs() + " by=set|change " + crashArgs},
+	"create":    {(*world).create, queueArgs + "port=nsqd|lookupd" + overlapArg},
+	"delete":    {(*world).delete, queueArgs + "port=nsqd|lookupd scope=mesh|local" + overlapArg},
+	"pause":     {(*world).pause, queueArgs + overlapArg},
+	"unpause":   {(*world).pause, queueArgs + overlapArg},
+	"empty":     {(*world).empty, queueArgs + overlapArg},
+	"policy":    {(*world).setPolicy, policyArgs() + " by=set|change " + crashArgs + overlapArg},
 	"schedule":  {(*world).setSchedule, scheduleArgs},
 	"no-policy": {(*world).deletePolicy, "node=N topic=S"},
-	"requeue":   {(*world).requeueInFlight, queueArgs},
+	"requeue":   {(*world).requeueInFlight, queueArgs + overlapArg},
 	"move":      {(*world).move, queueArgs + "which=waiting|in-flight"},
 	"drop":      {(*world).drop, queueArgs},
 	"return":    {(*world).sendBack, queueArgs},
@@ -79,6 +79,9 @@ var verbs = map[string]verb{
 	"spoil":  {(*world).spoil, "node=N file=S"},
 	"heal":   {(*world).heal, ""},
 
+	"cancel-drain": {(*world).cancelDrain, overlapArg},
+	"drain-again":  {(*world).drainAgain, overlapArg},
+
 	"join-tried": {(*world).joinTried, "topic=S channel=S"},
 
 	"shrink-disks": {(*world).shrinkDisks, "room=N except=N"},
@@ -87,14 +90,15 @@ var verbs = map[string]verb{
 
 	"sidecars": {(*world).passSidecars, sidecarArgs},
 
-	"restore":     {(*world).restore, ""},
-	"recover":     {(*world).recover, ""},
-	"await-whole": {(*world).awaitWhole, ""},
-	"await-drain": {(*world).awaitDrain, ""},
-	"await-due":   {(*world).awaitDue, "topic=S channel=S"},
-	"await-empty": {(*world).awaitEmpty, "topic=S channel=S"},
-	"probe":       {(*world).probe, ""},
-	"consume-all": {(*world).consumeAll, ""},
+	"restore":      {(*world).restore, ""},
+	"recover":      {(*world).recover, ""},
+	"await-whole":  {(*world).awaitWhole, ""},
+	"await-drain":  {(*world).awaitDrain, ""},
+	"await-due":    {(*world).awaitDue, "topic=S channel=S"},
+	"await-empty":  {(*world).awaitEmpty, "topic=S channel=S"},
+	"await-served": {(*world).awaitServed, ""},
+	"probe":        {(*world).probe, ""},
+	"consume-all":  {(*world).consumeAll, ""},
 }
 
 func policyArgs() string {
@@ -124,11 +128,19 @@ func (w *world) publishNow(s Step) {
 // startTraffic publishes in the background, so that the following steps meet calls that are under way.
 func (w *world) startTraffic(s Step) { w.traffic.Go(func() { w.publishNow(s) }) }
 
-// consume starts a consumer in the background, in place of the one that had its id.
+// consume starts a consumer in the background, in place of the one that had its id. With
+// until=subscribed, the next step follows the answer to its SUB.
 func (w *world) consume(s Step) {
 	w.closeConsumer(s)
-	w.consumers[s.number("id", 1)] = w.startConsumer(s)
-	time.Sleep(10 * time.Millisecond)
+	c := w.startConsumer(s)
+	w.consumers[s.number("id", 1)] = c
+	if s.text("until", "") == "" {
+		time.Sleep(10 * time.Millisecond)
+		return
+	}
+	for end := time.Now().Add(time.Second); !c.subscribed.Load() && time.Now().Before(end); {
+		time.Sleep(time.Millisecond)
+	}
 }
 
 func (w *world) closeConsumer(s Step) {
@@ -191,10 +203,17 @@ func (w *world) create(s Step) {
 }
 
 func (w *world) delete(s Step) {
+	call := func() model.Outcome {
+		return w.post(s.node(), s, about(s, "delete"), "scope", s.text("scope", "")).outcome
+	}
+	if s.text("scope", "") == "local" {
+		w.judged(func(m *model.Model) func(model.Outcome) { return m.DeleteLocally(s.node(), s.topic(), s.channel()) }, call)
+		return
+	}
 	w.judged(func(m *model.Model) func(model.Outcome) { return m.Delete(s.node(), s.topic(), s.channel()) },
-		func() model.Outcome { return w.checkQuorum(s, w.post(s.node(), s, about(s, "delete")).outcome) })
+		func() model.Outcome { return w.checkQuorum(s, call()) })
 	if seeded.Sometimes(deleteLate, 1) {
-		time.AfterFunc(time.Second, func() { w.post(s.node(), s, about(s, "delete")) })
+		time.AfterFunc(time.Second, func() { call() })
 	}
 }
 

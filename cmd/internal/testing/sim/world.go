@@ -53,8 +53,7 @@ func runAndCheck(t *testing.T, script Script, trace io.Writer, check func(*world
 			if i == len(script) {
 				check(w)
 			}
-			w.say("> %v", step)
-			verbs[step.Verb].take(w, step)
+			w.take(step)
 			if w.tell(func(m *model.Model) { first = m.Breach() }); first != nil {
 				w.say("! %v", first)
 				return
@@ -101,18 +100,20 @@ type world struct {
 	lasting context.Context // until the run ends
 	end     context.CancelFunc
 
-	nodes      map[int]*node // the members, and nodes that were lost and are not forgotten yet
-	lastNode   int
-	sidecars   int  // started so far
-	hasCatalog bool // the first nodes have formed a catalog group, and are still the members
-	disks      int  // made so far
-	cuts       [][2]int
-	degraded   bool   // the links
-	endDrain   func() // nil unless a drain is under way
-	consumers  map[int]*consumer
-	ticking    sync.Once // starts the consumer of ticks
-	traffic    sync.WaitGroup
-	closing    sync.WaitGroup // of nodes that have crashed, and the hum
+	nodes       map[int]*node // the members, and nodes that were lost and are not forgotten yet
+	lastNode    int
+	sidecars    int  // started so far
+	hasCatalog  bool // the first nodes have formed a catalog group, and are still the members
+	disks       int  // made so far
+	cuts        [][2]int
+	degraded    bool   // the links
+	endDrain    func() // nil unless a drain is under way
+	draining    int    // the node of that drain
+	consumers   map[int]*consumer
+	ticking     sync.Once // starts the consumer of ticks
+	traffic     sync.WaitGroup
+	overlapping sync.WaitGroup // the steps with overlapArg that are under way
+	closing     sync.WaitGroup // of nodes that have crashed, and the hum
 
 	mu           sync.Mutex
 	model        *model.Model
@@ -387,6 +388,7 @@ func (w *world) abandon(n *node) {
 }
 
 func (w *world) close() {
+	w.overlapping.Wait()
 	for _, c := range w.consumers {
 		c.close(false)
 	}

@@ -1,0 +1,164 @@
+package sim
+
+// These moves make planned changes as operators and test suites do: in quick succession, at the same
+// time, and while a node is away. Each has a topic of its own, whose name LIKE can ask for, so that its
+// deletes excuse no other messages of the plan.
+
+// plannedChanges returns those that suit the plan's mesh.
+func (p *planner) plannedChanges() []move {
+	all := []move{(*planner).resetQueues, (*planner).overlapCalls}
+	if p.nodes > 1 {
+		all = append(all, (*planner).resetQueues, (*planner).resetWhileAway, (*planner).resetWhileCutOff,
+			(*planner).changeDuringDrain, (*planner).deleteNodeByNode, (*planner).reconnectQuickly)
+	}
+	return all
+}
+
+// beginTopic creates a topic with the channels billing and audit, and returns the argument that names it.
+func (p *planner) beginTopic(name, settings string) string {
+	topic := "topic=" + name
+	p.add("policy node=NODE %s %s", topic, settings)
+	p.add("create node=NODE %s channel=billing {,port=lookupd}", topic)
+	p.add("create node=NODE %s channel=audit {,port=lookupd}", topic)
+	p.add("wait for=6s")
+	return topic
+}
+
+// anyOrder gives half of the topics a home.
+const anyOrder = " {,key=topic}"
+
+// reset deletes a topic or its channel billing through one node, and uses both there at once.
+func (p *planner) reset(node int, topic string) {
+	p.add("delete node=%d %s {,channel=billing,channel=billing} {,port=lookupd}", node, topic)
+	p.add("{consume id=9 until=subscribed,consume id=9 until=subscribed,create port=lookupd,create} node=%d %s channel=billing", node, topic)
+	p.add("publish node=%d %s count=2 by={tcp,tcp-batch,http}", node, topic)
+}
+
+// resetQueues does what a test suite does between its tests.
+func (p *planner) resetQueues() {
+	for _, name := range []string{"reset", "reset-too"} {
+		topic, node := p.beginTopic(name, p.storage+anyOrder), p.node()
+		p.add("publish node=NODE %s", topic)
+		p.add("create node=NODE %s channel=old port=lookupd", topic)
+		p.add("{publish,traffic} node=NODE %s", topic)
+		p.add("wait for={0s,1ms,10ms,40ms,1s}")
+		p.add("delete node=%d %s channel=old", node, topic)
+		p.reset(node, topic)
+	}
+}
+
+// resetWhileAway lets a node miss a delete. Mostly the others then stop too, and the node that has
+// made the delete returns last.
+func (p *planner) resetWhileAway() {
+	topic := p.beginTopic("missed", p.storage+anyOrder)
+	publish := onEveryNode("publish node=%d count=2 " + topic)
+	nodes := some(p, p.members(), len(p.members()))
+	absent, deleter := nodes[0], nodes[len(nodes)-1]
+	publish(p)
+	p.wait()
+	p.add("stop node=%d %s", absent, p.blow())
+	p.add("wait for={1ms,6s}")
+	p.reset(deleter, topic)
+	p.add("wait for=6s")
+	if p.IntN(4) > 0 {
+		for _, node := range nodes[1:] {
+			p.add("stop node=%d %s", node, p.blow())
+		}
+	}
+	for _, node := range some(p, nodes[:len(nodes)-1], len(nodes)-1) {
+		p.add("start node=%d", node)
+	}
+	p.add("wait for={1ms,7s,7s}")
+	p.add("{create,create port=lookupd,consume id=9,publish} node=NODE %s", topic)
+	publish(p)
+	p.add("start node=%d", deleter)
+	p.add("wait for=6s")
+	publish(p)
+}
+
+// resetWhileCutOff lets a node, which may be the topic's home, return just when publishes wait for it.
+func (p *planner) resetWhileCutOff() {
+	topic, nodes := p.beginTopic("cut-off", p.storage+" {,key=topic,key=topic}"), some(p, p.members(), 2)
+	onEveryNode("publish node=%d " + topic)(p)
+	p.add("cut node=%d", nodes[0])
+	p.add("delete node=%d %s {,channel=billing}", nodes[1], topic)
+	p.add("create node=%d %s channel=billing port=lookupd", nodes[1], topic)
+	p.add("traffic node=%d %s count=12 every={1ms,100ms}", nodes[1], topic)
+	p.add("wait for={1ms,300ms}")
+	p.add("heal")
+	p.add("wait for=6s")
+}
+
+// deleteNodeByNode deletes a queue with scope=local on some nodes or on all, and uses it again.
+func (p *planner) deleteNodeByNode() {
+	topic := p.beginTopic("local", p.storage+anyOrder)
+	publish := onEveryNode("publish node=%d " + topic)
+	publish(p)
+	p.add("consume id=9 node=NODE %s channel={billing,audit}", topic)
+	p.wait()
+	channel := pick(p, "", "channel=billing", "channel=billing", "channel=billing")
+	for _, node := range some(p, p.members(), pick(p, 1, len(p.members()))) {
+		p.add("delete node=%d %s %s scope=local", node, topic, channel)
+	}
+	publish(p)
+	p.add("consume id=9 node=NODE %s until=subscribed", topic)
+	publish(p)
+}
+
+// overlapping ends the line of a step that the next one does not wait for.
+const overlapping = " overlap={0s,1ms,5ms,30ms}"
+
+// callAtOnce adds some calls about a topic that overlap with each other, and with the next step.
+func (p *planner) callAtOnce(topic string, calls int) {
+	for range calls {
+		p.add("%s node=NODE %s"+overlapping, pick(p,
+			"delete channel=billing {,port=lookupd,scope=local}", "delete channel=billing", "delete {,channel=billing,channel=late}",
+			"create channel={billing,late} {,port=lookupd}", "{pause,unpause} {,channel=billing}",
+			"{empty,requeue} channel=billing", "publish count=3", "policy "+p.safest()), topic)
+	}
+}
+
+// overlapCalls has several operators change one topic at the same time.
+func (p *planner) overlapCalls() {
+	topic := p.beginTopic("contested", p.storage+anyOrder)
+	p.add("consume id=9 node=NODE %s channel={billing,audit}", topic)
+	for range 2 {
+		p.callAtOnce(topic, 2+p.IntN(3))
+		p.wait()
+		onEveryNode("publish node=%d " + topic)(p)
+	}
+}
+
+// changeDuringDrain changes a topic while its backlog moves, and sometimes cancels and repeats the drain meanwhile.
+func (p *planner) changeDuringDrain() {
+	topic, node := p.beginTopic("drained", pick(p, "", "", "durability=disk", p.storage+anyOrder)), p.node()
+	p.add("publish node=%d %s count=40 by=tcp-batch", node, topic)
+	p.add("drain node=%d then=go-on", node)
+	p.add("wait for={0s,970ms,990ms,1s,1s}") // a drain moves nothing but homes in its first second
+	if p.IntN(2) == 0 {
+		p.add("delete node=NODE %s channel=audit"+overlapping, topic)
+	}
+	p.callAtOnce(topic, p.IntN(3))
+	for range pick(p, 0, 0, 3) {
+		p.add("cancel-drain" + overlapping)
+		p.add("drain-again" + overlapping)
+	}
+	p.add("await-drain")
+	p.add("wait for=6s")
+	p.add("look")
+}
+
+// reconnectQuickly replaces a channel's only consumer while another node's messages are on their way to it.
+func (p *planner) reconnectQuickly() {
+	topic, nodes := p.beginTopic("reconnected", p.storage), some(p, p.members(), 2)
+	for range 4 {
+		p.add("traffic node=%d %s count=8 every={1ms,3ms}", nodes[0], topic)
+		p.add("wait for={0s,1ms,5ms,10ms}")
+		p.add("close id=9")
+		p.add("wait for={0s,1ms,5ms,20ms}")
+		p.add("consume id=9 node=%d %s ready={1,5} work=1ms", nodes[1], topic)
+		p.add("wait for=300ms")
+		p.add("publish node=%d %s", nodes[0], topic)
+		p.add("await-served")
+	}
+}
