@@ -61,3 +61,11 @@ func TestCheckFailsUntilAMembersDocumentHasArrived(t *testing.T) {
 		t.Errorf("with the document, got %v", err)
 	}
 }
+
+func TestCheckCountsAStoppingMemberAsStopped(t *testing.T) {
+	members := []api.Member{{Name: "anna", Status: "alive", Generation: 1}, {Name: "bert", Status: "alive", Generation: 1, Stopping: true}}
+	r := Report{Mesh: api.Mesh{Agree: true, Members: members}}
+	if one, two := r.Check(1), r.Check(2); one != nil || two == nil {
+		t.Errorf("expecting one member gives %v, and two %v", one, two)
+	}
+}

@@ -11,6 +11,7 @@ import (
 func (m *Model) strike(msg *message, node int, blow Blow, vouched bool) {
 	for _, d := range msg.debts {
 		d.turn.recorded = d.turn.recorded && m.now()-d.turn.seen >= lazySync
+		d.turn.sparedUntil = 0 // the node may not have stored the last answers of the one that stopped
 	}
 	rested := msg.rested && !msg.movable
 	switch {

@@ -9,6 +9,7 @@ import (
 // checkFlight checks a delivery of a durable message against the one before. While that consumer is connected, and its node is in touch with
 // the others, its TOUCH, FIN and REQ count through every takeover and restart.
 func (m *Model) checkFlight(c Consumer, msg *message, d *debt, attempts int) {
+	m.checkGrace(c, msg, d, attempts)
 	t := d.turn
 	if !m.outlasts(msg, t) {
 		return
@@ -46,7 +47,8 @@ func (m *Model) inTouch(msg *message, t turn) bool {
 
 // heldSince returns when the timeout of a delivery began.
 func (m *Model) heldSince(msg *message, t turn) time.Duration {
-	if t.touched == 0 || !m.inTouch(msg, t) {
+	inGrace := m.now() < t.sparedUntil && m.isSpared(msg, t)
+	if t.touched == 0 || (!m.inTouch(msg, t) && !inGrace) {
 		return t.sent
 	}
 	if m.troubled > t.sent && m.outlasts(msg, t) {

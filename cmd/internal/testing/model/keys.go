@@ -141,6 +141,8 @@ type turn struct {
 	holder    Consumer
 	finisher  Consumer      // the one that has finished that attempt
 	ended     time.Duration // when it did; 0 if nobody has
+
+	sparedUntil time.Duration // the end of the grace of a stop that began meanwhile; 0 if there was none
 }
 
 // checkKey checks a delivery against the others of its key, and records it.

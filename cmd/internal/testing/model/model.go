@@ -20,6 +20,7 @@
 //	workers.go   which worker gets a job, and that no node's jobs starve
 //	receipts.go  the polls and receipts of workers that use HTTP
 //	flights.go   deliveries that outlast the end of a node
+//	stops.go     jobs that end during a clean stop
 //	keys.go      order by key, and the limit of each key
 //	turns.go     the rate and the weight of each key
 //	dedupe.go    publishes that are repeated

@@ -26,8 +26,14 @@ func (w *world) stop(s Step) {
 	if blow == model.Stop {
 		invariants.Sometimes("fault: a clean stop")
 		w.mendDisk(n) // a clean stop promises nothing if it cannot write
-		w.tell(func(m *model.Model) { m.Stopping(n.number) })
-		w.stopWithin(n, s.duration("kill-after", 0))
+		limit, grace := s.duration("kill-after", 0), w.stopGrace()
+		if limit > 0 { // a kill may lose the answers that came before it
+			grace = 0
+		}
+		var ended func()
+		w.tell(func(m *model.Model) { ended = m.StopsWithGrace(n.number, grace) })
+		w.stopWithin(n, limit)
+		w.tell(func(*model.Model) { ended() })
 	} else {
 		w.crash(n, blow, s)
 	}

@@ -274,7 +274,7 @@ func (p *planner) setUp(keys, replace, channelPolicies bool) {
 	group := ""
 	upgraded := !homed && pastOf(p.nodes) != nil && p.IntN(10) == 0
 	if p.nodes >= 3 && !upgraded {
-		group = "{,,,raft-bootstrap-expect=3} {,,zones=2,zones=3} {,replica-grace=20s}"
+		group = "{,,,raft-bootstrap-expect=3} {,,zones=2,zones=3} {,replica-grace=20s} {,stop-grace=20s}"
 	}
 	verbs := []string{"configure", "policy", "policy", "policy", "policy"}
 	if keys {

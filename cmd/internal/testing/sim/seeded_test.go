@@ -30,6 +30,12 @@ func restartDuring(job string) string {
 		"; wait for=2s; stop how=kill; wait for=3s; start; consume id=2; wait for=6s"
 }
 
+// stopDuring returns a script in which a node stops cleanly while its own consumer has a job.
+func stopDuring(settings, job string) string {
+	return "mesh nodes=3 stop-grace=30s; policy " + settings + "; create; wait for=12s; publish; consume " + job +
+		"; wait for=1s; consume id=2 node=2; stop; start"
+}
+
 // controls are listed by the subjects of the guarantees.
 var controls = map[string][]control{
 	"durability=memory": {
@@ -77,6 +83,11 @@ var controls = map[string][]control{
 		{"stay with a connected consumer", seeded.ForgetDeliveries, "flight", restartDuring("answer=touch")},
 		{"The consumer's FIN", seeded.ForgetDeliveries, "flight", restartDuring("work=5s")},
 		{"REQ and TOUCH still take effect", seeded.ForgetDeliveries, "flight", restartDuring("work=5s answer=requeue delay=15s")},
+	},
+	"A rolling restart": {
+		{"repeats no job", seeded.SkipGrace, "grace", stopDuring("durability=memory", "work=6s")},
+		{"with any client and durability", seeded.DisclaimAtStop, "grace", stopDuring("replicas=3", "work=8s by=http")},
+		{"touches count and its key stays held", seeded.DisclaimAtStop, "grace", stopDuring("replicas=3 key=topic home=node1", "answer=touch work=20s")},
 	},
 	"Order": {
 		{"first in, first out", seeded.ReverseBatch, "order", "mesh; policy durability=disk; create; wait; publish count=5 by=tcp-batch; stop how=kill"},

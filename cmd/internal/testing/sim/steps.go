@@ -21,7 +21,7 @@ type verb struct {
 }
 
 const (
-	meshArgs = "nodes=N zones=N mem-queue-size=N memory-limit=N raft-bootstrap-expect=N replica-grace=D users=yes keys=N retries=N " +
+	meshArgs = "nodes=N zones=N mem-queue-size=N memory-limit=N raft-bootstrap-expect=N replica-grace=D stop-grace=D users=yes keys=N retries=N " +
 		"jobs=N seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed reconnect=at-once"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	crashArgs   = "crash=N how=kill|power-cut skip=N down=D"

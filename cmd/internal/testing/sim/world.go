@@ -260,6 +260,7 @@ func (w *world) options(n *node) server.Options {
 	o.MsgTimeout, o.MaxBytesPerFile = msgTimeout, 4<<10
 	o.MemQueueSize = int64(mesh.number("mem-queue-size", int(o.MemQueueSize)))
 	o.MemoryLimit = int64(mesh.number("memory-limit", 0))
+	o.StopGrace = w.stopGrace()
 	o.ReplicaGrace = mesh.duration("replica-grace", o.ReplicaGrace)
 	o.RaftExpect = mesh.number("raft-bootstrap-expect", 0)
 	o.Sidecar = n.sidecar
@@ -279,6 +280,10 @@ func (w *world) options(n *node) server.Options {
 		}
 	}
 	return o
+}
+
+func (w *world) stopGrace() time.Duration {
+	return w.script[0].duration("stop-grace", server.Defaults().StopGrace)
 }
 
 func (w *world) logger(n *node) *slog.Logger {

@@ -1,0 +1,230 @@
+package sim
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
+)
+
+const nodeStopped = "the node stopped before the job ended"
+
+// runningJob publishes a job at one node, and returns once a worker at another or the same node has it. A second
+// consumer waits at node 3.
+func (w *world) runningJob(topic string, storedAt, workerAt int, timeout time.Duration) *job {
+	j := &job{topic: topic, answer: "FIN", worker: w.subscribeBy(workerAt, topic, int(timeout.Milliseconds()), 1)}
+	w.call(storedAt, nsqdPort, "POST /pub", "job", "topic", topic)
+	j.id, _ = j.worker.next(patience)
+	j.other = w.subscribeBy(3, topic, int(timeout.Milliseconds()), 1)
+	return j
+}
+
+func (j *job) close() {
+	j.worker.Close()
+	j.other.Close()
+}
+
+// beginStop sends a node the signal to stop, and returns a function that waits for its end.
+func (w *world) beginStop(node int) (awaitEnd func() time.Duration) {
+	n := w.nodes[node]
+	n.process.stop()
+	return func() time.Duration {
+		began := time.Now()
+		w.halt(n)
+		return time.Since(began)
+	}
+}
+
+func (w *world) get(node int, port, path string, args ...string) string {
+	return w.call(node, port, "GET "+path, "", args...).text
+}
+
+func TestStopWaitsForJobsOfEveryKind(t *testing.T) {
+	byHand(t, "mesh nodes=3 delay=2ms sync=2ms stop-grace=1m\nwait for=6s", func(w *world, take func(string)) {
+		policies := []string{
+			`"durability":"memory"`, `"durability":"disk"`, `"replicas":3`, `"replicas":3,"max-in-flight":1`,
+			`"key":"topic","home":"node1"`, `"key":"topic","home":"node1","replicas":3`, `"key":"topic","home":"node2","replicas":3`,
+		}
+		for i, settings := range policies {
+			w.call(1, nsqdPort, "POST /policy/set", "{"+settings+"}", "pattern", fmt.Sprint("t", i, ".*"))
+		}
+		take("wait for=6s")
+		var jobs []*job
+		for i := range policies {
+			for k, at := range [][2]int{{1, 1}, {1, 2}, {2, 1}} {
+				jobs = append(jobs, w.runningJob(fmt.Sprint("t", i, ".", k), at[0], at[1], 10*time.Second))
+			}
+		}
+		stopWork, awaitEnd := workOn(jobs), w.beginStop(1)
+		take("wait for=25s")
+		stopWork()
+		for _, j := range jobs {
+			j.worker.send(nil, "FIN", j.id)
+		}
+		if took := awaitEnd(); took > 2*time.Second {
+			t.Errorf("the node ended %v after the last job", took)
+		}
+		take("start node=1\nwait for=15s")
+		counts, _ := w.counts()
+		for _, j := range jobs {
+			_, again := j.other.next(time.Millisecond)
+			if left := counts[[2]string{j.topic, "c"}]; j.id == "" || again == "job" || left.InFlight+left.Waiting+left.Deferred > 0 {
+				t.Errorf("%s: after the FIN of %q another consumer got %q, and the channel has %+v", j.topic, j.id, again, left)
+			}
+			j.close()
+		}
+	})
+}
+
+// A leader fetches such an answer only with its next poll.
+func TestStopKeepsAnAnswerThatCameJustBefore(t *testing.T) {
+	byHand(t, "mesh nodes=3\npolicy topic=jobs replicas=3\nwait for=12s", func(w *world, take func(string)) {
+		j := w.runningJob("jobs", 1, 2, 20*time.Second)
+		defer j.close()
+		take("stop node=1\nstart node=1\nwait for=10s")
+		j.worker.send(nil, "FIN", j.id)
+		take("wait for=2ms\nstop node=2\nwait for=12s")
+		if _, again := j.other.next(time.Second); again == "job" {
+			t.Error("the job came again")
+		}
+	})
+}
+
+func TestJobThatOutlastsTheGraceBlamesTheStop(t *testing.T) {
+	byHand(t, `mesh nodes=3
+policy topic=plain replicas=3 retry-delay=5m
+policy topic=deduped replicas=3 dedupe=body home=node1
+policy topic=keyed replicas=3 key=topic home=node1
+policy topic=last max-attempts=1 dead-letter-topic=dead
+policy topic=dead replicas=3
+wait for=12s`, func(w *world, take func(string)) {
+		const timeout = 20 * time.Second
+		soon := []*job{w.runningJob("plain", 1, 1, timeout), w.runningJob("deduped", 1, 1, timeout)}
+		late := []*job{w.runningJob("keyed", 1, 1, timeout), w.runningJob("relayed", 2, 1, timeout)}
+		defer w.runningJob("last", 1, 1, timeout).close()
+		wantAgain := func(jobs []*job, want bool) {
+			t.Helper()
+			for _, j := range jobs {
+				if _, body := j.other.next(time.Millisecond); (body == "job") != want {
+					t.Errorf("%s: got %q, want the job: %t", j.topic, body, want)
+				}
+			}
+		}
+		atOthers := func(path string, args ...string) string {
+			return w.get(2, nsqdPort, path, args...) + w.get(3, nsqdPort, path, args...)
+		}
+		take("stop node=1\nwait for=2s")
+		wantAgain(soon, true)
+		wantAgain(late, false)
+		take("wait for=17s")
+		wantAgain(late, true)
+		for _, j := range append(soon, late...) {
+			if got := atOthers("/channel/errors", "topic", j.topic, "channel", "c"); !strings.Contains(got, nodeStopped) || strings.Contains(got, "a consumer o") {
+				t.Errorf("%s has the errors %s", j.topic, got)
+			}
+			j.close()
+		}
+		if got := atOthers("/stats", "format", "json"); strings.Contains(got, `"timeout_count":1`) {
+			t.Errorf("a worker is blamed for a timeout: %s", got)
+		}
+		if got := atOthers("/topic/peek", "topic", "dead"); !strings.Contains(got, nodeStopped) || !strings.Contains(got, `"worker"`) {
+			t.Errorf("the dead letters are %s", got)
+		}
+	})
+}
+
+func TestOthersWorkOnDuringALongStop(t *testing.T) {
+	long(t)
+	byHand(t, `mesh nodes=5 raft-bootstrap-expect=5 stop-grace=1m
+policy topic=jobs replicas=3
+policy topic=idle channel-idle-delete=10s
+create topic=jobs channel=c
+wait for=30s`, func(w *world, take func(string)) {
+		j, idle := w.runningJob("jobs", 1, 1, time.Minute), w.subscribeBy(1, "idle", 1000, 1)
+		defer j.close()
+		defer idle.Close()
+		replicas := func() int { return strings.Count(w.get(1, nsqdPort, "/journals"), `"role"`) }
+		isListed := func(args ...string) bool {
+			return strings.Contains(w.get(2, lookupPort, "/lookup", append(args, "topic", "jobs")...), `"`+ip(1)+`"`)
+		}
+		before, awaitEnd := replicas(), w.beginStop(1)
+		take("wait for=100ms")
+		if isListed("for", "publish") {
+			t.Error("publishers are sent to the stopping node")
+		}
+		began := time.Now()
+		if idle.next(time.Minute); time.Since(began).Round(time.Second) != 5*time.Second {
+			t.Errorf("the idle consumer was disconnected after %v", time.Since(began))
+		}
+		late, err := w.connect(context.Background(), 1)
+		must(err)
+		defer late.Close()
+		if a := late.ask(nil, "SUB", "jobs", "c"); a.outcome == model.OK || strings.HasPrefix(a.text, "E_") {
+			t.Errorf("SUB got %q, want a closed connection", a.text)
+		}
+		take("wait for=35s")
+		if !isListed() || before == 0 || replicas() != before {
+			t.Errorf("consumers find the node: %t; it has %d of its %d replicas", isListed(), replicas(), before)
+		}
+		if got := w.get(2, lookupPort, "/mesh"); !strings.Contains(got, `"stopping":true`) || !strings.Contains(got, `"voters_alive":4`) {
+			t.Errorf("the mesh does not count the node as stopped: %s", got)
+		}
+		if got := w.get(2, lookupPort, "/channels", "topic", "idle"); !strings.Contains(got, `"c"`) {
+			t.Errorf("the channel of the dismissed consumer is gone: %s", got)
+		}
+		w.nodes[1].process.server.Hurry()
+		if took := awaitEnd(); took > time.Second {
+			t.Errorf("the node ended %v after a second signal", took)
+		}
+		if got := w.get(2, lookupPort, "/mesh"); strings.Contains(got, `"stopping"`) || strings.Contains(got, `"draining":true`) {
+			t.Errorf("the stop has not ended: %s", got)
+		}
+	})
+}
+
+func TestWholeMeshEndsSoonAfterItsJobs(t *testing.T) {
+	long(t)
+	byHand(t, "mesh nodes=3 raft-bootstrap-expect=3 stop-grace=1m\npolicy topic=t* replicas=3\nwait for=12s", func(w *world, _ func(string)) {
+		var jobs []*job
+		for node := 1; node <= 3; node++ {
+			jobs = append(jobs, w.runningJob(fmt.Sprint("t", node), node%3+1, node, time.Minute))
+		}
+		var stops sync.WaitGroup
+		for i, j := range jobs {
+			awaitEnd := w.beginStop(i + 1)
+			stops.Go(func() {
+				defer j.close()
+				time.Sleep(time.Duration(3+2*i) * time.Second)
+				j.worker.send(nil, "FIN", j.id)
+				if took := awaitEnd(); took > 8*time.Second {
+					t.Errorf("node %d ended %v after its job", i+1, took)
+				}
+			})
+		}
+		stops.Wait()
+	})
+}
+
+func TestCancelledDrainDoesNotReopenAStoppingNode(t *testing.T) {
+	byHand(t, "mesh nodes=3 stop-grace=1m\npolicy topic=jobs durability=disk\nwait for=6s", func(w *world, take func(string)) {
+		j := w.runningJob("jobs", 1, 1, time.Minute)
+		defer j.close()
+		w.call(1, nsqdPort, "POST /drain", "", "wait", "1m")
+		awaitEnd := w.beginStop(1)
+		take("wait for=2s")
+		w.call(1, nsqdPort, "POST /drain/cancel", "")
+		take("wait for=1s")
+		if a := w.call(1, nsqdPort, "POST /pub", "late", "topic", "jobs"); a.outcome == model.OK {
+			t.Error("the node takes publishes again")
+		}
+		if got := w.get(2, lookupPort, "/mesh"); !strings.Contains(got, `"draining":true`) {
+			t.Errorf("publishers are sent to the node again: %s", got)
+		}
+		j.worker.send(nil, "FIN", j.id)
+		awaitEnd()
+	})
+}
