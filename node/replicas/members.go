@@ -34,10 +34,11 @@ type manager struct {
 	replica      Replica
 	failover     failover
 	since        raftstore.Times
-	term         uint64    // in which it last led
-	nextTransfer time.Time // the earliest time to retry a failed leadership transfer
-	movedAt      time.Time // when the last move of a replica ended
-	nextMove     time.Time // the earliest time to retry a failed move
+	term         uint64        // in which it last led
+	nextTransfer time.Time     // the earliest time to retry a failed leadership transfer
+	movedAt      time.Time     // when the last move of a replica ended
+	nextMove     time.Time     // the earliest time to retry a failed move
+	moveBackoff  time.Duration // the pause that ends at nextMove
 	logLimit     loglimit.Limiter
 	warned       bool // that there is no majority
 }

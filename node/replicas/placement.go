@@ -18,8 +18,12 @@ import (
 // zone go first, and then the lowest id.
 
 const (
-	afterMove   = 500 * time.Millisecond // until the next journal's turn, so that its leader knows the new numbers of replicas
-	moveBackoff = time.Minute            // how long a journal gives up its turn after a move has failed
+	afterMove = 500 * time.Millisecond // until the next journal's turn, so that its leader knows the new numbers of replicas
+
+	// After a failed move a journal gives up its turn, for twice as long each time. The first pause is short, because a
+	// returning node refuses only until it has discarded its old replica.
+	minMoveBackoff = time.Second
+	maxMoveBackoff = time.Minute
 )
 
 // placement rates the nodes of a journal's replicas. Less is better.
@@ -166,11 +170,20 @@ func (mg *manager) rebalance(ctx context.Context, st raftstore.MemberStatus, nod
 		g.announceMove(noteMoving)
 		err := mg.invite(ctx, targets[:1])
 		if err != nil {
-			mg.nextMove = time.Now().Add(moveBackoff)
+			mg.putOffMove()
 		}
 		return err
 	}
 	return nil
+}
+
+// putOffMove sets when a failed move is tried again.
+func (mg *manager) putOffMove() {
+	if time.Since(mg.nextMove) > maxMoveBackoff { // the last failure was that of an earlier move
+		mg.moveBackoff = 0
+	}
+	mg.moveBackoff = min(max(2*mg.moveBackoff, minMoveBackoff), maxMoveBackoff)
+	mg.nextMove = time.Now().Add(mg.moveBackoff)
 }
 
 // completeMove takes the next step in a healthy group with too many members: it promotes the learner once that has

@@ -75,6 +75,26 @@ func TestCopiesReturnToAZoneThatWasAway(t *testing.T) {
 	})
 }
 
+func TestRefusedMoveIsTriedAgainSoon(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newZonedMesh(t, "a1", "a2", "b1", "c1")
+		wait(time.Minute)
+		w.kill("c1")
+		wait(11 * time.Minute)
+		w.refuseInvitations.Store(true)
+		w.boot("c1")
+		wait(10 * time.Second)
+		if _, crowded := w.spread(); crowded == 0 {
+			t.Fatal("no invitation was refused")
+		}
+		w.refuseInvitations.Store(false)
+		w.watchMoves(maxMoveBackoff / 2)
+		if replicas, crowded := w.spread(); crowded != 0 {
+			t.Errorf("got %d crowded journals with replicas %v, want none", crowded, replicas)
+		}
+	})
+}
+
 func TestCopiesSpreadToNewNodesOneAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestMesh(t, 3, "a", "b", "c")

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -35,6 +36,8 @@ type testMesh struct {
 	real *realGroups // if nil, the hosts use fakeGroup instead of raft
 
 	failTransfers bool // so that leaders keep the journals of other owners
+
+	refuseInvitations atomic.Bool
 }
 
 func newTestMesh(t *testing.T, replicas int, names ...string) *testMesh {
@@ -171,6 +174,9 @@ func (h *host) view() []Node {
 }
 
 func (w *testMesh) Call(ctx context.Context, node, kind string, body []byte) ([]byte, error) {
+	if w.refuseInvitations.Load() && strings.Contains(string(body), doInvite) {
+		return nil, errCannotAccept
+	}
 	w.mu.Lock()
 	h := w.nodes[node]
 	alive := h != nil && h.node.Alive
