@@ -84,15 +84,26 @@ func (r Rules) DeadLetterTopics() (all []string) {
 
 // DeadLetterTopicsOf returns the dead-letter topics of a topic's channels, sorted.
 func (r Rules) DeadLetterTopicsOf(topic string) (all []string) {
-	v := newResolver(r.concerning(topic))
-	for _, to := range v.deadLetterTopics {
-		applies := func(sender *groupedRule) bool { return v.deadLetterTopicOf(v.topic(topic), sender.channels) == to.name }
-		if to.name != topic && slices.ContainsFunc(to.senders, applies) {
-			all = append(all, to.name)
+	// The most specific rules come first. Their channels are taken, so a later rule cannot give those another topic.
+	var parsed Limits
+	var starred []string
+	taken := map[string]bool{}
+	for _, rule := range slices.Backward(r) {
+		to, sets := rule.Policy[DeadLetter]
+		if !sets || !Concerns(rule.Pattern, topic) || parsed.set(DeadLetter, to) != nil {
+			continue
+		}
+		_, channels := SplitPattern(rule.Pattern)
+		covers := func(other string) bool { return channels != "" && Matches(other, channels) }
+		if to != "" && to != topic && !taken[channels] && !slices.ContainsFunc(starred, covers) {
+			all = append(all, to)
+		}
+		if taken[channels] = true; hasStar(channels) {
+			starred = append(starred, channels)
 		}
 	}
 	slices.Sort(all)
-	return all
+	return slices.Compact(all)
 }
 
 // deadLetterTopicOf returns the dead-letter topic that the rules name for a queue, or "". That may be

@@ -41,6 +41,14 @@ type entry struct {
 	topics  string // the topic part of the pattern
 	letters string // the dead-letter topic, or ""
 	storage string // see Rule.storage
+
+	// onlyChannel is the channel that the pattern names, or "" if it applies to several.
+	onlyChannel string
+}
+
+// applies is like Applies, but quicker among hundreds of rules for single channels.
+func (e *entry) applies(topic, channel string) bool {
+	return (e.onlyChannel == "" || e.onlyChannel == channel) && Applies(e.Pattern, topic, channel)
 }
 
 // letterPolicy describes a dead-letter topic. Each part is computed when it is first needed.
@@ -93,6 +101,7 @@ func (x *Index) WithAll(policies map[string]Policy) *Index {
 func (x *Index) add(rule Rule) {
 	e := &entry{Rule: rule, id: x.parsed.lastID.Add(1), letters: rule.Policy[DeadLetter], storage: rule.storage()}
 	e.topics, _ = SplitPattern(rule.Pattern)
+	e.onlyChannel = onlyChannel(rule.Pattern)
 	for list, at := range x.placesOf(e) {
 		*list = slices.Insert(*list, at, e)
 	}
@@ -169,7 +178,7 @@ func (x *Index) ForChannel(topic, channel string) Limits {
 	}
 	ids := make([]byte, 0, 32)
 	x.eachOverlapping(topic, func(e *entry) {
-		if Applies(e.Pattern, topic, channel) {
+		if e.applies(topic, channel) {
 			ids = binary.AppendUvarint(ids, e.id)
 		}
 	})
@@ -188,7 +197,7 @@ func (x *Index) ForChannel(topic, channel string) Limits {
 
 // SinglesOut is like Rules.SinglesOut.
 func (x *Index) SinglesOut(topic, channel string) (found bool) {
-	x.eachOverlapping(topic, func(e *entry) { found = found || (isChannelPattern(e.Pattern) && Applies(e.Pattern, topic, channel)) })
+	x.eachOverlapping(topic, func(e *entry) { found = found || (e.applies(topic, channel) && isChannelPattern(e.Pattern)) })
 	return found
 }
 
@@ -196,7 +205,7 @@ func (x *Index) SinglesOut(topic, channel string) (found bool) {
 func (x *Index) applying(topic, channel string) Rules {
 	found := slices.Collect(matchedBy(topic, x.senders, lettersOf))
 	x.eachOverlapping(topic, func(e *entry) {
-		if Applies(e.Pattern, topic, channel) {
+		if e.applies(topic, channel) {
 			found = append(found, e)
 		}
 	})
@@ -256,8 +265,12 @@ func (x *Index) takesLetters(topic string) bool {
 // eachOverlapping visits the entries that concern a topic, or some topic of a pattern.
 func (x *Index) eachOverlapping(topics string, visit func(*entry)) {
 	visitOverlapping := func(candidates []*entry) {
-		for _, e := range candidates {
-			if overlap(e.topics, topics) {
+		overlaps := false
+		for i, e := range candidates {
+			if i == 0 || e.topics != candidates[i-1].topics {
+				overlaps = overlap(e.topics, topics)
+			}
+			if overlaps {
 				visit(e)
 			}
 		}
