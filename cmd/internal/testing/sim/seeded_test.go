@@ -120,6 +120,11 @@ var controls = map[string][]control{
 	"Delete": {
 		{"applies the delete as soon as", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; wait for=6s; consume node=2; wait for=1s"},
 		{"every node has deleted", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; consume node=2; wait for=1s"},
+		{"from any node that has it", seeded.ForgetDeletes, missing, "delete-outlives-a-restart-without-its-node"},
+		{"also if that node has restarted", seeded.ForgetDeletes, missing, "create-outlives-a-restart-without-its-node"},
+		{"forward or move messages", seeded.SendToDeleted, missing + "|key-order", "reset-channel-gets-the-next-forwarded-message"},
+		{"only when it has applied", seeded.SendToDeleted, missing + "|key-order", "channel-deleted-node-by-node-gets-the-next-message"},
+		{"brings no deleted queue back", seeded.RestampInMoves, "names|deleted", "drain-brings-no-deleted-channel-back"},
 		{"what is published afterwards stays", deleteLate, missing, "mesh; create; delete; wait for=1ms; create; publish; wait for=2s"},
 	},
 	"Join": {
