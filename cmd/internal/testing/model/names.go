@@ -196,12 +196,13 @@ func (m *Model) surePause(t *topic, n *name) *change {
 	return pause
 }
 
-// MustServe reports whether nothing may keep the waiting messages of any node from a consumer.
+// MustServe reports whether nothing may keep the waiting messages of any node from a consumer. One
+// whose node has lost its power for good may not have noticed.
 func (m *Model) MustServe(c Consumer) bool {
 	m.advance()
 	t := m.topic(c.Topic)
 	everPaused := len(t.named(c.Channel).paused) > 0
-	return m.calm() && !everPaused && !m.anyPolicy(t, func(p policy) bool { return p.noRelay })
+	return m.up[c.Node] && m.calm() && !everPaused && !m.anyPolicy(t, func(p policy) bool { return p.noRelay })
 }
 
 // pausedBefore reports whether all nodes were told of a pause before a message was published, and no fault can have made one forget it.
