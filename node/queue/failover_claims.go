@@ -145,6 +145,20 @@ func (s *Subscription) isProxy() bool {
 	return is
 }
 
+// ExpectNewLeader says that a store's next leader may have to fetch the answers that local consumers
+// give from now on, so that a stop waits for that.
+func (c *Channel) ExpectNewLeader(s Store) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	q := &c.contents
+	isCopy, now := q.copiesOf(s), q.monotonic()
+	for f := range q.inFlight.all {
+		if f.consumer.isConnected() && isCopy(&f.message) {
+			c.recovery.awaitedAnswers().Expect(delivery.Of(&f.message), now)
+		}
+	}
+}
+
 // disown is called when this node stops leading a journal. Local consumers keep its messages in
 // flight, which count as relayed from now on, so that the next leader can ask about them. c.mu is
 // held.

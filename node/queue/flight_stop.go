@@ -73,7 +73,8 @@ func (f *flight) isRunning() bool {
 }
 
 // CutOffJobs blames the stop for the jobs that still run. It returns when the leaders of journals have
-// fetched the answers to the other jobs, and new dead letters are stored, or when ctx is done.
+// fetched the answers to the other jobs, new dead letters are stored, and no limit depends on this
+// node, or when ctx is done.
 func (b *Broker) CutOffJobs(ctx context.Context) {
 	const pause = 10 * time.Millisecond
 	hasTime := ctx.Err() == nil
@@ -81,7 +82,7 @@ func (b *Broker) CutOffJobs(ctx context.Context) {
 		c.cutOffJobs(hasTime)
 	}
 	for c := range b.lastingChannels() {
-		for ctx.Err() == nil && c.hasUnstoredAnswers() {
+		for ctx.Err() == nil && (c.hasUnstoredAnswers() || c.holdsSlotsForOthers()) {
 			sleep.For(ctx, pause)
 		}
 	}
@@ -141,4 +142,13 @@ func (c *Channel) hasUnstoredAnswers() bool {
 		running[delivery.Of(&f.message)] = true
 	}
 	return c.recovery.awaitedAnswers().AnyUnfetched(running, now)
+}
+
+// holdsSlotsForOthers reports whether this node still counts jobs at other nodes for max-in-flight,
+// because their journal's next leader may not have adopted them yet.
+func (c *Channel) holdsSlotsForOthers() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	t := c.throttle
+	return t != nil && t.remoteStrays > 0 && c.contents.monotonic() < t.remoteStraysUntil
 }

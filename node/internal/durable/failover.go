@@ -120,6 +120,9 @@ func (js *Journals) PauseJournal(ctx context.Context, id string) error {
 	for _, cur := range cursors {
 		cur.Halt()
 		cur.paused.Store(true)
+		if ctx.Err() != nil { // the journal may record no answer after the flush below
+			cur.channel.ExpectNewLeader(cur)
+		}
 		cur.channel.Recall(cur)
 	}
 	for _, cur := range cursors {

@@ -228,3 +228,21 @@ func TestCancelledDrainDoesNotReopenAStoppingNode(t *testing.T) {
 		awaitEnd()
 	})
 }
+
+// The old leader stores no more answers then, and over slow links the new one takes a while to ask.
+func TestStopKeepsAnAnswerThatMeetsTheChangeOfLeader(t *testing.T) {
+	long(t)
+	for _, at := range []string{"1975ms", "1990ms"} {
+		byHand(t, "mesh nodes=3 delay=30ms sync=1ms\npolicy topic=jobs replicas=3\nwait for=12s", func(w *world, take func(string)) {
+			j := w.runningJob("jobs", 1, 1, time.Minute)
+			defer j.close()
+			awaitEnd := w.beginStop(1)
+			take("wait for=" + at)
+			j.worker.send(nil, "FIN", j.id)
+			awaitEnd()
+			if _, again := j.other.next(5 * time.Second); again == "job" {
+				t.Errorf("the job that ended after %s came again", at)
+			}
+		})
+	}
+}
