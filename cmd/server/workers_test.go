@@ -94,6 +94,21 @@ func TestReceiptsWorkAtAnotherNodeAlsoWhileTheirsStops(t *testing.T) {
 	})
 }
 
+func TestJobWhoseAnswerBreaksOffBlocksNoOther(t *testing.T) {
+	t.Parallel()
+	const size = 4 << 20 // its escapes in JSON are more than the sockets' buffers hold
+	n := startNode(t, func(o *Options) { o.MaxMsgSize = size })
+	at, poll := n.Addresses().HTTP, startPoll(t, n, "")
+	mustPost(t, "", at+"/mpub?topic=jobs", strings.Repeat("\x01", size)+"\nsmall")
+	_, err := poll.Read(make([]byte, 1))
+	noError(t, err)
+	poll.Close()
+	testkit.Wait(t, "the job to return", func() bool { return n.node.Workers.Stats()[0].InFlight == 0 })
+	if m := receiveOne(t, "", at+pollJobs); *m.Body != "small" {
+		t.Error("the large job has come again first")
+	}
+}
+
 func TestWorkersOfOneNode(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, nil)

@@ -136,7 +136,9 @@ func (p *Store) checkRoom(added ...string) error {
 }
 
 // SinglesOut reports whether a rule for channels applies to a channel.
-func (p *Store) SinglesOut(topic, channel string) bool { return p.now.Load().SinglesOut(topic, channel) }
+func (p *Store) SinglesOut(topic, channel string) bool {
+	return p.now.Load().SinglesOut(topic, channel)
+}
 
 // CheckOpen refuses a topic that is being restored, whether or not this node has it.
 func (p *Store) CheckOpen(topic string) error {
