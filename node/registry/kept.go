@@ -22,7 +22,7 @@ type keptIntents struct {
 	// unchecked holds the intents for which the next save must decide again whether to keep them.
 	unchecked map[subject]struct{}
 
-	// inDoubt is set if some are kept only because a member's document was missing.
+	// inDoubt is set if some are kept only because it was unknown what a member has.
 	inDoubt bool
 }
 
@@ -81,6 +81,9 @@ func (r *Registry) recheck(intent subject) {
 	if intent.mayBeKept() && r.opts.DataPath != "" && !seeded.Sometimes(seeded.ForgetDeletes, 1) {
 		r.kept.unchecked[intent] = struct{}{}
 		r.saveWithin(saveDelay)
+		if r.away {
+			r.saveWithin(saveSoon)
+		}
 	}
 }
 
@@ -89,11 +92,14 @@ func (r *Registry) checkKeptIntents() {
 	if len(r.kept.unchecked) == 0 {
 		return
 	}
-	inDoubt := len(r.remembered()) > 0 // without its document, a member may have any queue
-	r.kept.inDoubt = r.kept.inDoubt || inDoubt
+	// A member whose document is missing may have any queue. One that is away may create any, with a
+	// stamp that is older than the deletes that it has missed.
+	someUnknown, someAway := len(r.remembered()) > 0, r.isPermanentNodeAway()
+	r.kept.inDoubt = r.kept.inDoubt || someUnknown || someAway
 	for intent := range r.kept.unchecked {
 		k := key(intent.kind, intent.topic, intent.channel)
 		i, found := r.foreignIntent(intent, k)
+		inDoubt := someUnknown || (someAway && intent.kind == kindDelete)
 		old, wasKept := r.kept.byKey[k]
 		switch keep := found && (inDoubt || r.index.isPending(intent, i.stamp)); {
 		case keep && i != old:
@@ -105,6 +111,16 @@ func (r *Registry) checkKeptIntents() {
 		}
 	}
 	r.kept.unchecked = map[subject]struct{}{}
+}
+
+// isPermanentNodeAway leaves out sidecars, because in a fleet some are always away.
+func (r *Registry) isPermanentNodeAway() bool {
+	for id := range r.missing() {
+		if d := r.docs.all[id]; d == nil || !d.node.Sidecar {
+			return true
+		}
+	}
+	return false
 }
 
 // foreignIntent returns the intent with the key k that is in force, if only the documents of other nodes have it.

@@ -95,3 +95,46 @@ func TestJournalOfACopyGetsTheStampOfTheOriginal(t *testing.T) {
 		t.Error("the copy survives the delete of its original")
 	}
 }
+
+func TestDeleteIsKeptForAnAbsentNodeThatNeverHadTheQueue(t *testing.T) {
+	for _, sidecar := range []bool{false, true} {
+		dir, members := t.TempDir(), &fakeMembership{}
+		r, author, absent := New(Options{ID: id(1), Generation: 1, DataPath: dir}, members), newTest(2), newTest(3)
+		absent.SetNode(Node{Sidecar: sidecar})
+		pull(t, r, absent)
+		members.setDead(absent.ID(), true)
+		members.Expect(absent.ID(), time.Now())
+		createTopic(author, "t")
+		deleteTopic(author, "t")
+		pull(t, r, author)
+		if err := r.closeStore(); err != nil {
+			t.Fatal(err)
+		}
+		if _, kept := reopened(t, dir).Deleted("t", ""); kept == sidecar {
+			t.Errorf("the absent node is a sidecar: %t; the delete is kept: %t", sidecar, kept)
+		}
+	}
+}
+
+func TestMissedDeleteHoldsUpOnlyTheMessagesThatItWouldLose(t *testing.T) {
+	for name, c := range map[string]struct {
+		has       Topic
+		recreated bool
+		stale     bool
+	}{
+		"another channel takes them":   {with("c", "other"), false, false},
+		"the channel exists again":     {with("c", "other"), true, true},
+		"it was the only one to exist": {with("c"), false, true},
+	} {
+		r, holder := newTest(1), newTest(2)
+		holder.SetTopic("t", c.has)
+		pull(t, r, holder)
+		deleteChannel(r, "t", "c")
+		if c.recreated {
+			createChannel(r, "t", "c")
+		}
+		if stale, _ := r.BehindDeletes(holder.ID(), "t", nil); stale != c.stale {
+			t.Errorf("%s: stale is %t", name, stale)
+		}
+	}
+}

@@ -128,9 +128,9 @@ func (r *Registry) Lacks(owner, topic string, channels []string) (missing []stri
 	return missing
 }
 
-// BehindDeletes compares a node's registrations with the known deletes of a topic. stale is set if the node
-// still has the topic, or a channel, from before its delete. absent is set if it lacks the topic or one of
-// the given channels, and that name has been deleted before. Either way, it may not know that delete.
+// BehindDeletes compares a node's registrations with the known deletes of a topic, before it gets messages
+// that need the given channels. stale is set if a delete that it has yet to apply would lose them. absent
+// is set if it lacks the topic or one of those channels, and that name has been deleted before.
 func (r *Registry) BehindDeletes(owner, topic string, channels []string) (stale, absent bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -144,8 +144,26 @@ func (r *Registry) BehindDeletes(owner, topic string, channels []string) (stale,
 	isAbsent := func(channel string) bool {
 		return !s.deletes.latest(channel).IsZero() && !d.has(registrationKey(topic, channel))
 	}
-	stale = slices.ContainsFunc(s.names, func(n nameIndex) bool { return !names.Ephemeral(n.channel) && s.isStale(d, n.channel) })
-	return stale, isAbsent("") || slices.ContainsFunc(channels, isAbsent)
+	return s.wouldLoseMessages(d, channels), isAbsent("") || slices.ContainsFunc(channels, isAbsent)
+}
+
+// wouldLoseMessages reports whether a document has a queue from before its delete, in which new messages
+// would be lost. A channel that stays deleted loses none, unless they should wait in the topic instead.
+func (s topicState) wouldLoseMessages(d *document, needed []string) bool {
+	someStale := false
+	for _, n := range s.names {
+		if names.Ephemeral(n.channel) || !s.isStale(d, n.channel) {
+			continue
+		}
+		if n.channel == "" || s.exists(n.channel) || slices.Contains(needed, n.channel) {
+			return true
+		}
+		someStale = true
+	}
+	lives := func(n nameIndex) bool {
+		return n.channel != "" && !names.Ephemeral(n.channel) && !s.lacks(d, n.channel)
+	}
+	return someStale && !slices.ContainsFunc(s.names, lives)
 }
 
 // lacks reports whether a document has not registered a channel since its last delete.

@@ -31,7 +31,7 @@ func (in *Intents) ShareDeletes(ctx context.Context, node, topic string, channel
 	}
 	invariants.Sometimes("a delete is sent ahead of messages")
 	isStale := func() bool {
-		stale, _ := in.registry.BehindDeletes(node, topic, nil)
+		stale, _ := in.registry.BehindDeletes(node, topic, channels)
 		return stale
 	}
 	in.Local.Refresh(topic)
