@@ -6,6 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -96,6 +98,20 @@ func TestQueuesThatADrainCreatesGoWithADeleteOnItsWay(t *testing.T) {
 					t.Errorf("the target keeps the channels %q", got)
 				}
 			})
+		})
+	}
+}
+
+func TestDrainedBatchOfADeletedQueueStaysOutOfItsSuccessor(t *testing.T) {
+	for _, what := range []string{"topic", "channel"} {
+		synctest.Test(t, func(t *testing.T) {
+			a, b := newNode(t, 1), newNode(t, 2)
+			a.reach(b)
+			a.channel(t, "t", "c")
+			move := a.sender.Mover(t.Context(), transfer.Batch{Topic: "t", Channel: "c"})
+			a.resetUnseenBy(t, b, what)
+			move([]message.Message{{ID: 1, Body: "old"}})
+			b.wantAfterGossip(t, a)
 		})
 	}
 }

@@ -104,6 +104,7 @@ func (s *Sender) giveUp(topic string, reason error, others Result) error {
 // that takes them, which keeps their order.
 func (s *Sender) Mover(ctx context.Context, b Batch) func([]message.Message) Result {
 	var targets peers.Members
+	isDeleted := s.watchDelete(b)
 	return func(messages []message.Message) Result {
 		if targets == nil { // only now, because most queues are empty
 			b.Safety = s.safetyOf(b.Topic)
@@ -112,12 +113,23 @@ func (s *Sender) Mover(ctx context.Context, b Batch) func([]message.Message) Res
 		}
 		b.Messages = messages
 		sh := &shipment{Batch: b, letters: s.Origins.known(message.IDs(messages)), kind: Moved, timeout: drainTimeout, repeatable: true}
+		sh.isDeleted = isDeleted
 		r := s.send(ctx, sh, slices.Values(targets))
 		if r.Outcome == Stored {
 			targets = targets[r.Tried-1:]
 		}
 		return r
 	}
+}
+
+// watchDelete returns a function that reports whether the queue that b names now has been deleted since.
+func (s *Sender) watchDelete(b Batch) func() bool {
+	t := s.o.Broker.FindTopic(b.Topic)
+	if t == nil {
+		return func() bool { return true }
+	}
+	c := t.FindChannel(b.Channel) // nil for the topic itself
+	return func() bool { return s.o.Broker.FindTopic(b.Topic) != t || t.FindChannel(b.Channel) != c }
 }
 
 // safetyOf returns how safely this node would store the messages of a topic.

@@ -96,6 +96,10 @@ type shipment struct {
 	// home is the only place that may store the batch. It is zero if any node may.
 	home policy.Home
 
+	// isDeleted reports whether the queue from which a drain has taken the batch is gone. It is nil
+	// in other shipments.
+	isDeleted func() bool
+
 	// overdue lists the ids of the nodes that were sent the batch, and did not answer in time.
 	overdue []string
 
@@ -159,6 +163,9 @@ func (s *Sender) offer(ctx context.Context, sh *shipment, to string) Result {
 func (s *Sender) prepare(ctx context.Context, sh *shipment, to string) error {
 	if err := s.o.ShareDeletes(ctx, to, sh.Topic, []string{sh.Channel}); err != nil {
 		return err
+	}
+	if sh.isDeleted != nil && sh.isDeleted() { // its messages must not reach a new queue of that name
+		return queue.ErrExiting
 	}
 	if sh.home.IsZero() && !s.usesUplink(sh.Batch) {
 		return nil
