@@ -43,7 +43,7 @@ type ChannelKeeper struct {
 	failed         sync.Map        // names of the topics that Run has to match again
 	unfinished     chan struct{}   // wakes Run for a new name in these two
 	copying        [64]sleep.Mutex // by a hash of the topic, so that one whose journal is slow holds up few others
-	comebacks      comebacks
+	localDeletes   localDeletes
 }
 
 // Run creates the missing channels of each topic whose channels or policy may have changed, and retries failures, until
@@ -154,7 +154,7 @@ func (k *ChannelKeeper) addMissing(t *queue.Topic) error {
 	k.waiveDeleted(t)
 	wanted, deleted := k.missing(t)
 	if len(deleted) > 0 {
-		k.comebacks.await(t.Name())
+		k.localDeletes.await(t.Name())
 	}
 	if len(wanted) == 0 {
 		return nil
@@ -168,7 +168,7 @@ func (k *ChannelKeeper) addMissing(t *queue.Topic) error {
 // addCopies creates channels that other nodes have, after beginCopy. It logs a failure as well as returning it.
 func (k *ChannelKeeper) addCopies(t *queue.Topic, channels []string) error {
 	err := t.AddChannels(channels)
-	k.comebacks.noteCopies(t, channels)
+	k.localDeletes.noteCopies(t, channels)
 	if err != nil && !errors.Is(err, queue.ErrExiting) {
 		if repeated, ok := k.logLimit.Allow(t.Name()); ok {
 			k.log.Warn("failed to create a channel that other nodes have", "topic", t.Name(), "err", err, "repeated", repeated)

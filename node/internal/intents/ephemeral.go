@@ -23,5 +23,5 @@ func (in *Intents) EndOldPause(topic, channel string) {
 		return
 	}
 	in.registry.Intend(resume)
-	in.neighbours.tell(in.peers.Others(), news{topic: topic})
+	in.neighbours.notify(in.peers.Others(), changedQueue{topic: topic})
 }

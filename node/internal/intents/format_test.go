@@ -11,17 +11,17 @@ func TestQuestionsKeepTheirFormat(t *testing.T) {
 }
 
 func TestNewsKeepTheirFormat(t *testing.T) {
-	wiretest.Codec(t, telling{news{"t", "c"}, "digest", "chunk"}, telling.encode, decodeTelling, "01't' 01'c' 06'digest' 05'chunk'")
+	wiretest.Codec(t, notification{changedQueue{"t", "c"}, "digest", "chunk"}, notification.encode, decodeNotification, "01't' 01'c' 06'digest' 05'chunk'")
 }
 
 func FuzzTelling(f *testing.F) {
-	f.Add(telling{news{"t", "c"}, "digest", "chunk"}.encode())
+	f.Add(notification{changedQueue{"t", "c"}, "digest", "chunk"}.encode())
 	f.Fuzz(func(t *testing.T, b []byte) {
-		read, err := decodeTelling(b)
+		read, err := decodeNotification(b)
 		if err != nil {
 			return
 		}
-		if again, err := decodeTelling(read.encode()); err != nil || again != read {
+		if again, err := decodeNotification(read.encode()); err != nil || again != read {
 			t.Errorf("%+v is read back as %+v (%v)", read, again, err)
 		}
 	})

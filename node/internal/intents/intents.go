@@ -134,7 +134,7 @@ func (in *Intents) spread(topic, channel string) {
 	limits := in.policies.For(topic)
 	var told sync.WaitGroup
 	if limits.Homed() || in.registry.RecentlyDeleted(topic) {
-		told.Go(func() { in.neighbours.tell(in.peers.Others(), news{topic, channel}) })
+		told.Go(func() { in.neighbours.notify(in.peers.Others(), changedQueue{topic, channel}) })
 	}
 	if !limits.Homed() && limits.Replicas > 1 {
 		in.spreadToReplicas(api.QueueName{Topic: topic, Channel: channel})
@@ -154,8 +154,8 @@ func (in *Intents) Pause(ctx context.Context, topic, channel string, paused bool
 	return in.change(ctx, i)
 }
 
-// applyNews applies the create, delete or pause that another node has announced. The change is in the registry by now.
-func (in *Intents) applyNews(ctx context.Context, about news) error {
+// applyNotified applies the create, delete or pause that another node has announced. The change is in the registry by now.
+func (in *Intents) applyNotified(ctx context.Context, about changedQueue) error {
 	switch {
 	case about.channel != "":
 		return in.ApplyCreate(ctx, about.topic, about.channel)
@@ -322,22 +322,22 @@ func (in *Intents) change(ctx context.Context, i registry.Intent) error {
 	switch {
 	case err != nil || IsAlone(ctx):
 	case i.Kind != registry.Create:
-		in.neighbours.tell(audience(), news{topic: i.Topic})
+		in.neighbours.notify(audience(), changedQueue{topic: i.Topic})
 	case i.Channel != "" && !names.Ephemeral(i.Channel):
-		in.tellCreate(audience(), news{i.Topic, i.Channel}, repeated)
+		in.notifyOfCreate(audience(), changedQueue{i.Topic, i.Channel}, repeated)
 	}
 	return err
 }
 
-// tellCreate announces a new channel. Gossip does not carry a repeated create, so a node that has deleted the channel
+// notifyOfCreate announces a new channel. Gossip does not carry a repeated create, so a node that has deleted the channel
 // locally and misses this call would never recreate it. If there may be such a node, the create gets a newer timestamp,
 // which gossip does carry.
-func (in *Intents) tellCreate(audience peers.Members, about news, repeated bool) {
+func (in *Intents) notifyOfCreate(audience peers.Members, about changedQueue, repeated bool) {
 	mayBeDeclined := repeated && in.registry.MayBeDeclined(about.topic, about.channel)
 	if mayBeDeclined {
 		in.registry.RenewCreate(about.topic, about.channel)
 	}
-	unreached := in.neighbours.tell(audience, about)
+	unreached := in.neighbours.notify(audience, about)
 	if repeated && !mayBeDeclined && unreached != nil { // one of them may have a local delete that is not known here yet
 		in.registry.RenewCreate(about.topic, about.channel)
 	}

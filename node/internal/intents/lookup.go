@@ -50,7 +50,7 @@ func (l Lookup) Tombstone(topic, address string) error {
 	in := l.intents
 	in.neighbours.catchUp(in.peers.Others(), topic) // a tombstone is for one registration, which may be on its way
 	in.registry.TombstoneProducer(topic, address)
-	silent := in.neighbours.tell(in.peers.Others(), news{}) // empty: they need only update their registries
+	silent := in.neighbours.notify(in.peers.Others(), changedQueue{}) // empty: they need only update their registries
 	for _, m := range silent {
 		if address == m.HTTPAddress() || address == fmt.Sprintf("%s:%d", m.BroadcastAddress, m.HTTPPort) { // IPv6 comes in both forms
 			return fmt.Errorf("%w: the tombstone is set, but node %s %w", peers.ErrNoQuorum, m.Name, m.Why)

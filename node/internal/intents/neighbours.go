@@ -27,34 +27,34 @@ var (
 	}
 	// registerCall makes a node bring the registration of a topic up to date.
 	registerCall = peers.Call[string, peers.None]{Name: "register", Question: peers.Text, Answer: peers.Nothing}
-	// tellCall is answered with nothing once the node has acted, or with a request for Registry.Answer.
-	tellCall = peers.Call[telling, string]{Name: "tell", Question: peers.Body(telling.encode, decodeTelling), Answer: peers.Text}
+	// notifyCall is answered with nothing once the node has acted, or with a request for Registry.Answer.
+	notifyCall = peers.Call[notification, string]{Name: "tell", Question: peers.Body(notification.encode, decodeNotification), Answer: peers.Text}
 )
 
-// news names a topic that has a new channel or, if channel is empty, a new delete or pause. Without a topic it is a change that
+// changedQueue names a topic that has a new channel or, if channel is empty, a new delete or pause. Without a topic it is a change that
 // needs no action.
-type news struct{ topic, channel string }
+type changedQueue struct{ topic, channel string }
 
-// telling carries news with the change behind it. Each field travels after its length; a later release may add more.
-type telling struct {
-	news
+// notification carries a changedQueue with the change behind it. Each field travels after its length; a later release may add more.
+type notification struct {
+	changedQueue
 	digest string // the documents that the node needs before it acts
 	chunk  string // of those documents; may be empty
 }
 
-func (t telling) encode() (b []byte) {
+func (t notification) encode() (b []byte) {
 	for _, field := range []string{t.topic, t.channel, t.digest, t.chunk} {
 		b = message.AppendText(b, field)
 	}
 	return b
 }
 
-func decodeTelling(b []byte) (telling, error) {
+func decodeNotification(b []byte) (notification, error) {
 	r := message.Reader{Rest: b}
-	about := news{topic: strings.Clone(r.Text()), channel: strings.Clone(r.Text())} // the names may outlive the call
-	t := telling{news: about, digest: r.Text(), chunk: r.Text()}
+	about := changedQueue{topic: strings.Clone(r.Text()), channel: strings.Clone(r.Text())} // the names may outlive the call
+	t := notification{changedQueue: about, digest: r.Text(), chunk: r.Text()}
 	if r.Bad {
-		return telling{}, errors.New("malformed news")
+		return notification{}, errors.New("malformed notification")
 	}
 	return t, nil
 }
@@ -69,7 +69,7 @@ func (in *Intents) answerNeighbours() {
 		in.Local.Refresh(topic)
 		return peers.None{}, nil
 	})
-	tellCall.Handle(in.peers, func(ctx context.Context, t telling) (string, error) {
+	notifyCall.Handle(in.peers, func(ctx context.Context, t notification) (string, error) {
 		if t.chunk != "" {
 			if _, err := in.registry.Merge([]byte(t.chunk)); err != nil {
 				return "", err
@@ -78,7 +78,7 @@ func (in *Intents) answerNeighbours() {
 		if want := in.registry.Missing([]byte(t.digest)); want != nil {
 			return string(want), nil
 		}
-		return "", in.applyNews(ctx, t.news)
+		return "", in.applyNotified(ctx, t.changedQueue)
 	})
 }
 
@@ -106,13 +106,13 @@ func (nb neighbours) catchUp(members peers.Members, topic string) peers.Missing 
 	})
 }
 
-// tell gives some members a change of this node's registry, and returns when they have acted on it. It returns the
+// notify gives some members a change of this node's registry, and returns when they have acted on it. It returns the
 // members that did not answer.
-func (nb neighbours) tell(members peers.Members, about news) peers.Missing {
+func (nb neighbours) notify(members peers.Members, about changedQueue) peers.Missing {
 	digest, latest := nb.registry.News(about.topic, about.channel)
-	t := telling{about, string(digest), string(latest)}
+	t := notification{about, string(digest), string(latest)}
 	missing := nb.peers.Visit(context.Background(), members, peers.ChangeTerms, func(ctx context.Context, m peers.Member) error {
-		return nb.tellOne(ctx, m.ID, t)
+		return nb.notifyOne(ctx, m.ID, t)
 	})
 	if missing != nil {
 		nb.log.Debug("failed to tell a node of a change", "topic", about.topic, "channel", about.channel, "err", missing.Err())
@@ -120,11 +120,11 @@ func (nb neighbours) tell(members peers.Members, about news) peers.Missing {
 	return missing
 }
 
-// tellOne announces a change to one node. While the node answers that it lacks registry data, it sends that too.
-func (nb neighbours) tellOne(ctx context.Context, id string, t telling) error {
+// notifyOne announces a change to one node. While the node answers that it lacks registry data, it sends that too.
+func (nb neighbours) notifyOne(ctx context.Context, id string, t notification) error {
 	var chunks [][]byte
 	for {
-		want, err := tellCall.Ask(ctx, nb.peers, id, t)
+		want, err := notifyCall.Ask(ctx, nb.peers, id, t)
 		if err != nil || want == "" {
 			return err
 		}

@@ -78,7 +78,7 @@ func (in *Intents) deleteTopicLocally(ctx context.Context, topic string) error {
 }
 
 // PushDocument returns when the linked nodes have this node's registry document, or have failed to answer.
-func (in *Intents) PushDocument() { in.neighbours.tell(in.peers.Near(), news{}) }
+func (in *Intents) PushDocument() { in.neighbours.notify(in.peers.Near(), changedQueue{}) }
 
 // endPauses ends the pauses of a topic that no node has any more. An nsqadmin that asks stock nsqlookupds deletes a topic node by node,
 // and the next topic of that name must not begin paused.

@@ -35,11 +35,11 @@ func (in *Intents) ShareDeletes(ctx context.Context, node, topic string, channel
 		return stale
 	}
 	in.Local.Refresh(topic)
-	t := telling{digest: string(in.registry.Digest())}
+	t := notification{digest: string(in.registry.Digest())}
 	if isStale() { // only then, because applying deletes needs the catalog's quorum
-		t.news = news{topic: topic}
+		t.changedQueue = changedQueue{topic: topic}
 	}
-	err := in.neighbours.tellOne(ctx, node, t)
+	err := in.neighbours.notifyOne(ctx, node, t)
 	if err == nil {
 		err = in.peers.CatchUp(ctx, node)
 	}

@@ -32,8 +32,8 @@ var copyCall = peers.Call[api.QueueName, string]{
 	Name: "channel-copy", Question: peers.JSON[api.QueueName](4 << 10), Answer: peers.Text, Terms: peers.ChangeTerms,
 }
 
-// comebacks tracks the channels that were deleted on this node alone.
-type comebacks struct {
+// localDeletes tracks the channels that were deleted on this node alone.
+type localDeletes struct {
 	used    atomic.Bool // awaited has had an entry; without one a publish pays only for this load
 	awaited sync.Map    // maps the name of a topic whose next message brings channels back to an *int that is new with each mark
 	recent  sync.Map    // maps each api.QueueName that was deleted within recreateDelay to its *recentDelete
@@ -48,21 +48,21 @@ type recentDelete struct {
 	cameBack atomic.Pointer[queue.Channel]
 }
 
-func (cb *comebacks) await(topic string) {
-	cb.awaited.Store(topic, new(int))
-	cb.used.Store(true)
+func (ld *localDeletes) await(topic string) {
+	ld.awaited.Store(topic, new(int))
+	ld.used.Store(true)
 }
 
-func (cb *comebacks) noteDelete(c *queue.Channel) {
+func (ld *localDeletes) noteDelete(c *queue.Channel) {
 	name, d := nameOf(c), &recentDelete{deleted: c, wasPaused: c.Paused()}
-	cb.recent.Store(name, d)
-	time.AfterFunc(recreateDelay, func() { cb.recent.CompareAndDelete(name, d) })
+	ld.recent.Store(name, d)
+	time.AfterFunc(recreateDelay, func() { ld.recent.CompareAndDelete(name, d) })
 }
 
 // noteCopies records which of some channels, which a topic has just copied from other nodes, follow a recent delete.
-func (cb *comebacks) noteCopies(t *queue.Topic, channels []string) {
+func (ld *localDeletes) noteCopies(t *queue.Topic, channels []string) {
 	for _, channel := range channels {
-		d, found := cb.recent.Load(api.QueueName{Topic: t.Name(), Channel: channel})
+		d, found := ld.recent.Load(api.QueueName{Topic: t.Name(), Channel: channel})
 		if c := t.FindChannel(channel); found && c != nil {
 			d.(*recentDelete).cameBack.Store(c)
 		}
@@ -70,8 +70,8 @@ func (cb *comebacks) noteCopies(t *queue.Topic, channels []string) {
 }
 
 // deleteBefore returns the recent delete after which a channel was created, or nil.
-func (cb *comebacks) deleteBefore(c *queue.Channel) *recentDelete {
-	if d, found := cb.recent.Load(nameOf(c)); found && d.(*recentDelete).deleted != c {
+func (ld *localDeletes) deleteBefore(c *queue.Channel) *recentDelete {
+	if d, found := ld.recent.Load(nameOf(c)); found && d.(*recentDelete).deleted != c {
 		return d.(*recentDelete)
 	}
 	return nil
@@ -83,10 +83,10 @@ func nameOf(c *queue.Channel) api.QueueName {
 
 // AwaitsMessage reports whether BringBack may have work to do for a topic. It does not block.
 func (k *ChannelKeeper) AwaitsMessage(topic string) bool {
-	if !k.comebacks.used.Load() {
+	if !k.localDeletes.used.Load() {
 		return false
 	}
-	_, awaits := k.comebacks.awaited.Load(topic)
+	_, awaits := k.localDeletes.awaited.Load(topic)
 	return awaits
 }
 
@@ -97,11 +97,11 @@ func (k *ChannelKeeper) BringBack(topic string) {
 		return
 	}
 	defer k.beginCopy(topic)()
-	mark, awaits := k.comebacks.awaited.Load(topic)
+	mark, awaits := k.localDeletes.awaited.Load(topic)
 	if !awaits { // another publisher was first
 		return
 	}
-	defer k.comebacks.awaited.CompareAndDelete(topic, mark) // afterwards, so that other publishers wait for the channels
+	defer k.localDeletes.awaited.CompareAndDelete(topic, mark) // afterwards, so that other publishers wait for the channels
 	t := k.broker.FindTopic(topic)
 	if t == nil {
 		return
@@ -123,12 +123,12 @@ func (in *Intents) deleteChannelLocally(ctx context.Context, i registry.Intent) 
 		return in.deleteAfterCatchUp(ctx, i, nil) // which knows when a repeat is no error
 	}
 	in.neighbours.catchUp(in.peers.Near(), i.Topic) // to know who else has the channel; gossip brings word of a silent node later
-	in.Channels.comebacks.noteDelete(c)
+	in.Channels.localDeletes.noteDelete(c)
 	if err := in.deleteAfterCatchUp(ctx, i, nil); err != nil {
 		return err
 	}
 	// If this node leads the journal of another, the channel is back already.
-	in.Channels.comebacks.noteCopies(t, []string{i.Channel})
+	in.Channels.localDeletes.noteCopies(t, []string{i.Channel})
 	in.Channels.match(i.Topic) // now, because the next publish may follow at once
 	if err := in.removeRemains(Everywhere(ctx), i); err != nil {
 		in.o.Log.Warn("failed to remove the remains of a deleted channel", "topic", i.Topic, "channel", i.Channel, "err", err)
@@ -200,7 +200,7 @@ func (in *Intents) answerCopy(ctx context.Context, name api.QueueName) (string, 
 	if c == nil {
 		return copyAbsent, nil
 	}
-	switch d := in.Channels.comebacks.deleteBefore(c); {
+	switch d := in.Channels.localDeletes.deleteBefore(c); {
 	case d == nil:
 		return "", nil
 	case d.cameBack.Load() == c && !isConsumed(c) && !in.holdsBacklog(t, c):
