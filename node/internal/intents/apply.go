@@ -25,8 +25,12 @@ type Applier struct {
 	dropCounts *dropCounts
 	log        *slog.Logger
 
-	applyingAll sleep.Mutex // held by ApplyChanged; above Applying
-	Applying    sleep.Mutex // held while applying a delete or pause, so that a local intent is not mistaken for a remote one
+	// applyingAll is held by ApplyChanged, and is taken before Applying.
+	applyingAll sleep.Mutex
+
+	// Applying is held while a queue is registered, deleted or paused, so that this node's own intent is
+	// not applied a second time as if it were another's.
+	Applying sleep.Mutex
 }
 
 // Register updates a topic in the registry and applies the intents that already exist for it. So a channel that is paused in the mesh
@@ -98,6 +102,7 @@ func (a *Applier) Describe(t *queue.Topic) registry.Topic {
 	return registry.Topic{Paused: t.Paused(), Channels: a.describeChannels(t.Name(), t.Channels())}
 }
 
+// describeChannels returns the registrations of channels. Without the relay, none is shared.
 func (a *Applier) describeChannels(topic string, channels []*queue.Channel) []registry.Channel {
 	relayed := !a.policies.For(topic).NoRelay
 	list := make([]registry.Channel, len(channels))
@@ -121,6 +126,7 @@ func (a *Applier) Find(topic, channel string) error {
 
 func (a *Applier) has(topic, channel string) bool { return a.Find(topic, channel) == nil }
 
+// proposal returns the Raft command for an intent.
 func (a *Applier) proposal(i registry.Intent) []byte {
 	a.Applying.Lock()
 	defer a.Applying.Unlock()

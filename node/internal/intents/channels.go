@@ -22,6 +22,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
+// channelsRetry is the wait before Run tries a topic again.
 const channelsRetry = time.Second
 
 var errChannelDeleted = errors.New("the channel was deleted")
@@ -29,21 +30,35 @@ var errChannelDeleted = errors.New("the channel was deleted")
 // ChannelKeeper gives each topic of this node the non-ephemeral channels that the mesh wants it to have (see missing). It compares states, so a
 // node that was busy, hung or away catches up as soon as its registry does. It deletes nothing and creates no topic.
 type ChannelKeeper struct {
-	broker       *queue.Broker
-	registry     *registry.Registry
-	neighbours   neighbours
-	policyOf     func(topic string) policy.Limits
-	awaitCatalog func(ctx context.Context, topic string) error
-	local        *Applier
-	log          *slog.Logger
-	logLimit     loglimit.Limiter
+	broker     *queue.Broker
+	registry   *registry.Registry
+	neighbours neighbours
+	policyOf   func(topic string) policy.Limits
+	local      *Applier
+	log        *slog.Logger
+	logLimit   loglimit.Limiter
 
-	joined         atomic.Bool     // the node expects others, and has looked for them
-	createdOffline sync.Map        // names of the topics that were created while no other node answered
-	failed         sync.Map        // names of the topics that Run has to match again
-	unfinished     chan struct{}   // wakes Run for a new name in these two
-	copying        [64]sleep.Mutex // by a hash of the topic, so that one whose journal is slow holds up few others
-	localDeletes   localDeletes
+	// awaitCatalog catches up with Raft, if the changes to a topic go through it.
+	awaitCatalog func(ctx context.Context, topic string) error
+
+	// joined is set by Join, once a node that expects others has looked for them.
+	joined atomic.Bool
+
+	// createdOffline holds the names of the topics that were created while no other node answered.
+	// They get all channels of the mesh as soon as one does.
+	createdOffline sync.Map
+
+	// failed holds the names of the topics that Run has to match again.
+	failed sync.Map
+
+	// unfinished wakes Run for a new name in createdOffline or failed.
+	unfinished chan struct{}
+
+	// copying holds the locks of beginCopy. A hash of the topic chooses one, so that a topic whose
+	// journal is slow holds up few others.
+	copying [64]sleep.Mutex
+
+	localDeletes localDeletes
 }
 
 // Run creates the missing channels of each topic whose channels or policy may have changed, and retries failures, until

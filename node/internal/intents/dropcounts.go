@@ -41,9 +41,12 @@ type dropCounts struct {
 	broker *queue.Broker
 	peers  *peers.Peers
 	rules  func() policy.Rules
-	usage  func() (own, copies []map[string]journal.Usage)
 
-	waiting sync.Map // *api.Dropped by api.QueueName
+	// usage is Options.JournalUsage.
+	usage func() (own, copies []map[string]journal.Usage)
+
+	// waiting maps each api.QueueName to the *api.Dropped that nobody has collected yet.
+	waiting sync.Map
 }
 
 // noteDelete records how many messages a channel holds, or the topic if channel is empty, just before the caller

@@ -16,11 +16,14 @@ import (
 )
 
 const (
-	emptyTimeout = 5 * time.Second        // for a home to answer, or to be taken over
-	emptyPause   = 200 * time.Millisecond // between two tries
+	// emptyTimeout is how long an empty waits for a home to answer, or to be taken over.
+	emptyTimeout = 5 * time.Second
+
+	// emptyPause is the time between two tries.
+	emptyPause = 200 * time.Millisecond
 )
 
-// EmptyCall is answered with the text of an error, or nothing.
+// EmptyCall asks the leader of a topic's home to empty a queue. The answer is the text of an error, or empty.
 var EmptyCall = peers.Call[emptyRequest, string]{
 	Name: "empty", OnStream: true, Question: peers.JSON[emptyRequest](4 << 10), Answer: peers.JSON[string](4 << 10),
 	Terms: peers.Terms{Timeout: emptyTimeout},

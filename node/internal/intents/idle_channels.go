@@ -26,13 +26,20 @@ import (
 type IdleChannels struct {
 	intents *Intents
 
+	// mu guards unused, which holds the channels with that setting that had no consumer at the last count.
 	mu     sync.Mutex
 	unused map[*queue.Channel]unusedChannel
 }
 
+// unusedChannel measures how long a channel has been idle.
 type unusedChannel struct {
-	uses          uint32   // see queue.Topic.Unused
-	nodes         []string // that have its topic
+	// uses is the channel's count of subscriptions and pauses, which shows a use between two counts.
+	uses uint32
+
+	// nodes holds the ids of the live nodes that have its topic.
+	nodes []string
+
+	// passed is the idle time so far, and limit the channel's channel-idle-delete.
 	passed, limit time.Duration
 }
 

@@ -13,6 +13,7 @@ import (
 
 // idleTopic records when a topic was first found idle.
 type idleTopic struct {
+	// published is the topic's count of messages at that time. If it rises, the time starts over.
 	published uint64
 	since     time.Time
 }
@@ -24,7 +25,8 @@ type IdleTopics struct {
 	policies *policies.Store
 	local    *Applier
 
-	idle map[*queue.Topic]idleTopic // at the last check; only Run uses it
+	// idle holds the topics that were idle at the last check. Only Run uses it.
+	idle map[*queue.Topic]idleTopic
 
 	// deleted holds the names of the topics whose time has run out here, until no node has them. Each
 	// node counts for itself, so a home would otherwise copy such a topic back from a later one.

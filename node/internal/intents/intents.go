@@ -1,14 +1,3 @@
-// Package intents creates, deletes, pauses and empties topics and channels in the whole mesh.
-//
-//	intents.go, scope.go, lookup.go   record a change, and tell the other nodes (neighbours.go)
-//	apply.go                          applies it to the queues of this node
-//	channels.go, missing.go           create the queues that other nodes have
-//	replicated.go                     takes a new channel to the nodes with its replicas
-//	transfers.go                      orders deletes and the messages that travel between nodes
-//	ephemeral.go                      ends the pause of an ephemeral queue that is gone
-//	comeback.go                       creates a channel again that was deleted on this node alone
-//	empty.go, dropcounts.go           empty a queue, and count what a change has dropped
-//	idle_topics.go, idle_channels.go  delete what nobody uses
 package intents
 
 import (
@@ -33,25 +22,40 @@ import (
 
 // Options has the parts of a node that intents need.
 type Options struct {
-	Broker        *queue.Broker
-	Registry      *registry.Registry
-	Peers         *peers.Peers
-	Catalog       peers.Catalog // nil is gossip alone
-	Policies      *policies.Store
-	Homes         *homes.Homes
-	Sender        *transfer.Sender
+	Broker   *queue.Broker
+	Registry *registry.Registry
+	Peers    *peers.Peers
+	Policies *policies.Store
+	Homes    *homes.Homes
+	Sender   *transfer.Sender
+	Log      *slog.Logger
+
+	// Catalog commits changes by Raft while it is active. If it is nil, they always spread by gossip.
+	Catalog peers.Catalog
+
+	// KnownChannels returns the non-ephemeral channels of a topic that this node has or knows of.
 	KnownChannels func(topic string) []string
-	Tombstoned    func(ctx context.Context, topic string) bool // by a stock nsqlookupd; nil is never
-	JournalUsage  func() (own, copies []map[string]journal.Usage)
-	Followers     func(topic string) []string // the nodes with replicas of this node's journals of a topic
-	DataPath      string
-	Log           *slog.Logger
+
+	// Tombstoned reports whether a stock nsqlookupd hides this node for a topic. It may be nil.
+	Tombstoned func(ctx context.Context, topic string) bool
+
+	// JournalUsage returns what each topic takes in the journals that this node delivers from, and in
+	// its other replicas.
+	JournalUsage func() (own, copies []map[string]journal.Usage)
+
+	// Followers returns the ids of the nodes in whose replicas a new channel of a topic will appear.
+	Followers func(topic string) []string
+
+	// DataPath only identifies this node in reports to the simulation.
+	DataPath string
 }
 
 // Intents carries out creates, deletes and pauses in the mesh. It learns what the other nodes have done, records the change by gossip or in the
 // catalog, and tells them. scope.go has the changes for one node.
 type Intents struct {
-	Local        *Applier
+	// Local applies changes to the queues of this node.
+	Local *Applier
+
 	Channels     *ChannelKeeper
 	Missing      *MissingQueues
 	Emptier      *Emptier

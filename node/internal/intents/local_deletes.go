@@ -22,9 +22,15 @@ import (
 
 // The answers to copyCall. Any other means that the node keeps the channel as it is.
 const (
-	copyAbsent   = "absent"
-	copyCameBack = "came back" // within recreateDelay of its delete, and nobody would miss it
-	copyNeeded   = "needed"    // somebody would miss it, but its pause is that of the deleted channel
+	copyAbsent = "absent"
+
+	// copyCameBack says that the channel has returned within recreateDelay of its delete there, and
+	// that nobody would miss it.
+	copyCameBack = "came back"
+
+	// copyNeeded says that somebody would miss the returned channel, but that its pause is that of the
+	// deleted one.
+	copyNeeded = "needed"
 )
 
 // copyCall asks a node about its copy of a channel that the asker has just deleted.
@@ -34,13 +40,20 @@ var copyCall = peers.Call[api.QueueName, string]{
 
 // localDeletes tracks the channels that were deleted on this node alone.
 type localDeletes struct {
-	used    atomic.Bool // awaited has had an entry; without one a publish pays only for this load
-	awaited sync.Map    // maps the name of a topic whose next message brings channels back to an *int that is new with each mark
-	recent  sync.Map    // maps each api.QueueName that was deleted within recreateDelay to its *recentDelete
+	// used is set once awaited has had an entry. Until then a publish pays only for reading it.
+	used atomic.Bool
+
+	// awaited holds the names of the topics whose next message brings channels back. Each value is a new
+	// *int, so that BringBack removes only the mark that it has seen.
+	awaited sync.Map
+
+	// recent maps each api.QueueName that was deleted within recreateDelay to its *recentDelete.
+	recent sync.Map
 }
 
 // recentDelete tells the copies of a channel before and after a delete apart.
 type recentDelete struct {
+	// deleted is the channel that the delete removes, and wasPaused its state at that time.
 	deleted   *queue.Channel
 	wasPaused bool
 
@@ -48,11 +61,13 @@ type recentDelete struct {
 	cameBack atomic.Pointer[queue.Channel]
 }
 
+// await makes the next message of a topic bring its deleted channels back.
 func (ld *localDeletes) await(topic string) {
 	ld.awaited.Store(topic, new(int))
 	ld.used.Store(true)
 }
 
+// noteDelete remembers for recreateDelay that a channel is being deleted.
 func (ld *localDeletes) noteDelete(c *queue.Channel) {
 	name, d := nameOf(c), &recentDelete{deleted: c, wasPaused: c.Paused()}
 	ld.recent.Store(name, d)
@@ -120,7 +135,7 @@ func (k *ChannelKeeper) BringBack(topic string) {
 func (in *Intents) deleteChannelLocally(ctx context.Context, i registry.Intent) error {
 	t, c := in.findChannel(i.Topic, i.Channel)
 	if c == nil {
-		return in.deleteAfterCatchUp(ctx, i, nil) // which knows when a repeat is no error
+		return in.deleteAfterCatchUp(ctx, i, nil) // it knows when a repeat is no error
 	}
 	in.neighbours.catchUp(in.peers.Near(), i.Topic) // to know who else has the channel; gossip brings word of a silent node later
 	in.Channels.localDeletes.noteDelete(c)

@@ -20,9 +20,13 @@ import (
 // minute. A home creates its topics as soon as another node has them, so that a tail is there before the first publish.
 
 const (
+	// missingRetry is the time between two tries to create a queue that a replica has. If no node has
+	// announced its name after missingTimeout, it was deleted.
 	missingRetry   = 100 * time.Millisecond
-	missingTimeout = time.Minute      // if no node announces a name in this time, it was deleted
-	recreateDelay  = 10 * time.Second // for nsqadmin to delete a topic on one node after another
+	missingTimeout = time.Minute
+
+	// recreateDelay is the time that nsqadmin or a script has to delete a queue on one node after another.
+	recreateDelay = 10 * time.Second
 
 	// A pass over all topics of other nodes finds what has no signal of its own, such as a journal's
 	// new leader. With each passTopics of them, two passes are a second further apart.
@@ -40,15 +44,22 @@ type MissingQueues struct {
 	homes    *homes.Homes
 	idle     *IdleTopics
 
-	since          sync.Map      // maps each api.QueueName to when it was seen
-	deletedLocally sync.Map      // names of the topics that were just deleted on this node alone
-	due            *dirty.Topics // whose policies or homes have changed
+	// since maps each api.QueueName that Run has yet to create to the time.Time of its Add.
+	since sync.Map
+
+	// deletedLocally holds the names of the topics that were just deleted on this node alone.
+	deletedLocally sync.Map
+
+	// due collects the topics whose policies or homes have changed, and wakes Run.
+	due *dirty.Topics
 
 	// elsewhere holds the non-ephemeral topics that only other nodes have, as of the registry's view with
-	// the number revision. Only Run uses these three.
+	// the number revision. Only Run uses these two and nextPass.
 	elsewhere map[string]bool
 	revision  uint64
-	nextPass  time.Time // over all of elsewhere, at the earliest
+
+	// nextPass is the earliest time at which Run visits all of elsewhere again.
+	nextPass time.Time
 }
 
 // Wake makes Run check again for missing queues, at once for the given topics. It does not block.
@@ -75,25 +86,12 @@ func (m *MissingQueues) Add(topic, channel string) {
 func (m *MissingQueues) Run(ctx context.Context) error {
 	for {
 		var changed <-chan struct{}
-		var pass <-chan time.Time
+		var pass, retry <-chan time.Time
 		if due := m.due.Take(); m.policies.Homed() {
-			view, topics := m.followRegistry()
-			changed = view.Changed()
-			if wait := time.Until(m.nextPass); wait > 0 {
-				topics, pass = append(topics, due...), time.After(wait)
-			} else {
-				topics = slices.Collect(maps.Keys(m.elsewhere))
-				m.nextPass = time.Now().Add(min(time.Duration(len(topics)/passTopics)*time.Second, maxPassPause))
-			}
-			m.copyTopicsOfHome(view, topics)
+			changed, pass = m.copyForHomes(due)
 		}
-		var retry <-chan time.Time
-		for name, since := range m.since.Range {
-			if q := name.(api.QueueName); m.Copy(q.Topic, q.Channel) || time.Since(since.(time.Time)) > missingTimeout {
-				m.since.Delete(name)
-			} else if retry == nil {
-				retry = time.After(missingRetry)
-			}
+		if done := m.copyForReplicas(); !done {
+			retry = time.After(missingRetry)
 		}
 		select {
 		case <-ctx.Done():
@@ -104,6 +102,35 @@ func (m *MissingQueues) Run(ctx context.Context) error {
 		case <-changed:
 		}
 	}
+}
+
+// copyForHomes creates the missing topics whose home this node leads. Between two passes over all topics,
+// it visits only those that are due or have changed. It must be called again when either result fires.
+func (m *MissingQueues) copyForHomes(due []string) (changed <-chan struct{}, pass <-chan time.Time) {
+	view, topics := m.followRegistry()
+	if wait := time.Until(m.nextPass); wait > 0 {
+		topics = append(topics, due...)
+		pass = time.After(wait)
+	} else {
+		topics = slices.Collect(maps.Keys(m.elsewhere))
+		m.nextPass = time.Now().Add(min(time.Duration(len(topics)/passTopics)*time.Second, maxPassPause))
+	}
+	changed = view.Changed()
+	m.copyTopicsOfHome(view, topics)
+	return changed, pass
+}
+
+// copyForReplicas creates the queues that Add has noted, and reports whether none remains.
+func (m *MissingQueues) copyForReplicas() (done bool) {
+	done = true
+	for name, since := range m.since.Range {
+		if q := name.(api.QueueName); m.Copy(q.Topic, q.Channel) || time.Since(since.(time.Time)) > missingTimeout {
+			m.since.Delete(name)
+		} else {
+			done = false
+		}
+	}
+	return done
 }
 
 // Copy creates a queue if the registry lists it, and reports whether it exists now. It leaves a channel
@@ -120,6 +147,7 @@ func (m *MissingQueues) isWanted(topic, channel string) bool {
 	return m.registry.Known(topic, channel) && !m.isDeclined(topic, channel)
 }
 
+// isDeclined reports whether a channel was deleted on this node alone.
 func (m *MissingQueues) isDeclined(topic, channel string) bool {
 	return slices.ContainsFunc(m.registry.ChannelsBeyond(topic, nil), func(c registry.MeshChannel) bool {
 		return c.Name == channel && c.Declined

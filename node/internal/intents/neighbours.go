@@ -38,8 +38,12 @@ type changedQueue struct{ topic, channel string }
 // notification carries a changedQueue with the change behind it. Each field travels after its length; a later release may add more.
 type notification struct {
 	changedQueue
-	digest string // the documents that the node needs before it acts
-	chunk  string // of those documents; may be empty
+
+	// digest lists the versions of the registry's documents that the node needs before it acts.
+	digest string
+
+	// chunk is a part of those documents, for Registry.Merge. It may be empty.
+	chunk string
 }
 
 func (t notification) encode() (b []byte) {
