@@ -2,6 +2,7 @@ package admin_test
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"flag"
 	"go/ast"
@@ -10,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -57,16 +59,42 @@ func fieldComments(t *testing.T) map[string]string {
 	return all
 }
 
+// addComments adds the description of each field of a struct: the comment above it if that begins with
+// its name, or else the one behind it. Readers know only the JSON, so Go's field names are translated.
 func addComments(all map[string]string, pkg string, spec *ast.TypeSpec) {
 	structure, ok := spec.Type.(*ast.StructType)
 	if !ok {
 		return
 	}
+	inJSON := jsonNames(structure)
 	for _, field := range structure.Fields.List {
 		for _, name := range field.Names {
-			all[pkg+"."+spec.Name.Name+"."+name.Name] = strings.TrimSpace(field.Comment.Text())
+			text := strings.TrimSpace(field.Comment.Text())
+			if doc := strings.Join(strings.Fields(field.Doc.Text()), " "); strings.HasPrefix(doc, name.Name+" ") {
+				text = wordOfComment.ReplaceAllStringFunc(doc, func(word string) string { return cmp.Or(inJSON[word], word) })
+			}
+			all[pkg+"."+spec.Name.Name+"."+name.Name] = text
 		}
 	}
+}
+
+// wordOfComment matches a word that may name a field. The first word of a later sentence has its
+// capital anyway, so it is matched with the full stop before it, and equals no name.
+var wordOfComment = regexp.MustCompile(`(\. )?\w+`)
+
+// jsonNames maps the Go names of a struct's fields to their names in JSON, as code in Markdown.
+func jsonNames(structure *ast.StructType) map[string]string {
+	all := map[string]string{}
+	for _, field := range structure.Fields.List {
+		if field.Tag == nil || len(field.Names) == 0 {
+			continue
+		}
+		tag := reflect.StructTag(strings.Trim(field.Tag.Value, "`"))
+		if name, _, _ := strings.Cut(tag.Get("json"), ","); name != "" && name != "-" {
+			all[field.Names[0].Name] = "`" + name + "`"
+		}
+	}
+	return all
 }
 
 func TestOpenAPIHasExactlyTheRoutes(t *testing.T) {
