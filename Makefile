@@ -187,7 +187,7 @@ bench-mesh: ## measure how fast news, deaths and partitions are known, and what 
 
 .PHONY: limits
 limits: build ## measure what a node takes at its limits, and see it refuse more (half an hour; needs curl and jq, and root for a cgroup)
-	@deploy/limits $(BIN)
+	@cmd/bench/limits $(BIN)
 	go test -count=1 -v -timeout 2h ./cmd/nsqmesh/e2e -run TestMemoryFigures -memory-figures=256
 
 .PHONY: peers
@@ -220,12 +220,12 @@ torture: build ## run a mesh under load while faults strike it, and check that n
 torture-long: build ## run every setting with every fault, and add up all such runs (seven hours; MATRIX_SECONDS=60 for each)
 	go build -C cmd/torture -o $(CURDIR)/bin/torture
 	go build $(TEST_TAGS) -o bin/nsqmesh-seeded ./cmd/nsqmesh
-	@deploy/torture-matrix $(MATRIX_SECONDS)
+	@cmd/torture/matrix $(MATRIX_SECONDS)
 
 .PHONY: drills
 drills: ## test the chart and IMAGE with counted messages, on the cluster that CONTEXT names (five minutes; deploy/README.md)
 	GOOS=linux go build -o bin/drills ./cmd/drills
-	@IMAGE=$(IMAGE) deploy/drills
+	@IMAGE=$(IMAGE) cmd/drills/run
 
 .PHONY: sim
 sim: ## hold whole nodes on virtual time to our promises, with new seeds for SEARCH (5m), from SEED, of plans LIKE 'replicas= zones=' (docs/appendix/testing.md)
@@ -253,7 +253,7 @@ govulncheck: ## look for known vulnerabilities in what the program calls
 
 .PHONY: fuzz
 fuzz: ## run every fuzzer for FUZZTIME (5s)
-	@deploy/fuzz $(FUZZTIME)
+	@.ci/fuzz $(FUZZTIME)
 
 .PHONY: dist
 dist: ## build all files of a release into an empty dist/: binaries, packages, chart, checksums (needs helm)

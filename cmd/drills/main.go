@@ -1,4 +1,4 @@
-// Drills is the client side of deploy/drills. It runs in a pod, publishes numbered messages with go-nsq, and counts what
+// Drills is the client side of cmd/drills/run. It runs in a pod, publishes numbered messages with go-nsq, and counts what
 // each channel delivers.
 //
 // It prints "started" once messages flow. After a line on standard input it stops all clients and prints "stopped". After

@@ -12,9 +12,9 @@ import (
 const (
 	bodyFormat = `{"key":%d,"id":%d}`
 	keys       = 5
-	keyedTopic = "keyed" // deploy/drills gives it a policy that keeps the order of each key
+	keyedTopic = "keyed" // cmd/drills/run gives it a policy that keeps the order of each key
 
-	// Each job of longTopic takes jobTime, which deploy/drills covers with the nodes' stop grace.
+	// Each job of longTopic takes jobTime, which cmd/drills/run covers with the nodes' stop grace.
 	longTopic = "long"
 	jobTime   = 15 * time.Second
 
