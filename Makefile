@@ -66,13 +66,7 @@ export PATH := $(CURDIR)/bin/tools/bin:$(PATH)
 # The linter's cache holds absolute paths, and reports false findings if two checkouts share it.
 export GOLANGCI_LINT_CACHE ?= $(or $(XDG_CACHE_HOME),$(HOME)/.cache)/golangci-lint-checkouts$(CURDIR)
 
-.PHONY: help
-help: ## list the targets
-	@awk -F':.*## ' '/^[a-z-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
-
-.PHONY: build
-build: ## build bin/nsqmesh
-	go build -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/nsqmesh
+##@ Every day
 
 .PHONY: run
 run: build ## start one node on loopback and show how to see it work
@@ -81,6 +75,10 @@ run: build ## start one node on loopback and show how to see it work
 .PHONY: cluster
 cluster: build ## start three nodes on loopback; Ctrl-C stops them
 	@deploy/run-cluster $(BIN)
+
+.PHONY: build
+build: ## build bin/nsqmesh
+	go build -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/nsqmesh
 
 # The linter does the vetting. Tests often wait, so more packages run at once than there are cores.
 .PHONY: test
@@ -99,17 +97,39 @@ check: needs build ## run the linter and all tests that make test leaves out
 	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync sim-fixed lint processes controls long upgrade browser race conformance platforms \
 		CONCURRENT='$(MESSAGING)' PLATFORMS=windows/amd64
 
-# Nobody runs these programs, so the compiler need not optimize them. make build covers this machine's platform.
-.PHONY: platforms
-platforms: ## compile and link the program for the other platforms of a release
-	for platform in $(or $(PLATFORMS),$$(grep -vx "$$(go env GOOS)/$$(go env GOARCH)" deploy/platforms)); do \
-		echo $$platform; \
-		GOOS=$${platform%/*} GOARCH=$${platform#*/} go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/nsqmesh; \
-	done
+.PHONY: fmt
+fmt: ## format the code
+	gofmt -w .
+
+.PHONY: lint
+lint: ## format check, vet and linter with the import rules
+	$(LINTER) run $(PKG)
+	for module in $(MODULES); do (cd $$module && $(LINTER) run ./...); done
+
+.PHONY: docs
+docs: ## write the OpenAPI description, docs/reference and the chart's schema of policies from the code
+	go test ./admin -run OpenAPI -update
+	go test ./cmd/metrics ./cmd/nsqmesh -run TestDocs -write
+
+.PHONY: clean
+clean: ## remove what was built
+	rm -rf bin dist
+
+.PHONY: help
+help: ## list the targets
+	@awk -F':.*## ' '/^##@ /{printf "%s%s\n", groups++ ? "\n" : "", substr($$0, 5)} /^[a-z-]+:.*## /{printf "  make %-14s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+
+##@ Parts of make check
 
 .PHONY: needs
 needs: ## install what make check needs, or name it
 	@.ci/needs
+
+.PHONY: vet
+vet: ## vet and format check
+	@test -z "$$(gofmt -l .)" || { echo "not formatted:"; gofmt -l .; exit 1; }
+	go vet $(PKG)
+	for module in $(MODULES); do go vet -C $$module ./...; done
 
 # One thread, because in Go 1.26 all timers of a synctest bubble share a context of the detector, which crashes if two fire at once.
 # It finds races by the order of events, so it needs no second thread. The comparison with plain NSQ would take a minute.
@@ -133,8 +153,12 @@ processes: ## run the long tests with real nodes: faults, drills, stock clients,
 browser: ## test the admin pages in Chromium
 	go test -C admin/pages/browser -count=1 -parallel=3 -timeout $(PATIENCE)
 
+.PHONY: sim-fixed
+sim-fixed: ## run the simulation's tests, scripts and stored plans, with invariants
+	go test $(TEST_TAGS) -timeout $(PATIENCE) -skip TestSeededFaultsAreFound ./cmd/internal/testing/sim
+
 .PHONY: controls
-controls: ## see that the torture suite and the simulation find the nodes that break a promise
+controls: ## check that the torture suite and the simulation find deliberate bugs
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE)
 	go test $(TEST_TAGS) -count=1 -timeout $(PATIENCE) -run TestSeededFaultsAreFound ./cmd/internal/testing/sim
 
@@ -147,68 +171,31 @@ upgrade: build ## upgrade a mesh of the last release and roll it back, and run r
 conformance: build ## replay the transcripts of stock NSQ for memory, fsync and replicas=3; FLAGS=-all for every case on replicas (cmd/conformance/README.md)
 	cd cmd/conformance && go test . && go run . -bin=$(CURDIR)/$(BIN) $(FLAGS)
 
-.PHONY: docs
-docs: ## write the OpenAPI description, docs/reference and the chart's schema of policies from the code
-	go test ./admin -run OpenAPI -update
-	go test ./cmd/metrics ./cmd/nsqmesh -run TestDocs -write
+# Nobody runs these programs, so the compiler need not optimize them. make build covers this machine's platform.
+.PHONY: platforms
+platforms: ## compile and link the program for the other platforms of a release
+	for platform in $(or $(PLATFORMS),$$(grep -vx "$$(go env GOOS)/$$(go env GOARCH)" deploy/platforms)); do \
+		echo $$platform; \
+		GOOS=$${platform%/*} GOARCH=$${platform#*/} go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/nsqmesh; \
+	done
 
-.PHONY: screenshots
-screenshots: ## take the pictures of the admin pages in docs/screenshots (five minutes; wants Chromium)
-	go test -C admin/pages/browser -count=1 -run '^TestScreenshots$$' -v -timeout 30m -screenshots=$(CURDIR)/docs/screenshots
+##@ Longer searches for faults
 
-.PHONY: vet
-vet: ## vet and format check
-	@test -z "$$(gofmt -l .)" || { echo "not formatted:"; gofmt -l .; exit 1; }
-	go vet $(PKG)
-	for module in $(MODULES); do go vet -C $$module ./...; done
+.PHONY: sim
+sim: ## check whole nodes against the guarantees, on virtual time; takes SEARCH=5m, SEED and LIKE (docs/appendix/testing.md)
+	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/testing/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
 
-.PHONY: lint
-lint: ## format check, vet and linter with the import rules
-	$(LINTER) run $(PKG)
-	for module in $(MODULES); do (cd $$module && $(LINTER) run ./...); done
+.PHONY: sim-sweeps
+sim-sweeps: ## cut the power at every moment of a replicated move and handover; make sim-fixed takes every third
+	go test $(TEST_TAGS) -count=1 -timeout 100m -v -run 'ACrashAtEachWrite/(raise|replicas)' ./cmd/internal/testing/sim -runs=3
 
-.PHONY: fmt
-fmt: ## format the code
-	gofmt -w .
+.PHONY: sim-gossip
+sim-gossip: ## simulate gossip on networks that break in SEEDS (1000) ways each (half an hour)
+	go test -count=1 -timeout 8h -run '$(SIMULATIONS)' ./gossip -seeds $(SEEDS)
 
-.PHONY: bench
-bench: ## run the Go benchmarks beside the code
-	go test -run '^$$' -bench . -benchmem $(PKG)
-
-.PHONY: bench-guard
-bench-guard: ## fail if a node needs too much CPU per message, beside a bare broker, allocates, or is slow with many, ordered or idle topics or many policies (minutes)
-	go test -count=1 -run 'Alloc' ./node/... ./cmd/bench
-	go test -count=1 -timeout $(PATIENCE) -run '^Test(Cost|ManyTopics|OrderedTopics|IdleTopics|Apply)Guard$$' -v ./cmd/nsqmesh/e2e -guard
-
-.PHONY: bench-mesh
-bench-mesh: ## measure how fast news, deaths and partitions are known, and what a large mesh costs (docs/limits.md has the arguments)
-	go test -count=1 -run '^TestMeshFigures$$/$(MESH_PART)' -v -timeout 4h ./cmd/nsqmesh/e2e -mesh-figures \
-		-mesh-hollow=$(MESH_HOLLOW) -mesh-real=$(MESH_REAL) -mesh-whole=$(MESH_WHOLE) -mesh-large=$(MESH_LARGE) -mesh-rollouts=$(MESH_ROLLOUTS)
-
-.PHONY: limits
-limits: build ## measure what a node takes at its limits, and see it refuse more (half an hour; needs curl and jq, and root for a cgroup)
-	@cmd/bench/limits $(BIN)
-	go test -count=1 -v -timeout 2h ./cmd/nsqmesh/e2e -run TestMemoryFigures -memory-figures=256
-
-.PHONY: peers
-peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (slow; SHAPES=1kB,tls TURN=1s ROUNDS=1 SYSTEMS=redis LEVELS=fsync; docs/performance.md)
-	cmd/bench/peers/install bin/peers
-	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
-		-shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json
-
-.PHONY: bounds scheduled distance spread
-bounds: ## show the memory for keys and waiting messages, within their limits and at ten times those (three minutes, 1 GB of disk); FLAGS=-ids=N for ids
-bounds: MEASURE := -bounds=10
-scheduled: ## reschedule and cancel jobs among a thousand and among a million, with three replicas (a minute)
-scheduled: MEASURE := -scheduled=1000000
-distance: ## compare replicated publishes with JetStream's at 1, 10 and 40 ms between the nodes (two minutes)
-distance: MEASURE := -distance -rounds=3
-distance: PEER := github.com/nats-io/nats-server/v2
-spread: ## see how evenly 50 nodes spread their copies, and what one costs at rest (three minutes; FLAGS='-spread=20 -zones=3')
-spread: MEASURE := -spread=50
-bounds scheduled distance spread: build
-	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ . $(PEER)
-	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers $(MEASURE) $(FLAGS)
+.PHONY: workloads
+workloads: ## compare WORKLOADS (5000) drawn workloads with plain NSQ, on virtual time (three minutes)
+	go test -count=1 -timeout 100m -v -run NoWorkloadIsWorseOff ./node/relay -workloads=$(WORKLOADS)
 
 .PHONY: torture
 torture: build ## run a mesh under load while faults strike it, and check that nothing promised is lost (docs/appendix/testing.md)
@@ -222,38 +209,61 @@ torture-long: build ## run every setting with every fault, and add up all such r
 	go build $(TEST_TAGS) -o bin/nsqmesh-seeded ./cmd/nsqmesh
 	@cmd/torture/matrix $(MATRIX_SECONDS)
 
+.PHONY: fuzz
+fuzz: ## run every fuzzer for FUZZTIME (5s)
+	@.ci/fuzz $(FUZZTIME)
+
 .PHONY: drills
 drills: ## test the chart and IMAGE with counted messages, on the cluster that CONTEXT names (five minutes; deploy/README.md)
 	GOOS=linux go build -o bin/drills ./cmd/drills
 	@IMAGE=$(IMAGE) cmd/drills/run
 
-.PHONY: sim
-sim: ## hold whole nodes on virtual time to our promises, with new seeds for SEARCH (5m), from SEED, of plans LIKE 'replicas= zones=' (docs/appendix/testing.md)
-	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/testing/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
-
-.PHONY: sim-fixed
-sim-fixed: ## run the simulation's tests, scripts and stored plans, with invariants
-	go test $(TEST_TAGS) -timeout $(PATIENCE) -skip TestSeededFaultsAreFound ./cmd/internal/testing/sim
-
-.PHONY: sim-sweeps
-sim-sweeps: ## cut the power at every moment of a replicated move and handover; make sim-fixed takes every third
-	go test $(TEST_TAGS) -count=1 -timeout 100m -v -run 'ACrashAtEachWrite/(raise|replicas)' ./cmd/internal/testing/sim -runs=3
-
-.PHONY: workloads
-workloads: ## compare WORKLOADS (5000) drawn workloads with plain NSQ, on virtual time (three minutes)
-	go test -count=1 -timeout 100m -v -run NoWorkloadIsWorseOff ./node/relay -workloads=$(WORKLOADS)
-
-.PHONY: sim-gossip
-sim-gossip: ## simulate gossip on networks that break in SEEDS (1000) ways each (half an hour)
-	go test -count=1 -timeout 8h -run '$(SIMULATIONS)' ./gossip -seeds $(SEEDS)
-
 .PHONY: govulncheck
 govulncheck: ## look for known vulnerabilities in what the program calls
 	go run golang.org/x/vuln/cmd/govulncheck@v1.1.4 $(PKG)
 
-.PHONY: fuzz
-fuzz: ## run every fuzzer for FUZZTIME (5s)
-	@.ci/fuzz $(FUZZTIME)
+##@ Measurements
+
+.PHONY: peers
+peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (slow; SHAPES=1kB,tls TURN=1s ROUNDS=1 SYSTEMS=redis LEVELS=fsync; docs/performance.md)
+	cmd/bench/peers/install bin/peers
+	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
+		-shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json
+
+.PHONY: bench
+bench: ## run the Go benchmarks beside the code
+	go test -run '^$$' -bench . -benchmem $(PKG)
+
+.PHONY: bench-guard
+bench-guard: ## fail if a node needs too much CPU per message, beside a bare broker, allocates, or is slow with many, ordered or idle topics or many policies (minutes)
+	go test -count=1 -run 'Alloc' ./node/... ./cmd/bench
+	go test -count=1 -timeout $(PATIENCE) -run '^Test(Cost|ManyTopics|OrderedTopics|IdleTopics|Apply)Guard$$' -v ./cmd/nsqmesh/e2e -guard
+
+.PHONY: bench-mesh
+bench-mesh: ## measure how fast changes, deaths and partitions are known, and what a large mesh costs (docs/limits.md has the arguments)
+	go test -count=1 -run '^TestMeshFigures$$/$(MESH_PART)' -v -timeout 4h ./cmd/nsqmesh/e2e -mesh-figures \
+		-mesh-hollow=$(MESH_HOLLOW) -mesh-real=$(MESH_REAL) -mesh-whole=$(MESH_WHOLE) -mesh-large=$(MESH_LARGE) -mesh-rollouts=$(MESH_ROLLOUTS)
+
+.PHONY: limits
+limits: build ## measure what a node takes at its limits, and see it refuse more (half an hour; needs curl and jq, and root for a cgroup)
+	@cmd/bench/limits $(BIN)
+	go test -count=1 -v -timeout 2h ./cmd/nsqmesh/e2e -run TestMemoryFigures -memory-figures=256
+
+.PHONY: bounds scheduled distance spread
+bounds: ## show the memory for keys and waiting messages, within their limits and at ten times those (three minutes, 1 GB of disk); FLAGS=-ids=N for ids
+bounds: MEASURE := -bounds=10
+scheduled: ## reschedule and cancel jobs among a thousand and among a million, with three replicas (a minute)
+scheduled: MEASURE := -scheduled=1000000
+distance: ## compare replicated publishes with JetStream's at 1, 10 and 40 ms between the nodes (two minutes)
+distance: MEASURE := -distance -rounds=3
+distance: PEER := github.com/nats-io/nats-server/v2
+spread: ## see how evenly 50 nodes spread their replicas, and what an idle one costs (three minutes; FLAGS='-spread=20 -zones=3')
+spread: MEASURE := -spread=50
+bounds scheduled distance spread: build
+	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ . $(PEER)
+	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers $(MEASURE) $(FLAGS)
+
+##@ Releases
 
 .PHONY: dist
 dist: ## build all files of a release into an empty dist/: binaries, packages, chart, checksums (needs helm)
@@ -275,6 +285,6 @@ deb: ## build Debian packages into dist/ for amd64 and arm64
 image: ## build the container image with docker, named IMAGE (nsqmesh:dev)
 	docker build -f deploy/Dockerfile --build-arg VERSION=$(VERSION) -t $(IMAGE) .
 
-.PHONY: clean
-clean: ## remove what was built
-	rm -rf bin dist
+.PHONY: screenshots
+screenshots: ## take the pictures of the admin pages in docs/screenshots (five minutes; wants Chromium)
+	go test -C admin/pages/browser -count=1 -run '^TestScreenshots$$' -v -timeout 30m -screenshots=$(CURDIR)/docs/screenshots
