@@ -1,42 +1,73 @@
 package api
 
-// Definition is what a mesh should have. Nothing in it is ephemeral or tied to one mesh.
+// Definition lists the policies, topics and channels that a mesh should have. Nothing in it is
+// ephemeral or tied to one mesh.
 type Definition struct {
-	Policies map[string]map[string]string `json:"policies"` // the settings of each pattern
-	Topics   map[string][]string          `json:"topics"`   // the channels of each topic
+	// Policies maps each pattern to its settings.
+	Policies map[string]map[string]string `json:"policies"`
+
+	// Topics maps each topic to its channels.
+	Topics map[string][]string `json:"topics"`
 }
 
 // Export is the answer of /definition.
 type Export struct {
 	Definition
-	Gaps  []string `json:"gaps,omitempty"`  // why it may be incomplete, such as a node that is down
-	Notes []string `json:"notes,omitempty"` // what is left out on purpose
+
+	// Gaps gives the reasons why the definition may be incomplete, such as a node that is down.
+	Gaps []string `json:"gaps,omitempty"`
+
+	// Notes describes the parts that are left out on purpose.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // Wanted is the body of /definition/compare.
 type Wanted struct {
 	Definition
-	Prune bool `json:"prune,omitempty"` // also remove what the definition does not have
+
+	// Prune also asks to remove the policies, topics and channels that the definition lacks.
+	Prune bool `json:"prune,omitempty"`
 }
 
-// Comparison says how a mesh comes to have a definition. With problems it has nothing else.
+// Comparison is the answer of /definition/compare: the changes that would make a mesh match a definition.
 type Comparison struct {
-	Problems []Problem      `json:"problems,omitempty"`
-	Policies []PolicyChange `json:"policies,omitempty"` // those that differ, with before and after
-	Create   []QueueName    `json:"create,omitempty"`
-	Delete   []QueueName    `json:"delete,omitempty"`
-	Kept     []string       `json:"kept,omitempty"` // what only prune would remove
-	Gaps     []string       `json:"gaps,omitempty"` // why the mesh may have more than was compared
-	Plan     Plan           `json:"plan"`
+	// Problems says why the definition cannot be applied. If there are any, all other fields are empty.
+	Problems []Problem `json:"problems,omitempty"`
 
-	PolicySteps []PolicyStep `json:"policy_steps,omitempty"` // in an order in which no state in between loses messages or a promise
-	Unread      []string     `json:"unread,omitempty"`       // topics that have no channel yet, and get several
+	// Policies lists the policies that differ, with their settings before and after.
+	Policies []PolicyChange `json:"policies,omitempty"`
+
+	// Create lists the topics and channels that the mesh lacks.
+	Create []QueueName `json:"create,omitempty"`
+
+	// Delete lists the topics and channels to remove. It is present only with prune.
+	Delete []QueueName `json:"delete,omitempty"`
+
+	// Kept describes the settings, topics and channels that stay, but that prune would remove.
+	Kept []string `json:"kept,omitempty"`
+
+	// Gaps gives the reasons why the mesh may have more than was compared.
+	Gaps []string `json:"gaps,omitempty"`
+
+	// Plan says what the changes of policies take away.
+	Plan Plan `json:"plan"`
+
+	// PolicySteps lists the changes of policies in a safe order: no state in between loses messages
+	// or a guarantee.
+	PolicySteps []PolicyStep `json:"policy_steps,omitempty"`
+
+	// Unread names the topics that have no channel yet and get several. They must be paused
+	// meanwhile, so that each channel gets their backlog.
+	Unread []string `json:"unread,omitempty"`
 }
 
 // Problem is a reason why a definition cannot be applied.
 type Problem struct {
-	Key  []string `json:"key"` // where it is in the file, such as policy, orders*, replicas; empty for the whole file
-	Text string   `json:"text"`
+	// Key is the path to the faulty part of the file, such as ["policy", "orders*", "replicas"]. It
+	// is empty for the whole file.
+	Key []string `json:"key"`
+
+	Text string `json:"text"`
 }
 
 // PolicyKey returns the path to a policy, or to one of its settings, in a file for nsqmesh apply. It locates a Problem.
@@ -53,7 +84,9 @@ type PolicyStep struct {
 
 // QueueName names a topic, or one of its channels.
 type QueueName struct {
-	Topic   string `json:"topic"`
+	Topic string `json:"topic"`
+
+	// Channel is empty for the topic itself.
 	Channel string `json:"channel,omitempty"`
 }
 

@@ -3,21 +3,37 @@ package api
 // Disk is the answer of /disk: what fills the data directory of a node. All figures are bytes on the disk, as du counts them. The topics
 // and the rest add up to Total.
 type Disk struct {
-	Total  int64       `json:"total"`
-	Free   int64       `json:"free"`   // on the file system; -1 if unknown
-	Topics []TopicDisk `json:"topics"` // that take any space, the largest first
-	Rest   DiskRest    `json:"rest"`
+	Total int64 `json:"total"`
+
+	// Free is the free space on the file system, or -1 if that is unknown.
+	Free int64 `json:"free"`
+
+	// Topics lists the topics that take any space, the largest first.
+	Topics []TopicDisk `json:"topics"`
+
+	Rest DiskRest `json:"rest"`
 }
 
-// TopicDisk is the share of one topic.
+// TopicDisk is the disk space of one topic.
 type TopicDisk struct {
-	Topic    string `json:"topic"`
-	Waiting  int64  `json:"waiting"`  // unfinished messages that the node delivers; a memory topic stores them once for each channel
-	Retained int64  `json:"retained"` // finished messages that it keeps for replay
-	Copies   int64  `json:"copies"`   // messages of both kinds in journals that another node leads
+	Topic string `json:"topic"`
 
-	RetainedMessages int64 `json:"retained_messages"` // without copies
-	OldestRetained   int64 `json:"oldest_retained"`   // approximate publish time of the first of them, in Unix nanoseconds; 0 if unknown
+	// Waiting counts the bytes of the unfinished messages that this node delivers. A memory topic
+	// stores them once for each channel.
+	Waiting int64 `json:"waiting"`
+
+	// Retained counts the bytes of the finished messages that this node keeps for replay.
+	Retained int64 `json:"retained"`
+
+	// Copies counts the bytes of unfinished and retained messages in journals that another node leads.
+	Copies int64 `json:"copies"`
+
+	// RetainedMessages is the number of messages in Retained.
+	RetainedMessages int64 `json:"retained_messages"`
+
+	// OldestRetained is the approximate publish time of the first retained message, in Unix
+	// nanoseconds. It is 0 if unknown.
+	OldestRetained int64 `json:"oldest_retained"`
 }
 
 // Bytes returns the total disk space of the topic.
@@ -36,9 +52,17 @@ func (t *TopicDisk) Add(u TopicDisk) {
 
 // DiskRest is the space that belongs to no topic.
 type DiskRest struct {
-	Journals  int64 `json:"journals"`  // their logs, the space that they reserve, and finished messages that they have not freed yet
-	Delivered int64 `json:"delivered"` // the parts of disk queues that were read; a file is removed when all of it is
-	Other     int64 `json:"other"`     // metadata, the history of the graphs, the catalog, and files that are not the node's
+	// Journals counts the bytes of the journals' logs, of the space that they reserve, and of
+	// finished messages that they have not freed yet.
+	Journals int64 `json:"journals"`
+
+	// Delivered counts the bytes of disk queues that were read already. A file is removed only when
+	// all of it has been read.
+	Delivered int64 `json:"delivered"`
+
+	// Other counts the bytes of metadata, the history of the graphs, the catalog, and files that are
+	// not the node's.
+	Other int64 `json:"other"`
 }
 
 // Bytes returns the sum.

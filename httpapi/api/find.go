@@ -7,7 +7,10 @@ const (
 	Waiting  = "waiting"
 	InFlight = "in_flight"
 	Deferred = "deferred"
-	Retained = "retained" // no channel has it any more; it may have succeeded, or been given up or dropped
+
+	// Retained means that only the topic's history has the message. It may have succeeded, or been
+	// given up or dropped.
+	Retained = "retained"
 )
 
 // Dead selects dead letters in a search. They wait in their dead-letter topic, so no Location has this state.
@@ -16,27 +19,53 @@ const Dead = "dead"
 // Found is the answer of /messages/find: a page of the messages that match, the oldest first.
 type Found struct {
 	Messages []FoundMessage `json:"messages"`
-	Next     string         `json:"next,omitempty"`   // continues the search, as the parameter next; absent when it is complete
-	Reached  time.Time      `json:"reached,omitzero"` // the search has come to the messages that were published then
-	Searched int64          `json:"searched"`         // about how many messages it has read, earlier pages included
-	Missing  []Unsearched   `json:"missing"`          // nodes whose messages this page may lack
 
-	Withheld bool `json:"withheld,omitempty"` // dead letters are left out, for want of the right to the channels that they come from
-	Limited  bool `json:"limited,omitempty"`  // a pattern stands only for the topics that the user may consume
+	// Next is the value of the parameter next that continues the search. It is absent when the search
+	// is complete.
+	Next string `json:"next,omitempty"`
 
-	Literal []string `json:"literal,omitempty"` // always empty; 0.8.0 names the nodes of 0.7.0 here, which find a text only as it is stored
+	// Reached is the publish time up to which the search has come. It is absent when the search is
+	// complete.
+	Reached time.Time `json:"reached,omitzero"`
+
+	// Searched is the approximate number of messages that were read, earlier pages included.
+	Searched int64 `json:"searched"`
+
+	// Missing lists the nodes whose messages this page may lack.
+	Missing []Unsearched `json:"missing"`
+
+	// Withheld is set if dead letters were left out, because the user lacks the right to the channels
+	// that they come from.
+	Withheld bool `json:"withheld,omitempty"`
+
+	// Limited is set if a pattern was applied only to the topics that the user may consume.
+	Limited bool `json:"limited,omitempty"`
+
+	// Literal is always empty. Release 0.8.0 names the nodes of 0.7.0 here, which find a text only as
+	// it is stored.
+	Literal []string `json:"literal,omitempty"`
 }
 
 // FoundMessage is a message with all places that have it.
 type FoundMessage struct {
-	Topic     string     `json:"topic"`
-	ID        string     `json:"id"`
-	JobID     string     `json:"job_id,omitempty"` // in a topic with replace: the id in its body, as a cancel takes it
-	Timestamp time.Time  `json:"timestamp"`
-	Body      *string    `json:"body,omitempty"`
-	Base64    []byte     `json:"body_base64,omitempty"` // for a body that is not valid UTF-8
-	Places    []Location `json:"places"`
-	Letter    *Letter    `json:"dead_letter,omitempty"` // for a dead letter whose origin is known
+	Topic string `json:"topic"`
+	ID    string `json:"id"`
+
+	// JobID is the id in the body, as /cancel takes it. It is present only in a topic with replace.
+	JobID string `json:"job_id,omitempty"`
+
+	Timestamp time.Time `json:"timestamp"`
+
+	// Body is present if the body is valid UTF-8.
+	Body *string `json:"body,omitempty"`
+
+	// Base64 takes the place of Body if the body is not valid UTF-8.
+	Base64 []byte `json:"body_base64,omitempty"`
+
+	Places []Location `json:"places"`
+
+	// Letter is present only for a dead letter whose origin is known.
+	Letter *Letter `json:"dead_letter,omitempty"`
 }
 
 // Bytes returns the body as it was published.
@@ -49,13 +78,24 @@ func (m FoundMessage) Bytes() []byte {
 
 // Location says where a message is, and in which state.
 type Location struct {
-	Node     string `json:"node"`
-	Address  string `json:"address"` // of its HTTP API; empty if it has none
-	Channel  string `json:"channel"` // empty for the topic itself
-	State    string `json:"state"`   // waiting, in_flight, deferred or retained
-	Attempts int    `json:"attempts"`
-	Client   string `json:"client,omitempty"`  // the consumer that it is in flight to
-	LeftMs   int64  `json:"left_ms,omitempty"` // until it times out or is due
+	Node string `json:"node"`
+
+	// Address is the address of the node's HTTP API, or empty if it has none.
+	Address string `json:"address"`
+
+	// Channel is empty if the message is in the topic itself.
+	Channel string `json:"channel"`
+
+	// State is "waiting", "in_flight", "deferred" or "retained".
+	State string `json:"state"`
+
+	Attempts int `json:"attempts"`
+
+	// Client names the consumer of a message in flight, and is absent otherwise.
+	Client string `json:"client,omitempty"`
+
+	// LeftMs is the time until a message in flight times out or a deferred one is due, in milliseconds.
+	LeftMs int64 `json:"left_ms,omitempty"`
 }
 
 // Due returns when a deferred message is due, given the time of the answer. It is zero in the other states.
@@ -68,6 +108,8 @@ func (l Location) Due(answered time.Time) time.Time {
 
 // Unsearched is a node whose messages were not searched, or not all.
 type Unsearched struct {
-	Node   string `json:"node"`
-	Reason string `json:"reason"` // continues a sentence that begins with the node's name
+	Node string `json:"node"`
+
+	// Reason continues a sentence that begins with the node's name.
+	Reason string `json:"reason"`
 }

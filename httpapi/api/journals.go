@@ -12,16 +12,38 @@ type Journals struct {
 
 // Journal is a node's replica of a replicated journal. Only the leader knows how far behind the others are.
 type Journal struct {
-	ID       string         `json:"id"`
-	Owner    string         `json:"owner"`    // name of the node whose publishes it stores; empty if that node is permanently gone
-	Replicas int            `json:"replicas"` // as set by the policy
-	Role     string         `json:"role"`     // of this node: leader, follower, or closed if its copy cannot be used
-	Leader   string         `json:"leader"`   // name of the node that delivers its messages; empty if there is none
-	Members  []JournalCopy  `json:"members"`
-	Warnings []string       `json:"warnings"`          // none from the leader means that the next loss is survived
-	AtRisk   bool           `json:"at_risk"`           // from the leader: the loss of one more node, or of a zone, would stop the journal
-	LagMs    int64          `json:"lag_ms"`            // from the leader: for how long its slowest reachable copy has lacked an entry
-	Waiting  []JournalTopic `json:"waiting,omitempty"` // without a majority: at least these messages wait, and are in no depth
+	ID string `json:"id"`
+
+	// Owner names the node whose publishes the journal stores. It is empty if that node is
+	// permanently gone.
+	Owner string `json:"owner"`
+
+	// Replicas is the number of replicas that the policy asks for.
+	Replicas int `json:"replicas"`
+
+	// Role is the answering node's role: "leader", "follower", or "closed" if its replica cannot be used.
+	Role string `json:"role"`
+
+	// Leader names the node that delivers the journal's messages. It is empty if there is none.
+	Leader string `json:"leader"`
+
+	Members []JournalCopy `json:"members"`
+
+	// Warnings describes the journal's problems. If its leader reports none, it survives the loss of
+	// another node.
+	Warnings []string `json:"warnings"`
+
+	// AtRisk is set if the loss of one more node, or of a zone, would stop the journal. Only the
+	// leader reports it.
+	AtRisk bool `json:"at_risk"`
+
+	// LagMs says for how many milliseconds the slowest reachable replica has lacked an entry. Only
+	// the leader reports it.
+	LagMs int64 `json:"lag_ms"`
+
+	// Waiting is present only while the journal lacks a quorum. At least these messages wait in it,
+	// and no depth includes them.
+	Waiting []JournalTopic `json:"waiting,omitempty"`
 }
 
 // JournalTopic counts the unfinished messages of a topic in a journal.
@@ -32,11 +54,18 @@ type JournalTopic struct {
 
 // JournalCopy is the replica on one node.
 type JournalCopy struct {
-	Node   string `json:"node"`
-	Voter  bool   `json:"voter"` // false until the copy is complete
-	Alive  bool   `json:"alive"`
-	Behind int64  `json:"behind"`  // entries that it lacks; -1 if the node that was asked does not lead
-	InStep bool   `json:"in_step"` // from the leader: it is complete, up to date and able to write
+	Node string `json:"node"`
+
+	// Voter is false until the replica is complete.
+	Voter bool `json:"voter"`
+
+	Alive bool `json:"alive"`
+
+	// Behind counts the log entries that the replica lacks. It is -1 unless the leader answers.
+	Behind int64 `json:"behind"`
+
+	// InStep is set if the replica is complete, up to date and able to write. Only the leader reports it.
+	InStep bool `json:"in_step"`
 }
 
 // MergeJournals merges the answers of several nodes, sorted by owner. Each journal appears once, preferably as its leader reports

@@ -8,79 +8,167 @@ import (
 
 // Info is the answer of an nsqd's /info.
 type Info struct {
-	Version                string        `json:"version"`
-	BroadcastAddress       string        `json:"broadcast_address"`
-	Hostname               string        `json:"hostname"`
-	HTTPPort               int           `json:"http_port"` // 0 without HTTP, -1 on a Unix socket
-	TCPPort                int           `json:"tcp_port"`
-	StartTime              int64         `json:"start_time"` // Unix seconds
+	// Version is the release of NSQ that the node is compatible with. The release of nsqmesh is in
+	// /vitals.
+	Version string `json:"version"`
+
+	// BroadcastAddress is the host at which clients reach the node.
+	BroadcastAddress string `json:"broadcast_address"`
+
+	Hostname string `json:"hostname"`
+
+	// HTTPPort is 0 if the node serves no plain HTTP, and -1 if it listens on a Unix socket.
+	HTTPPort int `json:"http_port"`
+
+	TCPPort int `json:"tcp_port"`
+
+	// StartTime is when the node started, in Unix seconds.
+	StartTime int64 `json:"start_time"`
+
+	// These are the highest values that a client may ask for in IDENTIFY. The size is in bytes.
 	MaxHeartbeatInterval   time.Duration `json:"max_heartbeat_interval"`
 	MaxOutputBufferSize    int64         `json:"max_output_buffer_size"`
 	MaxOutputBufferTimeout time.Duration `json:"max_output_buffer_timeout"`
 	MaxDeflateLevel        int           `json:"max_deflate_level"`
-	Zone                   string        `json:"topology_zone"`
-	Region                 string        `json:"topology_region"`
-	Draining               bool          `json:"draining,omitempty"`
+
+	// These are the node's --topology-zone and --topology-region, which may be empty.
+	Zone   string `json:"topology_zone"`
+	Region string `json:"topology_region"`
+
+	// Draining is set while the node is being emptied, so that publishers should go elsewhere.
+	Draining bool `json:"draining,omitempty"`
 }
 
 // Stats is the answer of /stats with format=json.
 type Stats struct {
-	Version   string   `json:"version"`
-	Health    string   `json:"health"`     // OK, or NOK and the error
-	StartTime int64    `json:"start_time"` // Unix seconds
-	Topics    []Topic  `json:"topics"`     // null if the topic that was asked for does not exist
-	Memory    *Memory  `json:"memory,omitempty"`
-	Producers []Client `json:"producers"` // connections that have published; null if there are none
+	Version string `json:"version"`
 
-	// Set for requests with since=CURSOR. If Since is empty, Topics lists all topics; otherwise only those that changed since that
-	// cursor.
-	Cursor  string   `json:"cursor,omitempty"` // for the next request
-	Since   string   `json:"since,omitempty"`
+	// Health is "OK", or "NOK - " followed by the error.
+	Health string `json:"health"`
+
+	// StartTime is when the node started, in Unix seconds.
+	StartTime int64 `json:"start_time"`
+
+	// Topics is null if the request names a topic that does not exist.
+	Topics []Topic `json:"topics"`
+
+	// Memory is absent with include_mem=false.
+	Memory *Memory `json:"memory,omitempty"`
+
+	// Producers lists the connections that have published. It is null if there are none, and with
+	// include_clients=false.
+	Producers []Client `json:"producers"`
+
+	// Cursor is the value of the parameter since for the next request. It is present only if this
+	// request had that parameter, which may be empty.
+	Cursor string `json:"cursor,omitempty"`
+
+	// Since repeats the request's cursor if that was valid, and Topics then lists only the topics
+	// that have changed. If it is absent, the list is complete.
+	Since string `json:"since,omitempty"`
+
+	// Deleted names the topics that were deleted after the cursor in Since.
 	Deleted []string `json:"deleted,omitempty"`
 }
 
-// Topic is a topic in /stats. Its depth does not include its channels.
+// Topic is a topic of one node in /stats. Its counters begin again when the node starts.
 type Topic struct {
-	Name         string    `json:"topic_name"`
-	Channels     []Channel `json:"channels"`
-	Depth        int64     `json:"depth"`
-	BackendDepth int64     `json:"backend_depth"` // how many of them are on disk
-	MessageCount int64     `json:"message_count"` // published since the node started
-	MessageBytes int64     `json:"message_bytes"`
-	Refused      int64     `json:"refused_publishes,omitempty"` // by max-depth or max-bytes
-	Lost         Lost      `json:"lost,omitzero"`               // messages that no channel got
-	Duplicates   int64     `json:"duplicates,omitempty"`        // publishes that dedupe has left out
-	WithoutID    int64     `json:"without_id,omitempty"`        // publishes whose bodies lack the field of dedupe or replace
-	LessSafe     int64     `json:"less_safe,omitempty"`         // messages here and in channels that are yet to get a raised durability or replicas
-	Volatile     int64     `json:"volatile,omitempty"`          // messages here and in channels that a crash would lose
-	Replicated   int64     `json:"replicated,omitempty"`        // the part of Depth that other nodes have copies of
-	Oldest       int64     `json:"oldest,omitempty"`            // approximate publish time of the first message of Depth, in Unix nanoseconds
-	Paused       bool      `json:"paused"`
-	Latency      Latency   `json:"e2e_processing_latency"`
+	Name     string    `json:"topic_name"`
+	Channels []Channel `json:"channels"`
 
-	OtherBodies         int64 `json:"duplicates_with_other_body,omitempty"`        // duplicates whose bodies differ from the stored one
-	OtherBodiesLately   bool  `json:"duplicates_with_other_body_lately,omitempty"` // there was one in the last ten minutes
-	RememberedIDs       int64 `json:"remembered_ids,omitempty"`                    // that dedupe has in memory now
-	ForgottenIDs        int64 `json:"forgotten_ids,omitempty"`                     // that dedupe-max-ids has pushed out within their window
-	ForgottenIDsLately  bool  `json:"forgotten_ids_lately,omitempty"`              // there was one in the last ten minutes
-	RefusedWithoutField int64 `json:"refused_without_field,omitempty"`             // publishes that require-fields has refused
+	// Depth counts the messages that no channel has yet, for example because there is none or the
+	// topic is paused. It does not include the depths of the channels.
+	Depth int64 `json:"depth"`
 
-	MissingFields map[string]string `json:"missing_fields,omitempty"` // those of key, dedupe and replace that all bodies of the last ten minutes have lacked, by setting
+	// BackendDepth is the part of Depth that is on disk.
+	BackendDepth int64 `json:"backend_depth"`
 
-	ReplacedCount  int64 `json:"replaced_count,omitempty"`  // unfinished messages that a later publish has replaced
-	CancelledCount int64 `json:"cancelled_count,omitempty"` // unfinished messages that were cancelled
-	JobIDs         int64 `json:"job_ids,omitempty"`         // that replace has in memory now
+	// MessageCount counts the published messages.
+	MessageCount int64 `json:"message_count"`
 
-	Restoring bool `json:"restoring,omitempty"` // it is closed to clients until a restore has made it whole
+	// MessageBytes is the total size of the published bodies.
+	MessageBytes int64 `json:"message_bytes"`
 
-	Move *Move `json:"move,omitempty"` // of its stored messages to another journal
+	// Refused counts the publishes that max-depth or max-bytes has refused.
+	Refused int64 `json:"refused_publishes,omitempty"`
+
+	// Lost counts the messages that were removed before any channel got them.
+	Lost Lost `json:"lost,omitzero"`
+
+	// Duplicates counts the published messages that dedupe has left out.
+	Duplicates int64 `json:"duplicates,omitempty"`
+
+	// WithoutID counts the published messages whose bodies lack the field of dedupe or replace.
+	WithoutID int64 `json:"without_id,omitempty"`
+
+	// LessSafe counts the messages of the topic and its channels that are stored less safely than the
+	// policy now asks, because its durability or replicas were raised.
+	LessSafe int64 `json:"less_safe,omitempty"`
+
+	// Volatile counts the messages of the topic and its channels that are only in memory, so that a
+	// crash would lose them.
+	Volatile int64 `json:"volatile,omitempty"`
+
+	// Replicated is the part of Depth that other nodes have copies of.
+	Replicated int64 `json:"replicated,omitempty"`
+
+	// Oldest is the approximate publish time of the first message that Depth counts, in Unix
+	// nanoseconds. It is absent if there is none.
+	Oldest int64 `json:"oldest,omitempty"`
+
+	Paused bool `json:"paused"`
+
+	// Latency covers all channels of the topic, also those that are not listed.
+	Latency Latency `json:"e2e_processing_latency"`
+
+	// OtherBodies counts the duplicates whose bodies differed from the stored message with their id.
+	OtherBodies int64 `json:"duplicates_with_other_body,omitempty"`
+
+	// OtherBodiesLately is set if OtherBodies has risen in the last ten minutes.
+	OtherBodiesLately bool `json:"duplicates_with_other_body_lately,omitempty"`
+
+	// RememberedIDs is the number of ids that dedupe has in memory now.
+	RememberedIDs int64 `json:"remembered_ids,omitempty"`
+
+	// ForgottenIDs counts the ids that dedupe-max-ids has evicted before their window ended.
+	ForgottenIDs int64 `json:"forgotten_ids,omitempty"`
+
+	// ForgottenIDsLately is set if ForgottenIDs has risen in the last ten minutes.
+	ForgottenIDsLately bool `json:"forgotten_ids_lately,omitempty"`
+
+	// RefusedWithoutField counts the publishes that require-fields has refused.
+	RefusedWithoutField int64 `json:"refused_without_field,omitempty"`
+
+	// MissingFields maps the setting key, dedupe or replace to the field that it names, if all bodies
+	// of the last ten minutes have lacked that field.
+	MissingFields map[string]string `json:"missing_fields,omitempty"`
+
+	// ReplacedCount counts the unfinished messages that a later publish has replaced.
+	ReplacedCount int64 `json:"replaced_count,omitempty"`
+
+	// CancelledCount counts the unfinished messages that were cancelled.
+	CancelledCount int64 `json:"cancelled_count,omitempty"`
+
+	// JobIDs is the number of ids that replace has in memory now.
+	JobIDs int64 `json:"job_ids,omitempty"`
+
+	// Restoring is set while the topic is closed to clients, until its restore from a backup is complete.
+	Restoring bool `json:"restoring,omitempty"`
+
+	// Move is present while the topic's stored messages move to another journal.
+	Move *Move `json:"move,omitempty"`
 }
 
 // Move is the progress of moving a topic's stored messages to another journal.
 type Move struct {
-	Remaining int64  `json:"remaining"`          // messages that are yet to be copied
-	Obstacle  string `json:"obstacle,omitempty"` // why the move waits
-	NoRoom    bool   `json:"no_room,omitempty"`  // the obstacle is that the copy does not fit on a disk
+	// Remaining counts the messages that are yet to be copied.
+	Remaining int64 `json:"remaining"`
+
+	// Obstacle says why the move waits. It is absent if nothing holds it up.
+	Obstacle string `json:"obstacle,omitempty"`
+
+	// NoRoom is set if the obstacle is that the copy does not fit on a disk.
+	NoRoom bool `json:"no_room,omitempty"`
 }
 
 // Plus returns the combined progress of two moves, either of which may be nil. Lack of disk space wins as the obstacle.
@@ -102,39 +190,95 @@ func (m *Move) String() string {
 	return cmp.Or(m.Obstacle, "waiting for the new journal")
 }
 
-// Channel is a channel in /stats.
+// Channel is a channel of one node in /stats. Its counters begin again when the node starts.
 type Channel struct {
-	Name             string    `json:"channel_name"`
-	Depth            int64     `json:"depth"`
-	BackendDepth     int64     `json:"backend_depth"`
-	InFlight         int64     `json:"in_flight_count"`
-	Deferred         int64     `json:"deferred_count"`
-	MessageCount     int64     `json:"message_count"`
-	ZoneLocalCount   int64     `json:"zone_local_msg_count,omitempty"`
-	RegionLocalCount int64     `json:"region_local_msg_count,omitempty"`
-	GlobalCount      int64     `json:"global_msg_count,omitempty"`
-	FinishCount      int64     `json:"finish_count,omitempty"` // messages of this node that consumers have finished, here or through the relay
-	RequeueCount     int64     `json:"requeue_count"`
-	TimeoutCount     int64     `json:"timeout_count"`
-	PostponeCount    int64     `json:"postpone_count,omitempty"` // deliveries that consumers have postponed; they are no requeues
-	Lost             Lost      `json:"lost,omitzero"`
-	MovedCount       int64     `json:"moved_count,omitempty"` // sent to another node or topic
-	HandedOver       int64     `json:"handed_over,omitempty"` // unfinished messages that left with a journal, minus those that came with one
-	ReadyCount       int64     `json:"ready_count,omitempty"` // the sum of the consumers' RDY
-	Oldest           int64     `json:"oldest,omitempty"`      // approximate publish time of the first waiting message, in Unix nanoseconds
-	Replicated       int64     `json:"replicated,omitempty"`  // messages waiting, in flight or deferred that other nodes have copies of
-	Throttled        string    `json:"throttled,omitempty"`   // the setting that holds waiting messages back: max-rate, max-in-flight or key-rate; or memory
-	Withheld         string    `json:"withheld,omitempty"`    // why some consumer gets fewer messages than its RDY allows, in words
-	Unfiltered       int64     `json:"unfiltered,omitempty"`  // messages that passed the filter because their field is missing or cannot be compared
-	Keys             *Keys     `json:"keys,omitempty"`        // if its policy names a key
-	Relayed          []Relayed `json:"relayed,omitempty"`
-	ClientCount      int64     `json:"client_count"`
-	Clients          []Client  `json:"clients"` // null without include_clients
-	Paused           bool      `json:"paused"`
-	Latency          Latency   `json:"e2e_processing_latency"`
+	Name string `json:"channel_name"`
 
-	ReplacedCount  int64 `json:"replaced_count,omitempty"`  // messages that a later publish has replaced before a consumer finished them
-	CancelledCount int64 `json:"cancelled_count,omitempty"` // messages that were cancelled before a consumer finished them
+	// Depth counts the messages that wait for a consumer, without those in flight or deferred.
+	Depth int64 `json:"depth"`
+
+	// BackendDepth is the part of Depth that is on disk.
+	BackendDepth int64 `json:"backend_depth"`
+
+	// InFlight counts the messages that consumers have received and not answered yet.
+	InFlight int64 `json:"in_flight_count"`
+
+	// Deferred counts the messages that are not due yet, after a publish or requeue with a delay.
+	Deferred int64 `json:"deferred_count"`
+
+	// MessageCount counts the messages that have entered the channel. A requeue does not count.
+	MessageCount int64 `json:"message_count"`
+
+	// ZoneLocalCount counts the deliveries to consumers in the node's zone. Like RegionLocalCount and
+	// GlobalCount, it leaves out relayed messages and those that come straight from the disk queue.
+	ZoneLocalCount int64 `json:"zone_local_msg_count,omitempty"`
+
+	// RegionLocalCount counts the deliveries to consumers in other zones of the node's region.
+	RegionLocalCount int64 `json:"region_local_msg_count,omitempty"`
+
+	// GlobalCount counts the deliveries to all other consumers of this node.
+	GlobalCount int64 `json:"global_msg_count,omitempty"`
+
+	// FinishCount counts this node's messages that consumers have finished, here or on other nodes.
+	FinishCount int64 `json:"finish_count,omitempty"`
+
+	RequeueCount int64 `json:"requeue_count"`
+	TimeoutCount int64 `json:"timeout_count"`
+
+	// PostponeCount counts the deliveries that consumers have postponed. They are not in RequeueCount.
+	PostponeCount int64 `json:"postpone_count,omitempty"`
+
+	Lost Lost `json:"lost,omitzero"`
+
+	// MovedCount counts the messages that were moved to another node or topic.
+	MovedCount int64 `json:"moved_count,omitempty"`
+
+	// HandedOver counts the unfinished messages that left this node with their journal, minus those
+	// that came with one. It can be negative.
+	HandedOver int64 `json:"handed_over,omitempty"`
+
+	// ReadyCount is the sum of the RDY counts of this node's consumers.
+	ReadyCount int64 `json:"ready_count,omitempty"`
+
+	// Oldest is the approximate publish time of the first waiting message, in Unix nanoseconds. It is
+	// absent if none waits.
+	Oldest int64 `json:"oldest,omitempty"`
+
+	// Replicated counts the waiting, in-flight and deferred messages that other nodes have copies of.
+	Replicated int64 `json:"replicated,omitempty"`
+
+	// Throttled names the limit that holds waiting messages back, if any: "max-rate",
+	// "max-in-flight", "key-rate", or "memory" for the node's memory budget.
+	Throttled string `json:"throttled,omitempty"`
+
+	// Withheld explains why some consumer gets fewer messages than its RDY allows. It is absent if
+	// none does.
+	Withheld string `json:"withheld,omitempty"`
+
+	// Unfiltered counts the messages that passed the filter because their field is missing or cannot
+	// be compared.
+	Unfiltered int64 `json:"unfiltered,omitempty"`
+
+	// Keys is present only if the channel's policy names a key.
+	Keys *Keys `json:"keys,omitempty"`
+
+	// Relayed lists the other nodes with which the channel has exchanged messages.
+	Relayed []Relayed `json:"relayed,omitempty"`
+
+	// ClientCount is the number of consumers that are connected to this node.
+	ClientCount int64 `json:"client_count"`
+
+	// Clients lists this node's consumers. It is null with include_clients=false.
+	Clients []Client `json:"clients"`
+
+	Paused  bool    `json:"paused"`
+	Latency Latency `json:"e2e_processing_latency"`
+
+	// ReplacedCount counts the messages that a later publish has replaced before a consumer finished them.
+	ReplacedCount int64 `json:"replaced_count,omitempty"`
+
+	// CancelledCount counts the messages that were cancelled before a consumer finished them.
+	CancelledCount int64 `json:"cancelled_count,omitempty"`
 }
 
 // Finished returns the number of finished messages: those received that are not held, lost, moved, handed over, replaced
@@ -145,12 +289,26 @@ func (c *Channel) Finished() int64 {
 
 // Lost counts messages that left a queue without being finished, since the node started.
 type Lost struct {
-	Expired      int64 `json:"expired,omitempty"`       // older than message-ttl
-	Overflowed   int64 `json:"overflowed,omitempty"`    // the queue was full: by max-depth with drop-oldest, or an ephemeral one
-	Discarded    int64 `json:"discarded,omitempty"`     // rejected or after max-attempts, without a dead-letter topic
-	DeadLettered int64 `json:"dead_lettered,omitempty"` // rejected or after max-attempts, to the dead-letter topic
-	Emptied      int64 `json:"emptied,omitempty"`       // by a user
-	Filtered     int64 `json:"filtered,omitempty"`      // left out by the channel's filter
+	// Expired counts the messages that grew older than message-ttl.
+	Expired int64 `json:"expired,omitempty"`
+
+	// Overflowed counts the messages that a full queue dropped: one with max-depth and drop-oldest,
+	// or an ephemeral one.
+	Overflowed int64 `json:"overflowed,omitempty"`
+
+	// Discarded counts the messages that were rejected or reached max-attempts, and had no
+	// dead-letter topic.
+	Discarded int64 `json:"discarded,omitempty"`
+
+	// DeadLettered counts the messages that were rejected or reached max-attempts, and went to the
+	// dead-letter topic.
+	DeadLettered int64 `json:"dead_lettered,omitempty"`
+
+	// Emptied counts the messages that a user removed.
+	Emptied int64 `json:"emptied,omitempty"`
+
+	// Filtered counts the messages that the channel's filter left out.
+	Filtered int64 `json:"filtered,omitempty"`
 }
 
 // Dropped returns the number of messages that expired, overflowed or were discarded.
@@ -172,53 +330,86 @@ func (l *Lost) Add(m Lost) {
 // Relayed counts the messages that a channel received from another node for local consumers, and sent to that node for its
 // consumers.
 type Relayed struct {
-	Node     string `json:"node"`
-	Received int64  `json:"received"`
-	Sent     int64  `json:"sent"`
+	// Node is the name of the other node, or its id if the name is unknown.
+	Node string `json:"node"`
+
+	Received int64 `json:"received"`
+	Sent     int64 `json:"sent"`
 }
 
 // Latency says how long messages took from being published to being finished.
 type Latency struct {
-	Count       int          `json:"count"`
-	Percentiles []Percentile `json:"percentiles"` // null if none are configured
+	// Count is the number of samples behind the percentiles.
+	Count int `json:"count"`
+
+	// Percentiles is null if the node is not configured to measure any.
+	Percentiles []Percentile `json:"percentiles"`
 }
 
-// Percentile is a quantile of latencies, in nanoseconds.
+// Percentile is a quantile of latencies.
 type Percentile struct {
+	// Quantile lies between 0 and 1, such as 0.99.
 	Quantile float64 `json:"quantile"`
-	Value    float64 `json:"value"`
+
+	// Value is the latency in nanoseconds.
+	Value float64 `json:"value"`
 }
 
 // Client is a connection in /stats, of a consumer or of a publisher.
 type Client struct {
-	ClientID        string     `json:"client_id"`
-	Hostname        string     `json:"hostname"`
-	Version         string     `json:"version"` // of the protocol
-	RemoteAddress   string     `json:"remote_address"`
-	State           int        `json:"state"` // 0 before SUB, 3 subscribed, 4 closing
-	ReadyCount      int64      `json:"ready_count"`
-	InFlight        int64      `json:"in_flight_count"`
-	MessageCount    int64      `json:"message_count"`
-	FinishCount     int64      `json:"finish_count"`
-	RequeueCount    int64      `json:"requeue_count"`
-	Connected       int64      `json:"connect_ts"` // Unix seconds
-	SampleRate      int        `json:"sample_rate"`
-	Deflate         bool       `json:"deflate"`
-	Snappy          bool       `json:"snappy"`
-	UserAgent       string     `json:"user_agent"`
-	Authed          bool       `json:"authed,omitempty"`
-	AuthIdentity    string     `json:"auth_identity,omitempty"`
-	AuthIdentityURL string     `json:"auth_identity_url,omitempty"`
-	Zone            string     `json:"topology_zone"`
-	Region          string     `json:"topology_region"`
-	PubCounts       []PubCount `json:"pub_counts,omitempty"` // at most one, as in stock NSQ
-	TLS             bool       `json:"tls"`
-	CipherSuite     string     `json:"tls_cipher_suite"`
-	TLSVersion      string     `json:"tls_version"`
-	ALPN            string     `json:"tls_negotiated_protocol"`
-	ALPNIsMutual    bool       `json:"tls_negotiated_protocol_is_mutual"`
+	ClientID string `json:"client_id"`
+	Hostname string `json:"hostname"`
 
-	Withheld string `json:"withheld,omitempty"` // why it gets fewer messages than its RDY allows, in words; not in NSQ
+	// Version is the protocol: "V2" on TCP, or "HTTP" for a worker that polls.
+	Version string `json:"version"`
+
+	RemoteAddress string `json:"remote_address"`
+
+	// State is 0 before SUB, 3 while the client is subscribed, and 4 while it is closing.
+	State int `json:"state"`
+
+	// ReadyCount is the consumer's RDY: how many messages it accepts in flight at once.
+	ReadyCount int64 `json:"ready_count"`
+
+	InFlight int64 `json:"in_flight_count"`
+
+	// MessageCount counts the deliveries to this client.
+	MessageCount int64 `json:"message_count"`
+
+	FinishCount  int64 `json:"finish_count"`
+	RequeueCount int64 `json:"requeue_count"`
+
+	// Connected is when the client connected, in Unix seconds.
+	Connected int64 `json:"connect_ts"`
+
+	// SampleRate is the percentage of messages that the consumer has asked for, or 0 for all.
+	SampleRate int `json:"sample_rate"`
+
+	Deflate   bool   `json:"deflate"`
+	Snappy    bool   `json:"snappy"`
+	UserAgent string `json:"user_agent"`
+
+	// Authed is set if the client has logged in, as the user in AuthIdentity.
+	Authed bool `json:"authed,omitempty"`
+
+	AuthIdentity    string `json:"auth_identity,omitempty"`
+	AuthIdentityURL string `json:"auth_identity_url,omitempty"`
+	Zone            string `json:"topology_zone"`
+	Region          string `json:"topology_region"`
+
+	// PubCounts has the count of one topic at most, as in stock NSQ, even if the client publishes to
+	// several.
+	PubCounts []PubCount `json:"pub_counts,omitempty"`
+
+	TLS          bool   `json:"tls"`
+	CipherSuite  string `json:"tls_cipher_suite"`
+	TLSVersion   string `json:"tls_version"`
+	ALPN         string `json:"tls_negotiated_protocol"`
+	ALPNIsMutual bool   `json:"tls_negotiated_protocol_is_mutual"`
+
+	// Withheld explains why the consumer gets fewer messages than its RDY allows. It is absent
+	// otherwise, and in stock NSQ.
+	Withheld string `json:"withheld,omitempty"`
 }
 
 // PubCount is the number of messages that a connection has published to a topic.
@@ -242,61 +433,116 @@ type Memory struct {
 
 // Vitals is the answer of /vitals: the state of the process and its disk.
 type Vitals struct {
-	Product     string `json:"product"` // the release of nsqmesh
-	Connections int    `json:"connections"`
-	DiskFree    int64  `json:"disk_free"` // bytes; -1 if unknown
-	DiskTotal   int64  `json:"disk_total"`
-	History     int64  `json:"history_bytes"`
-	StartTime   int64  `json:"start_time"` // Unix seconds
-	UptimeMs    int64  `json:"uptime_ms"`
-	HeapBytes   uint64 `json:"heap_bytes"`
+	// Product is the release of nsqmesh.
+	Product string `json:"product"`
+
+	// Connections counts the open connections of the TCP protocol.
+	Connections int `json:"connections"`
+
+	// DiskFree is the free space on the file system of the data directory, in bytes. It is -1 if unknown.
+	DiskFree int64 `json:"disk_free"`
+
+	// DiskTotal is the size of the file system of the data directory, in bytes.
+	DiskTotal int64 `json:"disk_total"`
+
+	// History is the memory that the samples for /history take, in bytes.
+	History int64 `json:"history_bytes"`
+
+	// StartTime is when the node started, in Unix seconds.
+	StartTime int64 `json:"start_time"`
+
+	UptimeMs  int64  `json:"uptime_ms"`
+	HeapBytes uint64 `json:"heap_bytes"`
+
+	// SystemBytes is all memory that Go's runtime has mapped, including the heap.
 	SystemBytes uint64 `json:"system_bytes"`
-	Goroutines  uint64 `json:"goroutines"`
-	Drain       *Drain `json:"drain"` // null unless the node is being drained
 
-	ChecksOrigins bool `json:"checks_origins,omitempty"` // moving, dropping and sending back heed the parameter origin
-	TailLooks     bool `json:"tail_looks,omitempty"`     // the channel of a tail command takes no messages away
+	Goroutines uint64 `json:"goroutines"`
 
-	StuckJournals int `json:"stuck_journals,omitempty"` // replicated journals without a majority, as far as this node knows
-	MissingCopies int `json:"missing_copies,omitempty"` // of the replicated journals that this node leads
+	// Drain is null unless the node is being drained, and the user may view all topics.
+	Drain *Drain `json:"drain"`
+
+	// ChecksOrigins tells commands that this release heeds the parameter origin when it moves, drops
+	// or sends back dead letters.
+	ChecksOrigins bool `json:"checks_origins,omitempty"`
+
+	// TailLooks tells commands that in this release the channel of nsqmesh tail only observes its
+	// topic, and takes no messages away.
+	TailLooks bool `json:"tail_looks,omitempty"`
+
+	// StuckJournals counts the replicated journals that lack a quorum, as far as this node knows.
+	StuckJournals int `json:"stuck_journals,omitempty"`
+
+	// MissingCopies counts the missing replicas of the journals that this node leads.
+	MissingCopies int `json:"missing_copies,omitempty"`
 
 	Refusing *Refusing `json:"refusing,omitempty"`
 
-	Exposure string `json:"exposure,omitempty"` // why anybody can read the messages of a node that checks its clients
+	// Exposure explains why anybody can read the node's messages although it checks its clients. It
+	// is absent if there is no such gap.
+	Exposure string `json:"exposure,omitempty"`
 
-	ReloadFails bool   `json:"reload_fails,omitempty"` // the node follows its config file, and cannot read it now
-	Links       *Links `json:"links,omitempty"`        // absent without a mesh
+	// ReloadFails is set if the node reloads its config file, and cannot read it now.
+	ReloadFails bool `json:"reload_fails,omitempty"`
 
-	MemoryBudget *MemoryBudget `json:"memory_budget,omitempty"` // absent if the node knows no limit of its memory
+	// Links is absent on a node without a mesh.
+	Links *Links `json:"links,omitempty"`
+
+	// MemoryBudget is absent if the node knows no limit of its memory.
+	MemoryBudget *MemoryBudget `json:"memory_budget,omitempty"`
 }
 
 // MemoryBudget describes the memory that all queues of a node share. Sizes are in bytes.
 type MemoryBudget struct {
-	Limit  int64 `json:"limit"`  // of the whole node
-	Budget int64 `json:"budget"` // beyond it, messages overflow to disk
-	Used   int64 `json:"used"`   // may exceed the budget by a reserve for messages in flight
+	// Limit is the memory that the whole node may use.
+	Limit int64 `json:"limit"`
 
-	// What the lack of memory has caused within the last minute.
-	Slows   bool `json:"slows,omitempty"`   // consumers had to wait for messages
-	Refuses bool `json:"refuses,omitempty"` // deferred publishes, or new ids of replace, were refused
-	Drops   bool `json:"drops,omitempty"`   // an ephemeral topic or channel overflowed
+	// Budget is the part of Limit that queues may use. Beyond it, messages overflow to disk.
+	Budget int64 `json:"budget"`
+
+	// Used is the memory that queues use now. It may exceed Budget by a reserve for messages in flight.
+	Used int64 `json:"used"`
+
+	// Slows is set if a lack of memory has made consumers wait within the last minute.
+	Slows bool `json:"slows,omitempty"`
+
+	// Refuses is set if a lack of memory has refused deferred publishes, or new ids of replace,
+	// within the last minute.
+	Refuses bool `json:"refuses,omitempty"`
+
+	// Drops is set if a lack of memory has made an ephemeral topic or channel drop messages within
+	// the last minute.
+	Drops bool `json:"drops,omitempty"`
 }
 
 // Links describes the connections of a node to other members.
 type Links struct {
-	Failing []string `json:"failing,omitempty"`  // ids of the live members that it fails to connect to
-	NoSeeds bool     `json:"no_seeds,omitempty"` // it could not find its mesh after losing its disk
+	// Failing holds the ids of the live members that the node fails to connect to.
+	Failing []string `json:"failing,omitempty"`
 
-	Addresses map[string]string `json:"addresses,omitempty"` // at which it dials the members in failing, by id
+	// NoSeeds is set if the node has no seed address, so that it could not find its mesh again if it
+	// lost its disk.
+	NoSeeds bool `json:"no_seeds,omitempty"`
 
-	RefusedBy   string `json:"refused_by,omitempty"`   // a seed that does not let it join, with the reason
-	LostAddress string `json:"lost_address,omitempty"` // the IP that it advertises, if its host no longer has that
+	// Addresses maps each id in Failing to the address that the node dials.
+	Addresses map[string]string `json:"addresses,omitempty"`
+
+	// RefusedBy names a seed that does not let the node join, if any, with the reason.
+	RefusedBy string `json:"refused_by,omitempty"`
+
+	// LostAddress is the IP address that the node advertises. It is present only if its host no
+	// longer has that address.
+	LostAddress string `json:"lost_address,omitempty"`
 }
 
 // Refusing says which publishes a node refuses. Vitals points to it, so that programs can go on comparing those with ==.
 type Refusing struct {
-	Topics []TopicRefusal `json:"topics,omitempty"`  // only with refusals=true
-	ByDisk []string       `json:"by_disk,omitempty"` // the largest topics that are refused because the disk is nearly full
+	// Topics lists the topics that refuse publishes, or have lately. It is present only with
+	// refusals=true.
+	Topics []TopicRefusal `json:"topics,omitempty"`
+
+	// ByDisk names the largest topics whose publishes are refused because the disk is nearly full.
+	ByDisk []string `json:"by_disk,omitempty"`
 }
 
 // Refused returns which publishes the node refuses, or the zero value if it has not said. v may be nil.
@@ -309,20 +555,44 @@ func (v *Vitals) Refused() Refusing {
 
 // Drain is the answer of /drain: the progress of draining the node.
 type Drain struct {
-	State    string           `json:"state"` // serving, waiting, moving, drained or failed
-	ForMs    int64            `json:"for_ms"`
-	Stay     bool             `json:"stay"` // the node keeps running after the drain
-	Waiting  int64            `json:"waiting"`
-	InFlight int64            `json:"in_flight"`
-	Deferred int64            `json:"deferred"`
-	Moved    int64            `json:"moved"`    // to other nodes, which have stored them
-	MovedTo  map[string]int64 `json:"moved_to"` // of these, by name of the node
-	Dropped  int64            `json:"dropped"`  // of ephemeral topics and channels, which are not moved
-	Error    string           `json:"error"`    // why it failed, or the latest error while it continues
+	// State is "serving" without a drain, "waiting" while consumers empty the node, "moving" while
+	// the rest goes to other nodes, and finally "drained" or "failed".
+	State string `json:"state"`
 
-	Copying      int64 `json:"copying,omitempty"`       // messages that are yet to be copied before their log counts as moved
-	HistoryMoved int64 `json:"history_moved,omitempty"` // messages that other nodes now retain
-	HistoryLeft  int64 `json:"history_left,omitempty"`  // retained messages that stay on this node's disk, because no other node can take a history
+	// ForMs is the time since the drain began, in milliseconds.
+	ForMs int64 `json:"for_ms"`
+
+	// Stay is set if the node keeps running after the drain.
+	Stay bool `json:"stay"`
+
+	// Waiting counts the waiting messages that are still on the node, as InFlight and Deferred do for
+	// their states.
+	Waiting int64 `json:"waiting"`
+
+	InFlight int64 `json:"in_flight"`
+	Deferred int64 `json:"deferred"`
+
+	// Moved counts the unfinished messages that other nodes have taken over and stored.
+	Moved int64 `json:"moved"`
+
+	// MovedTo splits Moved by the name of the receiving node.
+	MovedTo map[string]int64 `json:"moved_to"`
+
+	// Dropped counts the messages of ephemeral topics and channels, which are not moved.
+	Dropped int64 `json:"dropped"`
+
+	// Error says why the drain has failed, or gives the latest error while it continues.
+	Error string `json:"error"`
+
+	// Copying counts the messages that are yet to be copied before their log counts as moved.
+	Copying int64 `json:"copying,omitempty"`
+
+	// HistoryMoved counts the finished messages that other nodes now retain for replay.
+	HistoryMoved int64 `json:"history_moved,omitempty"`
+
+	// HistoryLeft counts the retained messages that stay on this node's disk, because no other node
+	// can take them.
+	HistoryLeft int64 `json:"history_left,omitempty"`
 }
 
 // Left returns the number of remaining messages.
@@ -330,60 +600,113 @@ func (d *Drain) Left() int64 { return d.Waiting + d.InFlight + d.Deferred }
 
 // History is the answer of /history. All lists begin with the oldest value; -1 is an unknown one.
 type History struct {
-	StepMs    int64     `json:"step_ms"`
-	AgeMs     int64     `json:"age_ms"` // of the last value of each list
+	// StepMs is the time that each value covers, in milliseconds.
+	StepMs int64 `json:"step_ms"`
+
+	// AgeMs is the age of the last value of each list, in milliseconds.
+	AgeMs int64 `json:"age_ms"`
+
+	// Quantiles says which quantile each list of latencies in a series stands for.
 	Quantiles []float64 `json:"quantiles"`
-	Series    []Series  `json:"series"`
+
+	// Series has an entry for each value of the parameter "of", in the same order.
+	Series []Series `json:"series"`
 }
 
-// Series is the history of a topic, a channel or the whole node.
+// Series is the history of a topic, a channel or the whole node. Each list has one value for each step.
 type Series struct {
-	Of       string    `json:"of"` // topic, topic:channel or, for the node, empty
-	Depth    []int64   `json:"depth"`
-	InFlight []int64   `json:"in_flight"`
-	In       []int64   `json:"in"`
-	Out      []int64   `json:"out"`
-	Requeues []int64   `json:"requeues"`
-	Timeouts []int64   `json:"timeouts"`
-	Lost     []int64   `json:"lost"`
-	Latency  [][]int64 `json:"latency"` // microseconds, a list for each quantile
+	// Of is TOPIC, TOPIC:CHANNEL, or empty for the whole node.
+	Of string `json:"of"`
 
-	Replicated []int64 `json:"replicated,omitempty"` // the part of depth and in_flight that other nodes deliver while this one is away
-	TakenOver  []int64 `json:"taken_over,omitempty"` // replicated messages that came from another node
+	// Depth holds the highest sampled number of waiting messages in each step.
+	Depth []int64 `json:"depth"`
+
+	// InFlight holds the highest sampled number of messages in flight in each step.
+	InFlight []int64 `json:"in_flight"`
+
+	// In counts the messages that arrived in each step.
+	In []int64 `json:"in"`
+
+	// Out counts the messages that were finished in each step.
+	Out []int64 `json:"out"`
+
+	Requeues []int64 `json:"requeues"`
+	Timeouts []int64 `json:"timeouts"`
+
+	// Lost counts the messages that expired, overflowed or were discarded in each step.
+	Lost []int64 `json:"lost"`
+
+	// Latency has a list for each quantile, in microseconds from publish to finish.
+	Latency [][]int64 `json:"latency"`
+
+	// Replicated is the part of Depth and InFlight that other nodes would deliver if this one failed.
+	// It is absent if there never was any.
+	Replicated []int64 `json:"replicated,omitempty"`
+
+	// TakenOver counts the replicated messages that came from another node in each step. It is
+	// present only with Replicated.
+	TakenOver []int64 `json:"taken_over,omitempty"`
 }
 
 // Trends is the answer of /history/trends: the recent activity of the channels that hold messages or have had any lately.
 type Trends struct {
-	AgeMs    int64   `json:"age_ms"`
+	// AgeMs is the age of the last sample, in milliseconds.
+	AgeMs int64 `json:"age_ms"`
+
 	Channels []Trend `json:"channels"`
 }
 
 // Trend summarizes a channel's activity in the last five minutes, or less if its history is shorter.
 type Trend struct {
-	Topic    string `json:"topic"`
-	Channel  string `json:"channel"`
-	SpanMs   int64  `json:"span_ms"`
-	IdleMs   int64  `json:"idle_ms"` // since a message was finished or postponed, an hour at most
-	In       int64  `json:"in"`
-	Out      int64  `json:"out"` // finished
-	Requeues int64  `json:"requeues"`
-	Timeouts int64  `json:"timeouts"`
-	Lost     int64  `json:"lost"`
-	Grown    int64  `json:"grown"` // by how much the depth rose
+	Topic   string `json:"topic"`
+	Channel string `json:"channel"`
 
-	FailedLately   int64 `json:"failed_lately,omitempty"`   // requeues and timeouts in the last 30 s
-	FinishedLately int64 `json:"finished_lately,omitempty"` // in the same time
-	FailedInARow   int64 `json:"failed_in_a_row,omitempty"` // requeues and timeouts during idle_ms
+	// SpanMs is the time that the counters cover, in milliseconds.
+	SpanMs int64 `json:"span_ms"`
+
+	// IdleMs is the time since a message was last finished or postponed, in milliseconds. It is an
+	// hour at most.
+	IdleMs int64 `json:"idle_ms"`
+
+	// In counts the messages that arrived.
+	In int64 `json:"in"`
+
+	// Out counts the messages that were finished.
+	Out int64 `json:"out"`
+
+	Requeues int64 `json:"requeues"`
+	Timeouts int64 `json:"timeouts"`
+
+	// Lost counts the messages that expired, overflowed or were discarded.
+	Lost int64 `json:"lost"`
+
+	// Grown is the change of the depth, which is negative if that fell.
+	Grown int64 `json:"grown"`
+
+	// FailedLately counts the requeues and timeouts of the last 30 seconds.
+	FailedLately int64 `json:"failed_lately,omitempty"`
+
+	// FinishedLately counts the messages that were finished in the last 30 seconds.
+	FinishedLately int64 `json:"finished_lately,omitempty"`
+
+	// FailedInARow counts the requeues and timeouts since a message was last finished, within the
+	// last hour.
+	FailedInARow int64 `json:"failed_in_a_row,omitempty"`
 }
 
 // LatelySpan is the time that FailedLately and FinishedLately of a Trend cover.
 const LatelySpan = 30 * time.Second
 
-// HistoryBase is the answer of /history/base: all counters as of the last sample.
+// HistoryBase is the answer of /history/base: all counters as of the last sample. With it, a client
+// can compute rates from its first /stats.
 type HistoryBase struct {
-	StartTime int64       `json:"start_time"` // Unix seconds
-	AgeMs     int64       `json:"age_ms"`
-	Topics    []TopicBase `json:"topics"`
+	// StartTime is when the node started, in Unix seconds.
+	StartTime int64 `json:"start_time"`
+
+	// AgeMs is the age of the sample, in milliseconds.
+	AgeMs int64 `json:"age_ms"`
+
+	Topics []TopicBase `json:"topics"`
 }
 
 // TopicBase holds the counters of a topic, named as in /stats.
@@ -395,83 +718,139 @@ type TopicBase struct {
 
 // ChannelBase holds the counters of a channel, named as in /stats.
 type ChannelBase struct {
-	Name         string `json:"channel_name"`
-	Depth        int64  `json:"depth"`
-	MessageCount int64  `json:"message_count"`
-	RequeueCount int64  `json:"requeue_count"`
-	TimeoutCount int64  `json:"timeout_count"`
+	Name string `json:"channel_name"`
+
+	// Depth is not the depth of /stats, but MessageCount minus the finished messages, so that a
+	// client can derive their number.
+	Depth int64 `json:"depth"`
+
+	MessageCount int64 `json:"message_count"`
+	RequeueCount int64 `json:"requeue_count"`
+	TimeoutCount int64 `json:"timeout_count"`
 }
 
 // Peek is the answer of /topic/peek and /channel/peek.
 type Peek struct {
 	Messages []Message `json:"messages"`
-	Total    int64     `json:"total"`
-	OnDisk   int64     `json:"on_disk"` // messages on disk, which peek does not read
 
-	Withheld bool `json:"withheld,omitempty"` // dead letters are left out, for want of the right to the channels that they come from
+	// Total counts all messages of the queue in the requested state, listed or not.
+	Total int64 `json:"total"`
+
+	// OnDisk counts the waiting messages that are on disk and not listed.
+	OnDisk int64 `json:"on_disk"`
+
+	// Withheld is set if dead letters were left out, because the user lacks the right to the channels
+	// that they come from.
+	Withheld bool `json:"withheld,omitempty"`
 }
 
 // Message is a message in a queue.
 type Message struct {
-	ID        string `json:"id"`
-	Timestamp int64  `json:"timestamp"` // Unix nanoseconds
-	Attempts  int    `json:"attempts"`
-	Size      int    `json:"size"`
-	Body      []byte `json:"body"`              // base64 in JSON
-	Cut       bool   `json:"cut"`               // Body is truncated
-	Client    string `json:"client,omitempty"`  // the consumer that it is in flight to
-	LeftMs    int64  `json:"left_ms,omitempty"` // until it times out or is due
+	ID string `json:"id"`
 
+	// Timestamp is when the message was published, in Unix nanoseconds.
+	Timestamp int64 `json:"timestamp"`
+
+	Attempts int `json:"attempts"`
+
+	// Size is the length of the whole body, in bytes.
+	Size int `json:"size"`
+
+	// Body holds up to the first 64 KiB of the body. JSON has it in base64.
+	Body []byte `json:"body"`
+
+	// Cut is set if Body is truncated.
+	Cut bool `json:"cut"`
+
+	// Client names the consumer of a message in flight, and is absent otherwise.
+	Client string `json:"client,omitempty"`
+
+	// LeftMs is the time until a message in flight times out or a deferred one is due, in milliseconds.
+	LeftMs int64 `json:"left_ms,omitempty"`
+
+	// Letter is present only for a dead letter whose origin is known.
 	Letter *Letter `json:"dead_letter,omitempty"`
 }
 
-// Places is the answer of /message/peek: the queues that hold a message in memory.
+// Places is the answer of /message/peek: the queues of one node that hold a message.
 type Places struct {
 	Places []Place `json:"places"`
 }
 
 // Place is a queue that has a message.
 type Place struct {
-	Topic   string `json:"topic"`
-	Channel string `json:"channel"` // empty for the topic itself
-	State   string `json:"state"`   // waiting, in_flight or deferred
+	Topic string `json:"topic"`
+
+	// Channel is empty if the message waits in the topic itself.
+	Channel string `json:"channel"`
+
+	// State is "waiting", "in_flight" or "deferred".
+	State string `json:"state"`
 }
 
 // Letter says where a dead letter comes from.
 type Letter struct {
-	Topic     string `json:"topic"`
-	Channel   string `json:"channel"` // where it was given up
-	Attempts  int    `json:"attempts"`
-	Reason    string `json:"reason"`    // how the last delivery ended: requeued, rejected or timed out
-	Published int64  `json:"published"` // the original, in Unix nanoseconds
-	Died      int64  `json:"died"`
+	Topic string `json:"topic"`
 
-	OriginalID string `json:"original_id,omitempty"` // the id that it had in that channel, as its last worker saw it
-	Worker     string `json:"worker,omitempty"`      // that had it last: its client id, host name and address
-	Error      string `json:"error,omitempty"`       // as that worker reported it, cut at 256 bytes, with escapes for control characters
+	// Channel is the channel of Topic that gave the message up.
+	Channel string `json:"channel"`
+
+	// Attempts counts the deliveries in the original channel.
+	Attempts int `json:"attempts"`
+
+	// Reason says how the last delivery ended: "requeued", "rejected" or "timed out".
+	Reason string `json:"reason"`
+
+	// Published is when the original message was published, in Unix nanoseconds.
+	Published int64 `json:"published"`
+
+	// Died is when the message was given up, in Unix nanoseconds.
+	Died int64 `json:"died"`
+
+	// OriginalID is the id of the original message, as its last worker saw it. It is absent if unknown.
+	OriginalID string `json:"original_id,omitempty"`
+
+	// Worker gives the client id, host name and address of the last worker. It is absent if unknown.
+	Worker string `json:"worker,omitempty"`
+
+	// Error is the error that the last worker reported, if any. It is cut at 256 bytes, and control
+	// characters are escaped.
+	Error string `json:"error,omitempty"`
 }
 
-// Affected is the answer of /channel/requeue and /channel/move.
+// Affected is the answer of the routes that requeue, move, drop or send back messages, such as
+// /channel/requeue and /channel/move.
 type Affected struct {
+	// Messages counts the messages that the request has changed or, in a preview, would change.
 	Messages int `json:"messages"`
 
-	Withheld bool `json:"withheld,omitempty"` // dead letters are left out, for want of the right to the channels that they come from
+	// Withheld is set if dead letters were left alone, because the user lacks the right to the
+	// channels that they come from.
+	Withheld bool `json:"withheld,omitempty"`
 }
 
 // Replay is the answer of /channel/replay: the effect of moving a channel, or its preview.
 type Replay struct {
-	Again   int64        `json:"again"`   // messages that are delivered once more, or for the first time to a new channel
-	Skipped int64        `json:"skipped"` // messages that are not delivered any more
-	Nodes   []ReplayNode `json:"nodes"`
+	// Again counts the messages that are delivered once more, or for the first time to a new channel.
+	Again int64 `json:"again"`
+
+	// Skipped counts the messages that are not delivered any more, because the channel moves past them.
+	Skipped int64 `json:"skipped"`
+
+	Nodes []ReplayNode `json:"nodes"`
 }
 
-// ReplayNode is the part of one node.
+// ReplayNode is one node's share of a Replay.
 type ReplayNode struct {
 	Node    string `json:"node"`
 	Again   int64  `json:"again"`
 	Skipped int64  `json:"skipped"`
-	Created bool   `json:"created"`         // the channel is new there
-	Error   string `json:"error,omitempty"` // why nothing was moved there
+
+	// Created is set if the channel is new on this node.
+	Created bool `json:"created"`
+
+	// Error says why the channel was not moved on this node. It is absent on success.
+	Error string `json:"error,omitempty"`
 }
 
 // NextHeader holds the value of the parameter next for the following page of /messages.
@@ -482,17 +861,28 @@ const MissingHeader = "X-Nsqmesh-Missing"
 
 // The answer to /pub and /mpub has these headers only if dedupe has left messages out.
 const (
-	DuplicatesHeader         = "X-Nsqmesh-Duplicates"          // how many
-	DuplicatePositionsHeader = "X-Nsqmesh-Duplicate-Positions" // which, from 0, such as 0,3-5; absent if that is too long for a header
-	OtherBodiesHeader        = "X-Nsqmesh-Other-Bodies"        // how many of them differ from the stored message with their id; absent if none
+	// DuplicatesHeader holds the number of messages that were left out.
+	DuplicatesHeader = "X-Nsqmesh-Duplicates"
+
+	// DuplicatePositionsHeader lists their positions in the batch, from 0, such as 0,3-5. It is
+	// absent if the list is too long for a header.
+	DuplicatePositionsHeader = "X-Nsqmesh-Duplicate-Positions"
+
+	// OtherBodiesHeader says how many of them differ from the stored message with their id. It is
+	// absent if none does.
+	OtherBodiesHeader = "X-Nsqmesh-Other-Bodies"
 )
 
-// KeptMessage is a line of /messages.
+// KeptMessage is a line of /messages: a message that its topic retains.
 type KeptMessage struct {
 	Topic     string    `json:"topic"`
 	ID        string    `json:"id"`
 	Timestamp time.Time `json:"timestamp"`
 	Node      string    `json:"node"`
-	Body      *string   `json:"body,omitempty"`
-	Base64    []byte    `json:"body_base64,omitempty"` // for a body that is not valid UTF-8
+
+	// Body is present if the body is valid UTF-8.
+	Body *string `json:"body,omitempty"`
+
+	// Base64 takes the place of Body if the body is not valid UTF-8.
+	Base64 []byte `json:"body_base64,omitempty"`
 }

@@ -11,27 +11,48 @@ import (
 
 // Plan says what a change takes away. Every change has one, and that of a harmless change is empty.
 type Plan struct {
-	Drops     []Drop   `json:"drops,omitempty"`
-	Uncounted []string `json:"uncounted,omitempty"` // nodes that did not answer, so that their messages are not in Drops
-	Ends      []string `json:"ends,omitempty"`      // promises to clients that end, such as the order by key
-	Doubts    []string `json:"doubts,omitempty"`    // signs that the change is a mistake
-	Notes     []string `json:"notes,omitempty"`     // other things that a user may not expect; they are no reason to ask
+	Drops []Drop `json:"drops,omitempty"`
+
+	// Uncounted names the nodes that did not answer, whose messages are missing from Drops.
+	Uncounted []string `json:"uncounted,omitempty"`
+
+	// Ends describes the guarantees that the change ends, such as the order by key.
+	Ends []string `json:"ends,omitempty"`
+
+	// Doubts holds warnings that the change may be a mistake.
+	Doubts []string `json:"doubts,omitempty"`
+
+	// Notes describes other effects that a user may not expect. They need no confirmation.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // Drop counts messages that a change removes. A message counts once for each channel that has it.
 type Drop struct {
-	Topic    string `json:"topic,omitempty"`   // empty for several
-	Channel  string `json:"channel,omitempty"` // empty for the topic itself
-	State    string `json:"state,omitempty"`   // waiting, in_flight, deferred, retained or dead; empty if it is not known
-	Messages int64  `json:"messages"`
-	Text     string `json:"text,omitempty"` // a sentence, where the other fields do not say enough
+	// Topic is absent if the messages belong to several topics.
+	Topic string `json:"topic,omitempty"`
+
+	// Channel is absent if the messages are not those of one channel.
+	Channel string `json:"channel,omitempty"`
+
+	// State is "waiting", "in_flight", "deferred", "retained" or "dead". It is absent if unknown.
+	State string `json:"state,omitempty"`
+
+	Messages int64 `json:"messages"`
+
+	// Text describes the drop in a sentence, where the other fields do not say enough.
+	Text string `json:"text,omitempty"`
 }
 
-// Dropped is what the nodes report about a queue that they have deleted or emptied.
+// Dropped holds the reports of the nodes that have deleted or emptied a queue.
 type Dropped struct {
-	Topics    []Topic  `json:"topics,omitempty"`    // the counters of each node at that moment
-	Retained  int64    `json:"retained,omitempty"`  // finished messages that a deleted topic kept for replay
-	Uncounted []string `json:"uncounted,omitempty"` // nodes that gave no report
+	// Topics holds each node's counters at the moment of the change.
+	Topics []Topic `json:"topics,omitempty"`
+
+	// Retained counts the finished messages that a deleted topic kept for replay.
+	Retained int64 `json:"retained,omitempty"`
+
+	// Uncounted names the nodes that gave no report.
+	Uncounted []string `json:"uncounted,omitempty"`
 }
 
 // Add adds the report of other nodes.
@@ -66,6 +87,7 @@ func (p *Plan) Add(q Plan) {
 	p.Notes = union(p.Notes, q.Notes)
 }
 
+// union returns list with those texts of more that it lacks. It never writes to the array of list.
 func union(list, more []string) []string {
 	list = slices.Clip(list)
 	for _, text := range more {

@@ -5,30 +5,60 @@ type Reason string
 
 // The state of a topic or of the mesh refuses any message.
 const (
-	RefusedFull       Reason = "full"        // max-depth or max-bytes
-	RefusedDiskFull   Reason = "disk-full"   // and no other node has room
-	RefusedDiskFailed Reason = "disk-failed" // a write has failed
-	RefusedNoQuorum   Reason = "no-quorum"   // too few nodes for a replicated topic
-	RefusedNoHome     Reason = "home"        // of a topic with key, dedupe, replace or schedule
-	RefusedRestoring  Reason = "restoring"
-	RefusedDraining   Reason = "draining" // and no other node takes it
-	RefusedExiting    Reason = "exiting"  // the node stops, or the topic is being deleted
+	// RefusedFull means that the topic has reached max-depth or max-bytes.
+	RefusedFull Reason = "full"
+
+	// RefusedDiskFull means that the node's disk is full, and no other node has room.
+	RefusedDiskFull Reason = "disk-full"
+
+	// RefusedDiskFailed means that a write to the disk has failed.
+	RefusedDiskFailed Reason = "disk-failed"
+
+	// RefusedNoQuorum means that too few nodes are up for a replicated topic.
+	RefusedNoQuorum Reason = "no-quorum"
+
+	// RefusedNoHome means that the home of a topic with key, dedupe, replace or schedule is unavailable.
+	RefusedNoHome Reason = "home"
+
+	// RefusedRestoring means that the topic is being restored from a backup.
+	RefusedRestoring Reason = "restoring"
+
+	// RefusedDraining means that the node is being drained, and no other node takes the message.
+	RefusedDraining Reason = "draining"
+
+	// RefusedExiting means that the node is stopping, or the topic is being deleted.
+	RefusedExiting Reason = "exiting"
 )
 
 // The publish itself is at fault.
 const (
-	RefusedUnknownTopic  Reason = "unknown-topic"   // auto-create is false
-	RefusedTooManyTopics Reason = "too-many-topics" // max-topics
-	RefusedMissingField  Reason = "missing-field"   // require-fields
-	RefusedInvalid       Reason = "invalid"         // empty, too big, malformed, or deferred too long
-	RefusedDenied        Reason = "denied"          // it lacks credentials, a right or TLS
+	// RefusedUnknownTopic means that the topic does not exist, and auto-create is false.
+	RefusedUnknownTopic Reason = "unknown-topic"
+
+	// RefusedTooManyTopics means that a new topic would exceed max-topics.
+	RefusedTooManyTopics Reason = "too-many-topics"
+
+	// RefusedMissingField means that the body lacks a field of require-fields.
+	RefusedMissingField Reason = "missing-field"
+
+	// RefusedInvalid means that the message is empty, too big, malformed, or deferred for too long.
+	RefusedInvalid Reason = "invalid"
+
+	// RefusedDenied means that the publisher lacks credentials, a right or TLS.
+	RefusedDenied Reason = "denied"
 )
 
 // TopicRefusal says why a node refuses publishes to a topic, or has lately. Those that it forwards to another node are not refused.
 type TopicRefusal struct {
 	Topic  string `json:"topic"`
 	Reason Reason `json:"reason"`
-	Text   string `json:"text"`   // human-readable
-	Now    bool   `json:"now"`    // even the smallest message would be refused at this moment
-	Lately int64  `json:"lately"` // refused publishes since the last minute without any
+
+	// Text explains the reason to a person.
+	Text string `json:"text"`
+
+	// Now is set if even the smallest message would be refused at this moment.
+	Now bool `json:"now"`
+
+	// Lately counts the refused publishes. It begins again after a minute without any.
+	Lately int64 `json:"lately"`
 }

@@ -4,32 +4,52 @@ import "time"
 
 // Received is the answer of /receive.
 type Received struct {
-	Messages []ReceivedMessage `json:"messages"` // empty if none has come in time
+	// Messages is empty if none has come in time.
+	Messages []ReceivedMessage `json:"messages"`
 
-	IgnoredArguments []string `json:"ignored_arguments,omitempty"` // those that the route does not take, or takes only once
+	// IgnoredArguments names the request's arguments that the route does not take, or takes only once.
+	IgnoredArguments []string `json:"ignored_arguments,omitempty"`
 }
 
 // ReceivedMessage is a message that is now in flight to the worker.
 type ReceivedMessage struct {
-	ID        string    `json:"id"`
-	Receipt   string    `json:"receipt"`  // names this delivery to any node; safe in a URL and in a shell
-	Attempts  int       `json:"attempts"` // 1 at the first delivery
+	ID string `json:"id"`
+
+	// Receipt is the handle with which the worker answers this delivery, at any node. It is safe in a
+	// URL and in a shell.
+	Receipt string `json:"receipt"`
+
+	// Attempts is 1 at the first delivery.
+	Attempts int `json:"attempts"`
+
 	Timestamp time.Time `json:"timestamp"`
-	Body      *string   `json:"body,omitempty"`
-	Base64    []byte    `json:"body_base64,omitempty"` // for a body that is not valid UTF-8
+
+	// Body is present if the body is valid UTF-8.
+	Body *string `json:"body,omitempty"`
+
+	// Base64 takes the place of Body if the body is not valid UTF-8.
+	Base64 []byte `json:"body_base64,omitempty"`
 }
 
 // Receipts is the answer of /finish, /fail, /reject, /postpone and /touch, also with the statuses 410 and 503.
 type Receipts struct {
-	Message  string         `json:"message,omitempty"` // the error, unless the status is 200
-	Accepted int            `json:"accepted"`          // the number of receipts for which the request has had its effect
-	Stale    []StaleReceipt `json:"stale"`
+	// Message is the error. It is absent with status 200.
+	Message string `json:"message,omitempty"`
 
-	IgnoredArguments []string `json:"ignored_arguments,omitempty"` // those that the route does not take, or takes only once
+	// Accepted counts the receipts for which the request has had its effect.
+	Accepted int `json:"accepted"`
+
+	Stale []StaleReceipt `json:"stale"`
+
+	// IgnoredArguments names the request's arguments that the route does not take, or takes only once.
+	IgnoredArguments []string `json:"ignored_arguments,omitempty"`
 }
 
 // StaleReceipt is a receipt whose delivery had ended, so that nothing was changed for it.
 type StaleReceipt struct {
 	Receipt string `json:"receipt"`
-	Cause   string `json:"cause"` // timed_out; ended, if it was answered or taken back; node_restarted; or node_gone
+
+	// Cause is "timed_out", "node_restarted", "node_gone", or "ended" if the delivery was answered or
+	// taken back.
+	Cause string `json:"cause"`
 }
