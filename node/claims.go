@@ -27,7 +27,7 @@ const (
 
 var claimCall = peers.Call[claimQuestion, []queue.Claim]{
 	Name: "claims", Question: peers.JSON[claimQuestion](maxClaimBytes), Answer: peers.JSON[[]queue.Claim](maxClaimBytes),
-	Terms: peers.Terms{Timeout: time.Second, Hurried: true},
+	CallOptions: peers.CallOptions{Timeout: time.Second, SkipSuspects: true},
 }
 
 // claims asks all nodes that have a topic whether their consumers still hold, or have answered, messages that a
@@ -39,7 +39,7 @@ func (h *queueHooks) claims(topic, channel string, deliveries []queue.Delivery) 
 		for _, a := range answers {
 			all = append(all, a.Value...)
 		}
-		all = append(all, assumedClaims(some, p.Outlook(missing))...)
+		all = append(all, assumedClaims(some, p.ExpectedReturn(missing))...)
 	}
 	return all
 }
@@ -47,10 +47,10 @@ func (h *queueHooks) claims(topic, channel string, deliveries []queue.Delivery) 
 // assumedClaims returns the claims to assume for nodes that did not answer. If those nodes have stopped, there are
 // none. Otherwise their consumers may still hold the messages, so all count as in flight. Nodes that are expected back
 // soon get peers.HealTime to answer them.
-func assumedClaims(deliveries []queue.Delivery, outlook peers.Outlook) (all []queue.Claim) {
+func assumedClaims(deliveries []queue.Delivery, expected peers.ExpectedReturn) (all []queue.Claim) {
 	var wait time.Duration
-	switch outlook {
-	case peers.NoneToCome:
+	switch expected {
+	case peers.NoneExpected:
 		return nil
 	case peers.BackSoon:
 		wait = peers.HealTime

@@ -38,7 +38,7 @@ func (n *Node) meshForLimits() limits.Mesh {
 		if m.Alive || m.Self {
 			mesh.Live = append(mesh.Live, limits.Member{ID: m.ID, Sidecar: m.Sidecar})
 		}
-		switch g := m.Met; {
+		switch g := m.Gossip; {
 		case g == nil || m.Self:
 		case m.Alive:
 			mesh.RoundTrip = max(mesh.RoundTrip, g.RoundTrip)

@@ -24,7 +24,7 @@ func (n *Node) Members() []api.Member {
 func (n *Node) describeMember(m peers.Member) api.Member {
 	one := api.Member{ID: m.ID, Name: m.Name, Status: "unknown", Self: m.Self, ClockAheadMs: n.clocks.Ahead(m.ID).Milliseconds()}
 	one.Sidecar = m.Sidecar
-	if g := m.Met; g != nil {
+	if g := m.Gossip; g != nil {
 		one.Name, one.Address, one.Status, one.StatusForMs = g.Name, g.Addr, g.Status.String(), time.Since(g.Since).Milliseconds()
 		one.CleanRestart, one.Outdated = g.AfterGoodbye, g.Outdated && g.Status.Alive()
 		one.Empty, one.Linked, one.RoundTripMs = g.Empty, g.Linked, float64(g.RoundTrip.Microseconds())/1000

@@ -108,8 +108,8 @@ func (rn *Replication) nodes() (all []replicas.Node) {
 			ID: m.ID, Name: m.Name, Zone: m.Region + "/" + m.Zone, Draining: m.Draining, Stopping: m.Stopping,
 			Note: rn.o.Registry.NoteOf(m.ID, registry.JournalNote),
 		}
-		if m.Met != nil {
-			n.Instance, n.Alive = m.Met.Instance, m.Alive
+		if m.Gossip != nil {
+			n.Instance, n.Alive = m.Gossip.Instance, m.Alive
 		}
 		if n.Note != "" {
 			n.Sidecar = m.Sidecar

@@ -59,3 +59,17 @@ func Append(path string, content []byte) error { return On(nil).Append(path, con
 
 // Sync is Volume.Sync for a file of the operating system.
 func Sync(path string) error { return On(nil).Sync(path) }
+
+// Doubt is a SuspectPolicy.
+//
+// Deprecated: Use SuspectPolicy.
+type Doubt = SuspectPolicy
+
+// The former names of the values of SuspectPolicy.
+//
+// Deprecated: Use FailOnSuspect, WaitOnSuspect and SkipOnSuspect.
+const (
+	FailInDoubt = FailOnSuspect
+	WaitInDoubt = WaitOnSuspect
+	SkipInDoubt = SkipOnSuspect
+)

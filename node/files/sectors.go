@@ -80,13 +80,13 @@ func (s *Suspects) forget(path string, from, to int64) {
 	}
 }
 
-// Doubt says what a SectorReader does about a sector that fails and does not count as bad yet.
-type Doubt int
+// SuspectPolicy says what a SectorReader does about a sector that fails and does not count as bad yet.
+type SuspectPolicy int
 
 const (
-	FailInDoubt Doubt = iota // it returns the error, and the caller tries again later
-	WaitInDoubt              // it tries again until it knows, for about SectorPatience
-	SkipInDoubt              // it takes the sector for bad, because the caller gives nothing up for good
+	FailOnSuspect SuspectPolicy = iota // it returns the error, and the caller tries again later
+	WaitOnSuspect                      // it tries again until it knows, for about SectorPatience
+	SkipOnSuspect                      // it takes the sector for bad, because the caller gives nothing up for good
 )
 
 // SectorReader reads a file, and tells bad sectors from errors that may pass. One goroutine uses it.
@@ -96,7 +96,7 @@ type SectorReader struct {
 	File     io.ReaderAt
 	Root     string // a directory with other files on that disk, for a file that has only one sector
 	Suspects *Suspects
-	Doubt    Doubt
+	Doubt    SuspectPolicy
 
 	// Bad holds the offsets of the bad sectors that the last read has met, in order.
 	Bad []int64
@@ -105,7 +105,7 @@ type SectorReader struct {
 // ReadAt implements io.ReaderAt. With ErrBadSector it has read all that it can, and zeros in the place of the bad sectors.
 func (r *SectorReader) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := r.readOnce(b, offset)
-	if r.Doubt != WaitInDoubt || !errors.Is(err, errSuspect) {
+	if r.Doubt != WaitOnSuspect || !errors.Is(err, errSuspect) {
 		return n, err
 	}
 	r.findSuspects(offset + int64(len(b)))
@@ -140,7 +140,7 @@ func (r *SectorReader) readOnce(b []byte, offset int64) (int, error) {
 	if err != nil {
 		return n, failure
 	}
-	if r.Doubt != SkipInDoubt && !r.diskWorks(file.Size) {
+	if r.Doubt != SkipOnSuspect && !r.diskWorks(file.Size) {
 		r.Suspects.forget(r.Path, 0, file.Size)
 		return n, failure
 	}
@@ -151,13 +151,13 @@ func (r *SectorReader) readOnce(b []byte, offset int64) (int, error) {
 	b = b[:min(int64(wanted), file.Size-offset)]
 	bad, certain, err := r.readSectors(b[n:], offset+int64(n))
 	switch {
-	case err != nil, len(bad) == 0 && r.Doubt != WaitInDoubt: // only a reader that waits does its own retries
+	case err != nil, len(bad) == 0 && r.Doubt != WaitOnSuspect: // only a reader that waits does its own retries
 		return n, failure
 	case len(bad) == 0 && len(b) < wanted:
 		return len(b), io.EOF
 	case len(bad) == 0: // the failure has passed
 		return len(b), nil
-	case !certain && r.Doubt != SkipInDoubt:
+	case !certain && r.Doubt != SkipOnSuspect:
 		return n, fmt.Errorf("%w: %w", errSuspect, failure)
 	}
 	r.Bad = bad
@@ -177,7 +177,7 @@ func (r *SectorReader) readSectors(b []byte, offset int64) (failed []int64, cert
 			return nil, false, err
 		default:
 			bad, suspects := r.Suspects.add(r.Path, sector)
-			if suspects > maxSuspects && r.Doubt != SkipInDoubt {
+			if suspects > maxSuspects && r.Doubt != SkipOnSuspect {
 				return nil, false, err
 			}
 			clear(part)
@@ -266,6 +266,6 @@ func (r *SectorReader) ReadFile() (content []byte, err error) {
 // ReadAround is like ReadFile, but retries a failing sector for SectorPatience. If the sector stays bad, it returns
 // ErrBadSector and the content with zeros in that sector.
 func (v Volume) ReadAround(path string) ([]byte, error) {
-	r := SectorReader{Disk: v, Path: path, Root: filepath.Dir(path), Suspects: new(Suspects), Doubt: WaitInDoubt}
+	r := SectorReader{Disk: v, Path: path, Root: filepath.Dir(path), Suspects: new(Suspects), Doubt: WaitOnSuspect}
 	return r.ReadFile()
 }

@@ -32,13 +32,13 @@ func TestConnectionsOfOneProcessHaveOneName(t *testing.T) {
 	}
 }
 
-func TestATwinMayBeSilentWhileItsMessageIsInFlight(t *testing.T) {
+func TestASiblingMayBeSilentWhileItsMessageIsInFlight(t *testing.T) {
 	for name, c := range map[string]struct {
-		hasTwin  bool
-		closedAt time.Duration
+		hasSibling bool
+		closedAt   time.Duration
 	}{
-		"with a twin": {true, 25 * time.Second},
-		"without one": {false, 2 * time.Second},
+		"with a sibling": {true, 25 * time.Second},
+		"without one":    {false, 2 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, testOptions(), func(t *testing.T, h *harness) {
@@ -48,8 +48,8 @@ func TestATwinMayBeSilentWhileItsMessageIsInFlight(t *testing.T) {
 				worker.Send("PUB t\n", sized("x"), "SUB t c\nRDY 1\n")
 				worker.expect("response OK", "response OK", "message #1 x")
 				channel := h.broker.FindTopic("t").FindChannel("c")
-				if processes, _ := queue.TwinsOf(channel).Processes(0); c.hasTwin {
-					queue.TwinsOf(channel).NoteProgress(queue.Progress{Process: processes[0]})
+				if processes, _ := queue.SiblingsOf(channel).Processes(0); c.hasSibling {
+					queue.SiblingsOf(channel).NoteProgress(queue.Progress{Process: processes[0]})
 				}
 				consumersAt := func(after time.Duration) int {
 					time.Sleep(after - time.Since(start))

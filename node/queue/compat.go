@@ -104,3 +104,13 @@ func (s *Subscription) RaiseTimeout(d time.Duration) {
 	defer s.channel.mu.Unlock()
 	s.setTimeout(max(s.timeout, int64(d)))
 }
+
+// Twins is the former name of Siblings.
+//
+// Deprecated: Use Siblings.
+type Twins = Siblings
+
+// TwinsOf is the former name of SiblingsOf.
+//
+// Deprecated: Use SiblingsOf.
+func TwinsOf(c *Channel) Siblings { return SiblingsOf(c) }

@@ -164,8 +164,8 @@ func (s *Subscription) forwardProgress(m *message.Message, took int64) {
 
 // NoteProgress records that a worker process has answered or touched a message at another node. Its
 // deliveries here may have waited behind that message, so their timeouts can restart.
-func (t Twins) NoteProgress(p Progress) {
-	c := t.channel
+func (view Siblings) NoteProgress(p Progress) {
+	c := view.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	now := c.contents.monotonic()

@@ -42,7 +42,7 @@ func TestProgressRestartsOnlyDeliveriesThatMayHaveWaited(t *testing.T) {
 					c.before(s)
 				}
 				sleepUntil(40 * time.Second)
-				TwinsOf(channel).NoteProgress(c.progress)
+				SiblingsOf(channel).NoteProgress(c.progress)
 				sleepUntil(c.timesOutAt - time.Second)
 				early := channel.Depth()
 				sleepUntil(c.timesOutAt + time.Second)

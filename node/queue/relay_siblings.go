@@ -16,7 +16,7 @@ import (
 // nobody's sibling.
 type Process uint64
 
-// MaxProcesses bounds the list that Twins.Processes returns. Messages may take a detour to the others.
+// MaxProcesses bounds the list that Siblings.Processes returns. Messages may take a detour to the others.
 const MaxProcesses = 1024
 
 func processNamed(name string) Process {
@@ -112,17 +112,17 @@ func (s *Subscription) setSibling(isSibling bool) {
 	s.channel.dispatcher.SetSibling(&s.recipient, isSibling)
 }
 
-// Twins is the relay's view of the processes that consume a channel. Exported names call sibling
+// Siblings is the relay's view of the processes that consume a channel. Exported names call sibling
 // connections twins.
-type Twins struct{ channel *Channel }
+type Siblings struct{ channel *Channel }
 
-// TwinsOf returns the relay's view of the worker processes that consume a channel.
-func TwinsOf(c *Channel) Twins { return Twins{c} }
+// SiblingsOf returns the relay's view of the worker processes that consume a channel.
+func SiblingsOf(c *Channel) Siblings { return Siblings{c} }
 
 // Processes returns the sorted processes of the consumers here, and the version of that list. If the
 // caller has that version already, it returns no list. The first version is 0, and empty.
-func (t Twins) Processes(known uint64) (_ []Process, version uint64) {
-	c := t.channel
+func (view Siblings) Processes(known uint64) (_ []Process, version uint64) {
+	c := view.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.processes == nil || c.processes.version == known {
@@ -135,8 +135,8 @@ func (t Twins) Processes(known uint64) (_ []Process, version uint64) {
 // Set records the sorted worker processes of a node that is about to offer messages. Local consumers
 // of the same processes then come last for relayed messages, which they could get there directly. It
 // keeps the slice.
-func (t Twins) Set(atSourceNode []Process) {
-	c := t.channel
+func (view Siblings) Set(atSourceNode []Process) {
+	c := view.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if all := c.processIndex(); !slices.Equal(all.atSourceNode, atSourceNode) {

@@ -52,7 +52,7 @@ func readProgress(r *message.Reader) queue.Progress {
 // that follows flushes the frame. outlet.mu is held.
 func (rc *remoteConsumer) nameProcesses() {
 	known := rc.processes.Load()
-	all, version := queue.TwinsOf(rc.channel).Processes(known)
+	all, version := queue.SiblingsOf(rc.channel).Processes(known)
 	if version != known && rc.session.send((*stream).add, frameProcesses, appendProcesses(rc.number, all)) {
 		rc.processes.Store(version)
 	}
@@ -69,7 +69,7 @@ func (o *outlet) Progressed(p queue.Progress) { go o.spread(p, nil) }
 // as an answer or a TOUCH. It tells the local channel and the other subscribed nodes, which can
 // then restart the timeouts of messages that wait in that worker.
 func (rc *remoteConsumer) progressed(p queue.Progress) {
-	queue.TwinsOf(rc.channel).NoteProgress(p)
+	queue.SiblingsOf(rc.channel).NoteProgress(p)
 	rc.outlet.spread(p, rc)
 }
 

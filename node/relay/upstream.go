@@ -341,10 +341,10 @@ func (u *upstream) receive(kind byte, r *frame) error {
 		sub.processes = readProcesses(&r.Reader)
 	case frameProgress:
 		if p := readProgress(&r.Reader); !r.Bad {
-			queue.TwinsOf(sub.source.channel).NoteProgress(p)
+			queue.SiblingsOf(sub.source.channel).NoteProgress(p)
 		}
 	case frameOffer:
-		queue.TwinsOf(sub.source.channel).Set(sub.processes)
+		queue.SiblingsOf(sub.source.channel).Set(sub.processes)
 		need := min(r.Uint(), math.MaxInt64)
 		sub.source.offer(offer{u, number}, time.Duration(need))
 	case frameDurable:

@@ -27,9 +27,9 @@ type Place struct {
 
 // sectorReader returns a reader that tells bad sectors from transient errors. A read-only store takes a failing sector
 // for bad at once: it changes no file, so a wrong guess loses no data.
-func (s *Store) sectorReader(name string, file io.ReaderAt, onSuspect files.Doubt) *files.SectorReader {
+func (s *Store) sectorReader(name string, file io.ReaderAt, onSuspect files.SuspectPolicy) *files.SectorReader {
 	if s.o.ReadOnly {
-		onSuspect = files.SkipInDoubt
+		onSuspect = files.SkipOnSuspect
 	}
 	return &files.SectorReader{Disk: files.On(s.o.Disk), Path: s.path(name), File: file, Root: s.dir, Suspects: s.o.Suspects, Doubt: onSuspect}
 }
@@ -70,7 +70,7 @@ func (r *Reader) Read(at Place, b []byte) (err error) {
 			return nil
 		}
 		var n int
-		n, err = r.store.sectorReader(at.File, file, files.FailInDoubt).ReadAt(b, at.Offset)
+		n, err = r.store.sectorReader(at.File, file, files.FailOnSuspect).ReadAt(b, at.Offset)
 		if n == len(b) && !errors.Is(err, files.ErrBadSector) {
 			return nil
 		}
@@ -172,7 +172,7 @@ func (s *Store) SetNote(b []byte) error {
 }
 
 func (s *Store) readFile(name string) ([]byte, error) {
-	return s.sectorReader(name, nil, files.WaitInDoubt).ReadFile()
+	return s.sectorReader(name, nil, files.WaitOnSuspect).ReadFile()
 }
 
 // replaceFile writes a small file in one step.

@@ -154,7 +154,7 @@ func (s *Store) scan(seg *segment) (unsynced int64, err error) {
 	file, err := s.o.Disk.Open(s.logPath(seg.File), os.O_RDONLY)
 	if err == nil {
 		defer file.Close()
-		skipping.sectors = s.sectorReader(s.relativePath("log", seg.File), file, files.WaitInDoubt)
+		skipping.sectors = s.sectorReader(s.relativePath("log", seg.File), file, files.WaitOnSuspect)
 		w := &window{file: &skipping}
 		if seg.isLegacy() {
 			found, err = findLegacyFrames(w, s.o.Lazy)

@@ -157,7 +157,7 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		return nil, nil, err
 	}
 	meta := snap.SnapshotMeta
-	content := s.sectorReader(snap.File, file, files.WaitInDoubt)
+	content := s.sectorReader(snap.File, file, files.WaitOnSuspect)
 	return &meta, &checkedReader{Closer: file, file: content, store: s, snap: snap, sum: crc64.New(ecma)}, nil
 }
 

@@ -73,10 +73,10 @@ func (s *Store) openState() (saved savedState, err error) {
 		return saved, err
 	}
 	hasEntries := slices.ContainsFunc(listed, func(e files.Entry) bool { return isLogFile(e.Name) })
-	onSuspect := files.WaitInDoubt
+	onSuspect := files.WaitOnSuspect
 	if !hasEntries && len(s.snapshots) == 0 && !s.mustKeepVote() {
 		// A new log has nothing to lose, and no other data that could tell a bad sector from a disk that is away.
-		onSuspect = files.SkipInDoubt
+		onSuspect = files.SkipOnSuspect
 	}
 	var copies stateCopies
 	if s.state.file, err = s.o.Disk.Open(s.logPath(stateName), flags); err == nil {

@@ -30,7 +30,7 @@ type reading struct {
 
 var call = peers.Call[reading, reading]{
 	Name: "clock", Question: peers.JSON[reading](1 << 10), Answer: peers.JSON[reading](8 << 10),
-	Terms: peers.Terms{Timeout: timeout},
+	CallOptions: peers.CallOptions{Timeout: timeout},
 }
 
 // Watch compares the clocks.

@@ -33,7 +33,7 @@ var errNoMajority = errors.New("too few nodes answer; start them, forget those t
 
 var voteCall = peers.Call[ballot, opinion]{
 	Name: "home-vote", Question: peers.JSON[ballot](4 << 10), Answer: peers.JSON[opinion](4 << 10),
-	Terms: peers.Terms{Timeout: voteTimeout},
+	CallOptions: peers.CallOptions{Timeout: voteTimeout},
 }
 
 // ballot tells a node the asker's record of a topic, and may ask it to vote for the next one.

@@ -88,8 +88,8 @@ func (sp *spreader) step(ctx context.Context) (pause time.Duration) {
 func (sp *spreader) noteMembers(able peers.Members) {
 	now := map[string]uint64{}
 	for _, m := range able {
-		if m.Met != nil {
-			now[m.ID] = m.Met.Instance
+		if m.Gossip != nil {
+			now[m.ID] = m.Gossip.Instance
 		}
 	}
 	if !maps.Equal(now, sp.able) {

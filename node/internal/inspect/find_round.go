@@ -40,7 +40,7 @@ const handingOver = "has a topic that is moving to another home"
 // newSearchCall defines the RPC by which nodes ask each other to search the next slice of their messages.
 func newSearchCall(maxMsgSize int64) peers.Call[search.Question, roundAnswer] {
 	return peers.Call[search.Question, roundAnswer]{
-		Name: SearchPurpose, OnStream: true, Terms: peers.Terms{Timeout: roundTimeout},
+		Name: SearchPurpose, OnStream: true, CallOptions: peers.CallOptions{Timeout: roundTimeout},
 		Question: peers.JSON[search.Question](maxSearchQuestion), Answer: peers.JSON[roundAnswer](maxSearchAnswer + 2*maxMsgSize),
 	}
 }

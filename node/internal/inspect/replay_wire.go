@@ -40,7 +40,7 @@ type answer struct {
 // newHistoryCall defines the RPC by which nodes ask each other to replay a channel or to read retained messages.
 func newHistoryCall(maxMsgSize int64) peers.Call[question, answer] {
 	return peers.Call[question, answer]{
-		Name: HistoryPurpose, OnStream: true, Terms: peers.Terms{Timeout: historyTimeout},
+		Name: HistoryPurpose, OnStream: true, CallOptions: peers.CallOptions{Timeout: historyTimeout},
 		Question: peers.Format[question]{Write: func(w io.Writer, q question) error { return q.write(w) }, Read: readQuestion},
 		Answer: peers.Format[answer]{
 			Write: func(w io.Writer, a answer) error { return a.write(w) },

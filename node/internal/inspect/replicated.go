@@ -193,5 +193,5 @@ func (n absentNode) mayHaveUnreplicated(topic string, limits policy.Limits, c *p
 	if hasDocument := !n.Remembered; hasDocument { // the member has gossiped how many replicas it really achieved
 		replicas = min(replicas, n.replicas(topic))
 	}
-	return names.Ephemeral(topic) || !c.DoesWithout(n.Absence, replicas)
+	return names.Ephemeral(topic) || !c.CanIgnore(n.Absence, replicas)
 }

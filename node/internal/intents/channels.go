@@ -376,7 +376,7 @@ func (k *ChannelKeeper) withoutDeleted(topic string, channels []string, namedBy 
 	if !slices.ContainsFunc(channels, isDeleted) || k.neighbours.catchUp(namedBy, topic) != nil {
 		return channels
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), peers.ChangeTerms.Timeout)
+	ctx, cancel := context.WithTimeout(context.Background(), peers.ChangeOptions.Timeout)
 	defer cancel()
 	if slices.ContainsFunc(channels, isDeleted) && k.awaitCatalog(ctx, topic) != nil { // it may hold a later create
 		return channels

@@ -32,7 +32,7 @@ const dropCountLifetime = 15 * time.Second
 // dropCountCall takes a node's count of the messages that it has dropped from a queue.
 var dropCountCall = peers.Call[api.QueueName, api.Dropped]{
 	Name: "receipt", Question: peers.JSON[api.QueueName](4 << 10), Answer: peers.JSON[api.Dropped](1 << 20),
-	Terms: peers.Terms{Timeout: 500 * time.Millisecond, Hurried: true},
+	CallOptions: peers.CallOptions{Timeout: 500 * time.Millisecond, SkipSuspects: true},
 }
 
 // dropCounts holds what this node has dropped, until the node that made the change collects it. The answer to that
@@ -92,7 +92,7 @@ func (dc *dropCounts) take(_ context.Context, q api.QueueName) (api.Dropped, err
 // collect asks members what a delete or empty has dropped from a queue, and adds that to the report in ctx (see
 // ReportDrops).
 func (dc *dropCounts) collect(ctx context.Context, members peers.Members, q api.QueueName) {
-	answers, missing := peers.Gather(context.WithoutCancel(ctx), dc.peers, members, dropCountCall.Terms, dc.askOrUncounted(q))
+	answers, missing := peers.Gather(context.WithoutCancel(ctx), dc.peers, members, dropCountCall.CallOptions, dc.askOrUncounted(q))
 	for _, a := range answers {
 		reportDropped(ctx, a.Value)
 	}

@@ -26,7 +26,7 @@ const (
 // EmptyCall asks the leader of a topic's home to empty a queue. The answer is the text of an error, or empty.
 var EmptyCall = peers.Call[emptyRequest, string]{
 	Name: "empty", OnStream: true, Question: peers.JSON[emptyRequest](4 << 10), Answer: peers.JSON[string](4 << 10),
-	Terms: peers.Terms{Timeout: emptyTimeout},
+	CallOptions: peers.CallOptions{Timeout: emptyTimeout},
 }
 
 // emptyRequest names the channel to empty at a topic's home, or the topic queue if Channel is empty.
@@ -93,7 +93,7 @@ func (em *Emptier) emptyAtHome(ctx context.Context, home policy.Home, e emptyReq
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	nodes := em.sender.MayLead(home, e.Topic)
-	answers, missing := peers.Gather(ctx, em.peers, nodes, EmptyCall.Terms, func(ctx context.Context, m peers.Member) (string, error) {
+	answers, missing := peers.Gather(ctx, em.peers, nodes, EmptyCall.CallOptions, func(ctx context.Context, m peers.Member) (string, error) {
 		refusal, err := EmptyCall.Ask(ctx, em.peers, m.ID, e)
 		if err == nil && refusal == "" {
 			cancel()

@@ -46,7 +46,7 @@ type unusedChannel struct {
 // idleCall asks for how long a node wants to keep a channel at least. Nothing is deleted unless all nodes answer.
 var idleCall = peers.Call[api.QueueName, time.Duration]{
 	Name: "idle-channel", Question: peers.JSON[api.QueueName](4 << 10), Answer: peers.JSON[time.Duration](64),
-	Terms: peers.Terms{Timeout: time.Second, Hurried: true},
+	CallOptions: peers.CallOptions{Timeout: time.Second, SkipSuspects: true},
 }
 
 // Run deletes idle channels until ctx is done. It calls record with what each has held on all nodes.

@@ -35,7 +35,7 @@ const (
 
 // copyCall asks a node about its copy of a channel that the asker has just deleted.
 var copyCall = peers.Call[api.QueueName, string]{
-	Name: "channel-copy", Question: peers.JSON[api.QueueName](4 << 10), Answer: peers.Text, Terms: peers.ChangeTerms,
+	Name: "channel-copy", Question: peers.JSON[api.QueueName](4 << 10), Answer: peers.Text, CallOptions: peers.ChangeOptions,
 }
 
 // localDeletes tracks the channels that were deleted on this node alone.

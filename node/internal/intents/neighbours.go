@@ -23,7 +23,7 @@ type neighbours struct {
 var (
 	// channelsCall asks for the channels of a topic, one name per line. The topic's first message on this node waits for it.
 	channelsCall = peers.Call[string, string]{
-		Name: "channels", Question: peers.Text, Answer: peers.Text, Terms: peers.Terms{Timeout: 250 * time.Millisecond, Hurried: true},
+		Name: "channels", Question: peers.Text, Answer: peers.Text, CallOptions: peers.CallOptions{Timeout: 250 * time.Millisecond, SkipSuspects: true},
 	}
 	// registerCall makes a node bring the registration of a topic up to date.
 	registerCall = peers.Call[string, peers.None]{Name: "register", Question: peers.Text, Answer: peers.Nothing}
@@ -102,7 +102,7 @@ func (nb neighbours) channels(topic string) (all []string, answered peers.Member
 // catchUp makes members register the current state of a topic, if one is named, and then pulls their registries. It
 // returns those that did not answer.
 func (nb neighbours) catchUp(members peers.Members, topic string) peers.Missing {
-	return nb.peers.Visit(context.Background(), members, peers.ChangeTerms, func(ctx context.Context, m peers.Member) error {
+	return nb.peers.Visit(context.Background(), members, peers.ChangeOptions, func(ctx context.Context, m peers.Member) error {
 		if _, err := registerCall.Ask(ctx, nb.peers, m.ID, topic); err != nil {
 			return err
 		}
@@ -115,7 +115,7 @@ func (nb neighbours) catchUp(members peers.Members, topic string) peers.Missing 
 func (nb neighbours) notify(members peers.Members, about changedQueue) peers.Missing {
 	digest, latest := nb.registry.News(about.topic, about.channel)
 	t := notification{about, string(digest), string(latest)}
-	missing := nb.peers.Visit(context.Background(), members, peers.ChangeTerms, func(ctx context.Context, m peers.Member) error {
+	missing := nb.peers.Visit(context.Background(), members, peers.ChangeOptions, func(ctx context.Context, m peers.Member) error {
 		return nb.notifyOne(ctx, m.ID, t)
 	})
 	if missing != nil {

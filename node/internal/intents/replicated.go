@@ -17,7 +17,7 @@ import (
 // answer has the ids of the nodes to which it will spread from there.
 var replicaChannelCall = peers.Call[api.QueueName, []string]{
 	Name: "replica-channel", Question: peers.JSON[api.QueueName](4 << 10), Answer: peers.JSON[[]string](1 << 20),
-	Terms: peers.ChangeTerms,
+	CallOptions: peers.ChangeOptions,
 }
 
 // replicaChannelProtocol is the first protocol that has replicaChannelCall.
@@ -45,7 +45,7 @@ func (in *Intents) spreadToReplicas(name api.QueueName) {
 			_, wasAsked := asked.LoadOrStore(m.ID, nil)
 			return !wasAsked
 		})
-		in.peers.Visit(context.Background(), next, replicaChannelCall.Terms, func(_ context.Context, m peers.Member) error {
+		in.peers.Visit(context.Background(), next, replicaChannelCall.CallOptions, func(_ context.Context, m peers.Member) error {
 			further, err := replicaChannelCall.Ask(ctx, in.peers, m.ID, name) // all calls share one deadline
 			visit(further)
 			return err

@@ -18,7 +18,7 @@ var errNoRoom = errors.New("no room for a copy of the stored messages")
 
 var reserveCall = peers.Call[request, grant]{
 	Name: "move-room", Question: peers.JSON[request](1 << 10), Answer: peers.JSON[grant](1 << 10),
-	Terms: peers.Terms{Timeout: 2 * time.Second},
+	CallOptions: peers.CallOptions{Timeout: 2 * time.Second},
 }
 
 // request sets the disk space that is reserved for a move. Zero bytes cancel the reservation.

@@ -25,7 +25,7 @@ const stepTimeout = 30 * time.Second
 
 var stepCall = peers.Call[step, reply]{
 	Name: "move-step", OnStream: true, Question: peers.Gob[step](), Answer: peers.Gob[reply](),
-	Terms: peers.Terms{Timeout: stepTimeout},
+	CallOptions: peers.CallOptions{Timeout: stepTimeout},
 }
 
 type step struct {

@@ -20,7 +20,7 @@ type Call[Q, A any] struct {
 	OnStream bool
 	Question Format[Q]
 	Answer   Format[A]
-	Terms
+	CallOptions
 }
 
 // Handler answers a question. After an error the asker counts this node as missing.
@@ -53,11 +53,11 @@ func (c Call[Q, A]) Handle(p *Peers, answer Handler[Q, A]) {
 
 // AskAll puts a question to members at the same time, and says which of them gave no answer, and why.
 func (c Call[Q, A]) AskAll(ctx context.Context, p *Peers, members Members, q Q) ([]Answer[A], Missing) {
-	return Gather(ctx, p, members, c.Terms, func(ctx context.Context, m Member) (A, error) { return c.Ask(ctx, p, m.ID, q) })
+	return Gather(ctx, p, members, c.CallOptions, func(ctx context.Context, m Member) (A, error) { return c.Ask(ctx, p, m.ID, q) })
 }
 
 // Ask puts a question to one member, which may be this node. It sets no timeout: call it within Gather, which applies
-// the Terms.
+// the CallOptions.
 func (c Call[Q, A]) Ask(ctx context.Context, p *Peers, id string, q Q) (a A, err error) {
 	if id == p.registry.ID() {
 		return p.handlers[c.Name].(Handler[Q, A])(ctx, q)

@@ -19,5 +19,5 @@ type Catalog interface {
 	ReadBarrier(ctx context.Context) error
 }
 
-// ChangeTerms hold for each step of a create, a delete or a pause.
-var ChangeTerms = Terms{Timeout: time.Second, Hurried: true}
+// ChangeOptions hold for each step of a create, a delete or a pause.
+var ChangeOptions = CallOptions{Timeout: time.Second, SkipSuspects: true}

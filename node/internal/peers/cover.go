@@ -69,20 +69,20 @@ func (c *Coverage) Unanswered() (owners []string) {
 	return slices.Compact(owners)
 }
 
-// HasCopyOf reports whether some node that answered has a replica of a journal that m owns.
-func (c *Coverage) HasCopyOf(m Member) bool {
+// hasReplicaOf reports whether some node that answered has a replica of a journal that m owns.
+func (c *Coverage) hasReplicaOf(m Member) bool {
 	return slices.ContainsFunc(c.allReplicas(), func(j Copy) bool { return j.Owner == m.Name })
 }
 
-// DoesWithout reports whether a query about a replicated topic can ignore m, which gave no answer. It can if m holds no
+// CanIgnore reports whether a query about a replicated topic can ignore m, which gave no answer. It can if m holds no
 // replicas, or if a node with a replica of m's journal has answered. The latter is certain while fewer members are
 // missing than the topic has replicas. Unanswered then tells whether messages are left out.
-func (c *Coverage) DoesWithout(m Absence, replicas int) bool {
+func (c *Coverage) CanIgnore(m Absence, replicas int) bool {
 	missing := 0
 	for _, other := range c.Missing {
 		if !other.NoReplicas {
 			missing++
 		}
 	}
-	return replicas > 1 && (m.NoReplicas || missing < replicas || c.HasCopyOf(m.Member))
+	return replicas > 1 && (m.NoReplicas || missing < replicas || c.hasReplicaOf(m.Member))
 }

@@ -47,19 +47,19 @@ func (all Missing) Err() error {
 	return fmt.Errorf("node %s %w", all[0].Name, all[0].Why)
 }
 
-// Terms say who is worth asking, and for how long.
-type Terms struct {
-	Timeout time.Duration // for all members together
-	Hurried bool          // a client waits, so members that gossip suspects are left out
+// CallOptions say who is worth asking, and for how long.
+type CallOptions struct {
+	Timeout      time.Duration // for all members together
+	SkipSuspects bool          // a client waits, so members that gossip suspects are left out
 }
 
-func (t Terms) reasonToSkip(m Member) error {
+func (o CallOptions) reasonToSkip(m Member) error {
 	switch {
 	case m.Self:
 		return nil
 	case !m.Alive:
 		return ErrDown
-	case m.hangs, m.suspect && t.Hurried:
+	case m.hangs, m.suspect && o.SkipSuspects:
 		return ErrSilent
 	}
 	return nil
@@ -67,10 +67,10 @@ func (t Terms) reasonToSkip(m Member) error {
 
 // Gather calls ask for all members at the same time, except those that are down or known to hang. Each member ends up
 // in either answers or missing, in the order of the list. For a single question, use Call.AskAll.
-func Gather[A any](ctx context.Context, p *Peers, members Members, t Terms, ask func(context.Context, Member) (A, error)) (answers []Answer[A], missing Missing) {
+func Gather[A any](ctx context.Context, p *Peers, members Members, o CallOptions, ask func(context.Context, Member) (A, error)) (answers []Answer[A], missing Missing) {
 	began := time.Now()
-	values, errs := Each(ctx, t.Timeout, members, func(timed context.Context, m Member) (a A, err error) {
-		if err := t.reasonToSkip(m); err != nil {
+	values, errs := Each(ctx, o.Timeout, members, func(timed context.Context, m Member) (a A, err error) {
+		if err := o.reasonToSkip(m); err != nil {
 			return a, err
 		}
 		a, err = ask(timed, m)
@@ -93,8 +93,8 @@ func Gather[A any](ctx context.Context, p *Peers, members Members, t Terms, ask 
 }
 
 // Visit is like Gather for an exchange without a result.
-func (p *Peers) Visit(ctx context.Context, members Members, t Terms, visit func(context.Context, Member) error) Missing {
-	_, missing := Gather(ctx, p, members, t, func(ctx context.Context, m Member) (None, error) { return None{}, visit(ctx, m) })
+func (p *Peers) Visit(ctx context.Context, members Members, o CallOptions, visit func(context.Context, Member) error) Missing {
+	_, missing := Gather(ctx, p, members, o, func(ctx context.Context, m Member) (None, error) { return None{}, visit(ctx, m) })
 	return missing
 }
 

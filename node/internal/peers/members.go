@@ -21,7 +21,7 @@ type Member struct {
 	Remembered bool // there is no document, as after a restart or while it joins: Node has only Name and Sidecar
 	NoReplicas bool // it is a sidecar, and has handed over any replicas that it had
 
-	Met *gossip.Member // nil if gossip has not met it since this node's start
+	Gossip *gossip.Member // nil if gossip has not met it since this node's start
 
 	suspect bool
 	hangs   bool // see silence.go
@@ -84,7 +84,7 @@ func (p *Peers) WithLeavers() Members {
 	}
 	for _, g := range p.mesh.Members() {
 		if !listed[g.ID] {
-			all = append(all, Member{Node: registry.Node{Name: g.Name}, ID: g.ID, Alive: g.Status.Alive(), Met: new(g)})
+			all = append(all, Member{Node: registry.Node{Name: g.Name}, ID: g.ID, Alive: g.Status.Alive(), Gossip: new(g)})
 		}
 	}
 	order := func(m Member) string {
@@ -132,8 +132,8 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 			Alive: d.Alive, Left: d.Left, Remembered: d.Remembered,
 		}
 		m.NoReplicas = m.Sidecar && !p.HasReplicas(m)
-		m.Met = met(m.ID)
-		switch g := m.Met; {
+		m.Gossip = met(m.ID)
+		switch g := m.Gossip; {
 		case m.Self:
 		case p.mesh == nil:
 			m.Alive = false

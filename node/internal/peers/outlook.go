@@ -7,22 +7,22 @@ import (
 	"github.com/nsqmesh/nsqmesh/gossip"
 )
 
-// Outlook says whether missing members are worth asking again.
-type Outlook int
+// ExpectedReturn says whether missing members are worth asking again.
+type ExpectedReturn int
 
 const (
-	NoneToCome Outlook = iota // none is missing that runs and could answer
-	MayRun                    // one counts as dead, but may only be cut off
-	BackSoon                  // one is merely silent, or the mesh is still recovering from a split
+	NoneExpected ExpectedReturn = iota // none is missing that runs and could answer
+	MaybeCutOff                        // one counts as dead, but may only be cut off
+	BackSoon                           // one is merely silent, or the mesh is still recovering from a split
 )
 
 // HealTime is how long gossip may take to find all members again after a split has ended.
 const HealTime = 15 * time.Second
 
-// Outlook returns whether the missing members are worth asking again, judged by the one that is most likely to return.
-func (p *Peers) Outlook(missing Missing) (best Outlook) {
+// ExpectedReturn returns whether the missing members are worth asking again, judged by the one that is most likely to return.
+func (p *Peers) ExpectedReturn(missing Missing) (best ExpectedReturn) {
 	if p.mesh == nil || len(missing) == 0 {
-		return NoneToCome
+		return NoneExpected
 	}
 	met := p.mesh.Members()
 	for _, m := range missing {
@@ -35,7 +35,7 @@ func (p *Peers) Outlook(missing Missing) (best Outlook) {
 		case g.Status.Alive() || isHealing(met, g.Since):
 			return BackSoon
 		default:
-			best = MayRun // it counts as dead, but may only be cut off
+			best = MaybeCutOff // it counts as dead, but may only be cut off
 		}
 	}
 	return best

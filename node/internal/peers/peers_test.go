@@ -96,7 +96,7 @@ func (m *fakeMesh) DialStream(context.Context, string, string) (net.Conn, error)
 	return near, nil
 }
 
-var echo = Call[string, string]{Name: "echo", Question: Text, Answer: Text, Terms: Terms{Timeout: time.Second, Hurried: true}}
+var echo = Call[string, string]{Name: "echo", Question: Text, Answer: Text, CallOptions: CallOptions{Timeout: time.Second, SkipSuspects: true}}
 
 // ask returns the answer of each member, or why there is none.
 func (m *fakeMesh) ask() map[string]string {
@@ -187,7 +187,7 @@ func TestQuestionOnAStreamEndsWhenItsMemberDies(t *testing.T) {
 			defer m.mu.Unlock()
 			m.members[0].Status = gossip.Dead
 		})
-		slow := Call[int, int]{Name: "slow", OnStream: true, Question: JSON[int](10), Answer: JSON[int](10), Terms: Terms{Timeout: time.Hour}}
+		slow := Call[int, int]{Name: "slow", OnStream: true, Question: JSON[int](10), Answer: JSON[int](10), CallOptions: CallOptions{Timeout: time.Hour}}
 		began := time.Now()
 		_, missing := slow.AskAll(t.Context(), m.p, m.p.Others(), 1)
 		if waited := time.Since(began); !errors.Is(missing.Err(), ErrSilent) || waited >= slow.Timeout {

@@ -91,7 +91,7 @@ func (pc *Changer) judge(ctx context.Context, c policy.Change, why purpose) (rep
 	} else if why == storing {
 		// Without Raft the later stamp wins. Catch up first, so that this change is stamped later than one that another
 		// node has just accepted.
-		pc.peers.Visit(ctx, pc.peers.Near(), peers.ChangeTerms, func(ctx context.Context, m peers.Member) error { return pc.peers.CatchUp(ctx, m.ID) })
+		pc.peers.Visit(ctx, pc.peers.Near(), peers.ChangeOptions, func(ctx context.Context, m peers.Member) error { return pc.peers.CatchUp(ctx, m.ID) })
 	}
 	pc.policies.Apply()
 	all := pc.policies.now.Load().Index

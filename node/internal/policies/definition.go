@@ -43,7 +43,7 @@ func (d Definitions) Export(ctx context.Context) (api.Export, error) {
 	return e, nil
 }
 
-var surveyTerms = peers.Terms{Timeout: 3 * time.Second}
+var surveyOptions = peers.CallOptions{Timeout: 3 * time.Second}
 
 // catchUp syncs the registry with all nodes and returns the policies. gaps has the reasons why the result may be
 // incomplete.
@@ -56,7 +56,7 @@ func (d Definitions) catchUp(ctx context.Context) (rules policy.Rules, gaps []st
 	}
 	// Dead nodes are included, so that they show up as gaps. Dead sidecars are left out.
 	others := d.peers.Members().Where(func(m peers.Member) bool { return !m.Self && (m.Alive || !m.Sidecar) })
-	missing := d.peers.Visit(ctx, others, surveyTerms, func(ctx context.Context, m peers.Member) error { return d.peers.CatchUp(ctx, m.ID) })
+	missing := d.peers.Visit(ctx, others, surveyOptions, func(ctx context.Context, m peers.Member) error { return d.peers.CatchUp(ctx, m.ID) })
 	for _, m := range missing {
 		gaps = append(gaps, fmt.Sprintf("node %s %v", m.Name, m.Why))
 	}

@@ -25,7 +25,7 @@ const (
 // TrialCall asks a node what the fields of a new policy find in its messages.
 var TrialCall = peers.Call[trialQuestion, map[string]fieldcheck.Sample]{
 	Name: "policy-trial", OnStream: true, Question: peers.JSON[trialQuestion](maxLossQuestion), Answer: peers.JSON[map[string]fieldcheck.Sample](64 << 20),
-	Terms: peers.Terms{Timeout: 2 * lossScanTime},
+	CallOptions: peers.CallOptions{Timeout: 2 * lossScanTime},
 }
 
 // trialQuestion asks a node for a sample of each topic to which a new policy gives other fields.

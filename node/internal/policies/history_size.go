@@ -12,7 +12,7 @@ import (
 
 var cutCall = peers.Call[map[string][]journal.Cut, peers.None]{
 	Name: "cut-history", OnStream: true, Question: peers.JSON[map[string][]journal.Cut](64 << 20), Answer: peers.JSON[peers.None](16),
-	Terms: peers.Terms{Timeout: time.Second},
+	CallOptions: peers.CallOptions{Timeout: time.Second},
 }
 
 // HistorySize keeps the replicated topics on this node within retain-bytes, over all journals that it has a replica of.

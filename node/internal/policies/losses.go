@@ -32,7 +32,7 @@ const hiddenJournal = "hidden"
 // LossCall asks a node which of its messages a new policy would drop.
 var LossCall = peers.Call[lossQuestion, []topicLoss]{
 	Name: "policy-losses", OnStream: true, Question: peers.JSON[lossQuestion](maxLossQuestion), Answer: peers.JSON[[]topicLoss](64 << 20),
-	Terms: peers.Terms{Timeout: 2 * lossScanTime},
+	CallOptions: peers.CallOptions{Timeout: 2 * lossScanTime},
 }
 
 // lossQuestion asks a node what a new policy would do to its messages.

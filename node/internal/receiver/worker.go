@@ -58,7 +58,7 @@ type worker struct {
 	current       *subscription   // serves the polls; nil until the first has subscribed
 	forSuspects   *subscription   // an earlier one, while it awaits suspects; mostly nil
 	subscriptions []*subscription // these two, and the retired ones that are not closed yet
-	ofClosed      queue.SubscriptionStats
+	closedStats   queue.SubscriptionStats
 	demand        int // how many messages the waiting polls may take
 	singlePolls   int // how many of the next polls take only one message; see giveBack
 	jobs          map[message.ID]job
@@ -233,7 +233,7 @@ func (w *worker) removeSpent() (spent []*subscription) {
 		if !w.isSpent(s) {
 			return false
 		}
-		addCounters(&w.ofClosed, s.Stats())
+		addCounters(&w.closedStats, s.Stats())
 		spent = append(spent, s)
 		return true
 	})
@@ -249,7 +249,7 @@ func addCounters(sum *queue.SubscriptionStats, s queue.SubscriptionStats) {
 func (w *worker) stats() api.Client {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	c, sum := w.client, w.ofClosed
+	c, sum := w.client, w.closedStats
 	for _, s := range w.subscriptions {
 		one := s.Stats()
 		addCounters(&sum, one)

@@ -38,7 +38,7 @@ const (
 
 var originsCall = peers.Call[[]message.ID, string]{
 	Name: AskOriginsPurpose, OnStream: true, Question: peers.JSON[[]message.ID](maxOriginsBytes), Answer: peers.JSON[string](maxOriginsBytes),
-	Terms: peers.Terms{Timeout: 2 * time.Second},
+	CallOptions: peers.CallOptions{Timeout: 2 * time.Second},
 }
 
 // newOrigins registers the handlers by which nodes tell and ask each other which channel a dead letter came from.
@@ -75,7 +75,7 @@ func (or *Origins) Share(topic string, letters []queue.Letter) {
 	if len(letters) == 0 || or.o.PolicyOf(topic).Replicas <= 1 {
 		return
 	}
-	or.o.Peers.Visit(context.Background(), or.o.Peers.Others(), originsCall.Terms, func(ctx context.Context, m peers.Member) error {
+	or.o.Peers.Visit(context.Background(), or.o.Peers.Others(), originsCall.CallOptions, func(ctx context.Context, m peers.Member) error {
 		return or.send(ctx, m, letters)
 	})
 }

@@ -21,12 +21,12 @@ const (
 
 // With a key or certificates, the links that carry these calls are encrypted.
 var (
-	terms     = peers.Terms{Timeout: callTimeout}
-	fetchCall = peers.Call[peers.None, []record]{
-		Name: "users", OnStream: true, Question: peers.JSON[peers.None](16), Answer: peers.JSON[[]record](maxLedger), Terms: terms,
+	callOptions = peers.CallOptions{Timeout: callTimeout}
+	fetchCall   = peers.Call[peers.None, []record]{
+		Name: "users", OnStream: true, Question: peers.JSON[peers.None](16), Answer: peers.JSON[[]record](maxLedger), CallOptions: callOptions,
 	}
 	tellCall = peers.Call[record, ack]{
-		Name: "user", Question: peers.JSON[record](2 * maxRecord), Answer: peers.JSON[ack](2 * maxRecord), Terms: terms,
+		Name: "user", Question: peers.JSON[record](2 * maxRecord), Answer: peers.JSON[ack](2 * maxRecord), CallOptions: callOptions,
 	}
 )
 
@@ -78,7 +78,7 @@ func (k *Keeper) ackFor(name string) ack {
 // tell sends a changed user to all members, and collects whether each has applied and saved the change.
 func (k *Keeper) tell(ctx context.Context, r record) ([]peers.Answer[ack], peers.Missing) {
 	p := k.o.Peers
-	return peers.Gather(ctx, p, p.WithLeavers(), terms, func(ctx context.Context, m peers.Member) (ack, error) {
+	return peers.Gather(ctx, p, p.WithLeavers(), callOptions, func(ctx context.Context, m peers.Member) (ack, error) {
 		switch {
 		case m.Self:
 			return k.ackFor(r.Name), nil

@@ -135,11 +135,11 @@ func (w *Witnesses) send(ctx context.Context, timeout time.Duration, batches [][
 	defer cancel()
 	candidates := w.candidates()
 	needed := min(witnessCount, len(candidates))
-	terms := peers.Terms{Timeout: timeout, Hurried: true}
+	options := peers.CallOptions{Timeout: timeout, SkipSuspects: true}
 	for range witnessRounds {
 		asked := candidates[:min(needed, len(candidates))]
 		candidates = candidates[len(asked):]
-		answers, _ := peers.Gather(ctx, w.peers, asked, terms, func(ctx context.Context, m peers.Member) (bool, error) {
+		answers, _ := peers.Gather(ctx, w.peers, asked, options, func(ctx context.Context, m peers.Member) (bool, error) {
 			return w.sendTo(ctx, m.ID, batches)
 		})
 		for _, a := range answers {
