@@ -18,7 +18,8 @@ type Disk interface {
 	Scale(n int) int
 }
 
-var mounts sync.Map // of Disk, by directory
+// mounts maps each directory to its Disk.
+var mounts sync.Map
 
 // Mount puts a simulated disk under dir, which is a clean path, until unmount is called.
 //

@@ -24,8 +24,12 @@ const (
 	// SectorPatience is how long a sector has to fail before it counts as bad.
 	SectorPatience = 10 * time.Second
 
-	minFailures = 3   // of a bad sector
-	maxSuspects = 256 // in one file. More are no bad spot, but a part of the storage that is away
+	// minFailures is how often a sector must fail before it counts as bad.
+	minFailures = 3
+
+	// maxSuspects limits the failing sectors of one file. More are no bad spot, but a part of the
+	// storage that is away.
+	maxSuspects = 256
 )
 
 // ErrBadSector means that a part of a file can no longer be read. It is also ErrDamaged.
@@ -41,8 +45,10 @@ func IOError(err error) bool {
 
 // Suspects remembers the sectors whose last read has failed. The zero value is ready.
 type Suspects struct {
-	mu    sync.Mutex
-	files map[string]map[int64]suspicion // by path and offset
+	mu sync.Mutex
+
+	// files holds the failing sectors, by path and offset.
+	files map[string]map[int64]suspicion
 }
 
 type suspicion struct {
@@ -91,12 +97,19 @@ const (
 
 // SectorReader reads a file, and tells bad sectors from errors that may pass. One goroutine uses it.
 type SectorReader struct {
-	Disk     Volume
-	Path     string
-	File     io.ReaderAt
-	Root     string // a directory with other files on that disk, for a file that has only one sector
+	Disk Volume
+	Path string
+	File io.ReaderAt
+
+	// Root is a directory with other files on the same disk. For a file of only one sector, they show
+	// whether the disk works at all.
+	Root string
+
 	Suspects *Suspects
-	Doubt    SuspectPolicy
+
+	// Doubt says what to do about a sector that fails but does not count as bad yet. The field keeps
+	// the former name of its type, because it is released.
+	Doubt SuspectPolicy
 
 	// Bad holds the offsets of the bad sectors that the last read has met, in order.
 	Bad []int64

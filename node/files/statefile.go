@@ -33,11 +33,14 @@ type StateFile[T any] struct {
 	Disk Volume
 	Path string // "" stores nothing
 
-	Format     int           // the highest value of the JSON field "format" that can be read; 0 if there is no such field
-	Check      func(T) error // optional; any error but ErrNewerFormat counts as damage
-	CopyPath   string        // optional; a second copy, which is written last and used if the first is lost
-	NoChecksum bool          // for formats that have no room for one
-	Newline    bool          // follows the JSON object
+	Format   int           // the highest value of the JSON field "format" that can be read; 0 if there is no such field
+	Check    func(T) error // optional; any error but ErrNewerFormat counts as damage
+	CopyPath string        // optional; a second copy, which is written last and used if the first is lost
+
+	// NoChecksum is set for formats that have no room for a checksum.
+	NoChecksum bool
+
+	Newline bool // follows the JSON object
 
 	OnDamage DamageResponse
 	Effect   string // what the loss of the file means for the operator; part of the error or the log line

@@ -97,7 +97,9 @@ func (e *entry) hasRevokers() bool {
 	return slices.ContainsFunc(e.batches, func(p published) bool { return p.revoker != nil })
 }
 
-// chooseRevoked asks the entry's publishers what they replace, and returns those that it has asked.
+// chooseRevoked asks the Revoker of each batch which messages that batch replaces or cancels, and
+// collects the answers in e.revoking, by log and in order. It returns the Revokers that it has asked,
+// whose Written the caller must call after the write.
 func (e *entry) chooseRevoked() (asked []Revoker) {
 	if !e.hasRevokers() {
 		return nil
@@ -178,15 +180,18 @@ func (r *revoking) append(b []byte) []byte {
 	return b
 }
 
-// apply revokes the messages in the leader, once the entry is stored and before a cursor can read its publishes. The
-// locks of lockToPropose are held.
+// apply does in the leader's memory what append has recorded: the topic drops the replaced or
+// cancelled messages that still waited in it, and each cursor finishes the others. It runs once the
+// entry is stored, and before a cursor can read its publishes. The locks of lockToPropose are held.
 func (r *revoking) apply() {
 	t := r.log
 	if t.removed {
 		return
 	}
 	t.dropped = t.dropped.with(r.dropped, t.oldest())
-	if t.released < r.finished { // the topic was paused during the write
+	// A pause during the write has held back messages that the stored records finish. Cursors can
+	// finish only released messages, so those are released nevertheless.
+	if t.released < r.finished {
 		t.releaseThrough(r.finished)
 	}
 	for _, c := range t.cursors {

@@ -25,7 +25,7 @@ func ShiftDue(due, ahead int64) int64 {
 	if due <= delayStep {
 		return due
 	}
-	return due + DelayUntil(ahead) // which rounds ahead up to a multiple of delayStep
+	return due + DelayUntil(ahead) // DelayUntil rounds ahead up to a multiple of delayStep
 }
 
 // TimeLeft returns the nanoseconds until the message is due, or 0, to send to a node with another clock. Its low bits

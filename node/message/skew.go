@@ -31,7 +31,8 @@ type ClockState struct {
 	// Now is the clock's reading when the state was taken, in ns since the Unix epoch.
 	Now int64 `json:"now"`
 
-	// Doubts are the skews against other nodes' clocks, and against this one before it jumped.
+	// Doubts holds the clock skews: against other nodes' clocks, and against this one before it
+	// jumped. The field keeps its former name, which is released and stored.
 	Doubts []Skew `json:"doubts,omitempty"`
 
 	// Downtimes are the gaps across restarts that only this clock has measured. It may have been set

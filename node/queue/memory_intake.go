@@ -252,8 +252,9 @@ func (in *intake) holdBack(now, until int64) {
 	}
 }
 
-// reserveRead returns how many of n wanted messages to ask the stores for. Their memory counts from
-// now on, because a thousand channels may ask at once.
+// reserveRead returns how many of n wanted messages to ask the stores for, and reserves their expected
+// size in the node's memory budget. It does so before the read, because a thousand channels may ask at
+// once. The reservation replaces the previous one, so an n of 0 withdraws that.
 func (in *intake) reserveRead(n int, now int64) int {
 	q := &in.channel.contents
 	if n > 0 {

@@ -112,8 +112,7 @@ func (s *Subscription) setSibling(isSibling bool) {
 	s.channel.dispatcher.SetSibling(&s.recipient, isSibling)
 }
 
-// Siblings is the relay's view of the processes that consume a channel. Exported names call sibling
-// connections twins.
+// Siblings is the relay's view of the processes that consume a channel.
 type Siblings struct{ channel *Channel }
 
 // SiblingsOf returns the relay's view of the worker processes that consume a channel.

@@ -20,23 +20,45 @@ import (
 
 // Search asks for a page of messages. A field with its zero value restricts nothing.
 type Search struct {
-	Topics      []string // names and patterns
-	Channel     string
-	ID          message.ID
-	Job         string // the id of a job in a topic with replace; with ID, it counts only if no message has that
-	Text        string
-	IgnoreCase  bool
-	OwnFields   bool     // a field in Text does not match JSON that is quoted inside a string
-	States      []string // those of api.Location, and api.Dead
-	From, Until int64    // timestamps
-	Nodes       []string // names
+	// Topics holds names and patterns of topics.
+	Topics []string
 
-	// May reports whether the asker may see the messages of a topic that she has not named. Nil is yes.
+	Channel string
+	ID      message.ID
+
+	// Job is the id of a job in a topic with replace. If ID is set too, Job counts only if no message
+	// has that ID.
+	Job string
+
+	// Text must be a part of the body, or the id of the message.
+	Text string
+
+	IgnoreCase bool
+
+	// OwnFields keeps a JSON field in Text from matching JSON that is quoted inside a string.
+	OwnFields bool
+
+	// States lists the wanted states: those of api.Location, and api.Dead.
+	States []string
+
+	// From and Until limit the publish time, in Unix nanoseconds. Until itself is excluded.
+	From, Until int64
+
+	// Nodes lists the nodes to ask, each by its name, id or HTTP address.
+	Nodes []string
+
+	// May reports whether the user may see the messages of a topic that Topics does not name, such as
+	// one that a pattern matches. Nil allows all.
 	May func(topic string) bool
 
-	Next    string // from the page before
-	Most    int
-	Timeout time.Duration // after which the page ends with the round that is under way
+	// Next is the cursor that the previous page has returned, or empty for the first page.
+	Next string
+
+	// Most is the number of messages at which a page is full.
+	Most int
+
+	// Timeout is the time after which no further round begins, even if the page is not full.
+	Timeout time.Duration
 }
 
 // ErrUnknownNode means that no node has a name.
@@ -127,6 +149,7 @@ func (a *pageSearch) describe(page search.Page) *api.Found {
 	return found
 }
 
+// unfinished lists the states of a message that is still in a queue.
 var unfinished = []string{api.Waiting, api.Deferred, api.InFlight}
 
 // scopesOf returns the queues that a search must read: the wanted topics, and the dead-letter topics that they send to.

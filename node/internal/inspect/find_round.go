@@ -20,18 +20,32 @@ import (
 // that it leads.
 
 const (
-	roundTimeout      = 10 * time.Second // for a node to answer
-	takeoverWait      = 5 * time.Second  // for all rounds of a page together
+	// roundTimeout is how long a node may take to answer one round.
+	roundTimeout = 10 * time.Second
+
+	// takeoverWait is how long after the start of a page its rounds are still repeated for a failover
+	// or handover.
+	takeoverWait = 5 * time.Second
+
 	maxSearchQuestion = 16 << 20
-	maxSearchAnswer   = 64 << 20 // besides its largest message
+
+	// maxSearchAnswer limits the bytes of an answer. Room for the largest message is added to it.
+	maxSearchAnswer = 64 << 20
 )
 
-// roundAnswer is what a node answers.
+// roundAnswer is a node's answer to one round of a search.
 type roundAnswer struct {
 	search.Answer
-	Journals []string     `json:"journals"` // that it has searched
-	Copies   []peers.Copy `json:"copies"`   // of replicated journals with messages of the topics
-	Error    string       `json:"error"`    // why it has not searched all
+
+	// Journals lists the journals that the node leads and has searched.
+	Journals []string `json:"journals"`
+
+	// Copies lists the node's replicas of journals that may have messages of the topics.
+	Copies []peers.Copy `json:"copies"`
+
+	// Error says why the node has not searched everything. It continues a sentence that begins with
+	// the node's name.
+	Error string `json:"error"`
 }
 
 // handingOver is the Error of a node while the last step of a handover hides messages there. It is asked again.
@@ -111,10 +125,16 @@ func (in *Inspector) inHandover(scopes []search.Scope) bool {
 
 // pageSearch sends the rounds of one page of a search to the nodes.
 type pageSearch struct {
-	in         *Inspector
-	only       []string // ids of the nodes to ask; nil is all
+	in *Inspector
+
+	// only holds the ids of the nodes to ask. Nil means all.
+	only []string
+
+	// retryUntil is when rounds stop being repeated for a failover or handover.
 	retryUntil time.Time
-	missing    map[string]string // why, by name
+
+	// missing says, by node name, why that node's messages were not all searched.
+	missing map[string]string
 }
 
 // newPageSearch prepares the search for one page of results: on the named nodes, on this one alone, or else on all.

@@ -1,6 +1,14 @@
-// Package inspect reads the messages of a topic on all nodes: it searches them (find.go), and reads or replays their history (replay.go).
-// Each node answers for its own queues and for the journals that it leads. A result is complete, or names the nodes that it lacks.
-// backup.go gives a backup this node's part.
+// Package inspect searches, reads and replays the messages of a topic on all nodes. Each node answers
+// for its own queues and for the journals that it leads. A result is complete, or names the nodes that
+// it lacks.
+//
+//	find.go         turns a user's search into queries, and their hits into a page
+//	find_job.go     the queries for the id of a job
+//	find_round.go   one round of a search, at the asking node and at those that answer
+//	replay.go       reads the history of a topic, or moves a channel in it
+//	replay_wire.go  the call for both
+//	replicated.go   whether other nodes have all messages of a node that is down
+//	backup.go       this node's part of a backup
 package inspect
 
 import (
@@ -22,13 +30,23 @@ type Options struct {
 	Journals *durable.Journals
 	Registry *registry.Registry
 	Peers    *peers.Peers
-	Origins  *transfer.Origins
+
+	// Origins asks other nodes where dead letters come from.
+	Origins *transfer.Origins
 
 	Policies func() policy.Rules
-	PolicyOf func(topic string) policy.Limits // like Policies().For, and quick among many rules
-	Channels func(topic string) []string      // the non-ephemeral ones that this node has or knows of
-	Copies   func(topic string) []peers.Copy  // this node's replicas of journals that may have messages of a topic
-	Created  func(topic string)               // is called after a replay has created a channel
+
+	// PolicyOf is like Policies().For, but quick among many rules.
+	PolicyOf func(topic string) policy.Limits
+
+	// Channels returns a topic's channels that this node has or knows of, without ephemeral ones.
+	Channels func(topic string) []string
+
+	// Copies returns this node's replicas of journals that may have messages of a topic.
+	Copies func(topic string) []peers.Copy
+
+	// Created is called after a replay has created a channel.
+	Created func(topic string)
 
 	MaxMsgSize int64
 	Log        *slog.Logger
@@ -39,7 +57,9 @@ type Inspector struct {
 	o           Options
 	searchCall  peers.Call[search.Question, roundAnswer]
 	historyCall peers.Call[question, answer]
-	searching   chan struct{} // is full while a round of a search reads
+
+	// searching is a semaphore that lets only one round of a search read at a time.
+	searching chan struct{}
 }
 
 // The purposes of an Inspector's streams.

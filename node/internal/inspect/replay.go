@@ -31,14 +31,24 @@ var ErrNotRetained = durable.ErrNotRetained
 // Replay moves a channel to a point in the history of its topic.
 type Replay struct {
 	Topic, Channel string
-	From           string // as journal.ParsePoint reads it
-	Preview        bool   // only report the effect
-	New            bool   // only where the channel is missing
+
+	// From is the point to move to, in a form that journal.ParsePoint reads.
+	From string
+
+	// Preview reports the effect, and changes nothing.
+	Preview bool
+
+	// New restricts the replay to the nodes that lack the channel.
+	New bool
 }
 
 const (
-	historyTimeout = 10 * time.Second // for nodes to find the place on their disks, and for takeovers
-	lastRound      = time.Second      // of that time, in which no further round begins
+	// historyTimeout limits a replay or read. It leaves time to find the position on disk, and for
+	// failovers.
+	historyTimeout = 10 * time.Second
+
+	// lastRound is the last part of historyTimeout, in which no further round begins.
+	lastRound = time.Second
 )
 
 // answerHistory serves a node's request to replay a channel or to read a topic's retained messages, from the journals
@@ -217,15 +227,23 @@ func (in *Inspector) replayHere(t *queue.Topic, q question, skip []string, a *an
 // RetainedMessage is a message of a topic's history.
 type RetainedMessage struct {
 	message.Message
-	Node string // TCP address of the node that has it
+
+	// Node is the TCP address of the node that has the message.
+	Node string
 }
 
 // Page is a part of a topic's history, in the order of the timestamps.
 type Page struct {
 	Messages []RetainedMessage
-	Places   map[string]uint64 // next position in each journal
-	More     bool              // there are later messages
-	Missing  []string          // nodes whose messages no answer covered
+
+	// Places holds, by journal, the position at which the next page begins. Pass it as Reading.Places.
+	Places map[string]uint64
+
+	// More is set if there are later messages.
+	More bool
+
+	// Missing names the nodes whose messages no answer has covered.
+	Missing []string
 }
 
 // History reads a page of a topic's retained messages from all nodes, or from this one alone.
@@ -271,7 +289,9 @@ func (in *Inspector) History(ctx context.Context, topic string, r Reading, alone
 // come next.
 func joinPages(pages map[string]durable.Page, nodes map[string]string, limit int) Page {
 	type candidate struct {
-		at      int64 // timestamp, or that of an earlier message in the journal if it is higher: the journal's order stays
+		// at is the highest timestamp in the journal's page up to this message, so that sorting by it
+		// keeps the journal's order.
+		at      int64
 		journal string
 		i       int
 	}

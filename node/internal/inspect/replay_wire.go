@@ -17,24 +17,44 @@ import (
 
 // question is a request to other nodes: to move a channel, or to read a page.
 type question struct {
-	Topic   string
-	Replay  *Replay
+	Topic string
+
+	// Replay is set to move a channel, and otherwise Reading is set to read a page.
+	Replay *Replay
+
 	Reading *Reading
-	Without []string      // journals to skip, because they were already answered for
-	Waited  time.Duration // since the first attempt
+
+	// Without lists the journals to skip, because an earlier round has had answers for them.
+	Without []string
+
+	// Waited is the time since the first round, so that a point such as "1h" is the same in a retry.
+	Waited time.Duration
 }
 
+// answer is a node's reply to a question.
 type answer struct {
-	Journals []string     // that this answer covers
-	Copies   []peers.Copy // with messages of the topic
+	// Journals lists the journals that this answer covers.
+	Journals []string
 
-	Moved   journal.Moved
+	// Copies lists the node's replicas of journals that may have messages of the topic.
+	Copies []peers.Copy
+
+	// Moved counts the messages that a replay delivers again or skips.
+	Moved journal.Moved
+
+	// Created is set if the node lacked the channel, which a replay creates unless it is a preview.
 	Created bool
-	Pages   []durable.Page
 
-	Error       string
-	Unknown     bool // Error is that the node lacks the topic
-	NotRetained bool // Error is ErrNotRetained
+	// Pages holds the messages that a Reading has asked for, one page for each journal.
+	Pages []durable.Page
+
+	Error string
+
+	// Unknown is set if Error says that the node lacks the topic.
+	Unknown bool
+
+	// NotRetained is set if Error is ErrNotRetained.
+	NotRetained bool
 }
 
 // newHistoryCall defines the RPC by which nodes ask each other to replay a channel or to read retained messages.
@@ -50,8 +70,12 @@ func newHistoryCall(maxMsgSize int64) peers.Call[question, answer] {
 }
 
 const (
-	maxHistoryQuestion = 1 << 20 // names and places of some thousand journals
-	maxHistoryAnswer   = 1 << 30 // besides its largest message: a full page from each of a hundred journals and their archives
+	// maxHistoryQuestion has room for the names and positions of some thousand journals.
+	maxHistoryQuestion = 1 << 20
+
+	// maxHistoryAnswer has room for a full page from each of a hundred journals and their archives.
+	// The size of the largest message is added to it.
+	maxHistoryAnswer = 1 << 30
 )
 
 var errMalformedPage = errors.New("malformed page of history")

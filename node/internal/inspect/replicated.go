@@ -32,8 +32,13 @@ import (
 
 const (
 	replicasSetting = "replicas"
-	raisePause      = 200 * time.Millisecond // between two looks at the topics whose backlogs are moving
-	pausePerRule    = time.Millisecond       // between two notes for new policies, up to raisePause
+
+	// raisePause is the time between two checks of the topics whose backlogs are being replicated.
+	raisePause = 200 * time.Millisecond
+
+	// pausePerRule, times the number of rules, is the time between two notes for new policies. That is
+	// never more than raisePause.
+	pausePerRule = time.Millisecond
 
 	// fewRules is about how many words fit into a note. Among more rules, dead-letter topics get no
 	// words, which would push out the others and cost a search of all rules each.
@@ -151,11 +156,15 @@ func (in *Inspector) announceUnder(ctx context.Context, rules policy.Rules, poli
 // absentNode is a member that gave no answer, with what it last gossiped about its replicas.
 type absentNode struct {
 	peers.Absence
+
+	// note is the member's last ReplicatedNote, in the format that the top of this file describes.
 	note string
 
 	// rules are the replicaRules that the member is presumed to have had. They count only if the note
 	// has their digest.
-	rules  policy.Rules
+	rules policy.Rules
+
+	// digest is digestOf(rules).
 	digest string
 }
 

@@ -15,11 +15,15 @@ import (
 // Call declares a question that nodes put to each other. Its name, transport and formats never change, because releases mix.
 type Call[Q, A any] struct {
 	Name string
-	// OnStream gives each question a connection of its own. That is for large or slow ones: a link carries about 1 MB in a call, and a node
-	// serves 64 of those at once.
+
+	// OnStream gives each question a connection of its own. That is for large or slow ones: a link
+	// carries about 1 MB in a call, and a node serves 64 of those at once.
 	OnStream bool
+
 	Question Format[Q]
 	Answer   Format[A]
+
+	// CallOptions apply to AskAll. Ask ignores them.
 	CallOptions
 }
 
@@ -86,6 +90,7 @@ type exchange struct {
 	readAnswer    func(io.Reader) error
 }
 
+// handle registers serve for the calls with a name, which arrive either on streams or on links.
 func (p *Peers) handle(name string, onStream bool, serve func(context.Context, io.Reader, io.Writer) error) {
 	switch {
 	case onStream:
@@ -101,6 +106,7 @@ func (p *Peers) handle(name string, onStream bool, serve func(context.Context, i
 	}
 }
 
+// askOnLink sends a question over the gossip link to a member, and retries while the member is busy.
 func (p *Peers) askOnLink(ctx context.Context, id string, e exchange) error {
 	var question bytes.Buffer
 	if err := e.writeQuestion(&question); err != nil {
@@ -117,6 +123,7 @@ func (p *Peers) askOnLink(ctx context.Context, id string, e exchange) error {
 	return e.readAnswer(bytes.NewReader(answer))
 }
 
+// askOnStream sends a question over a new connection. It gives up when the member counts as dead.
 func (p *Peers) askOnStream(ctx context.Context, id string, e exchange) error {
 	ctx, cancel := p.whileAlive(ctx, id)
 	defer cancel()
@@ -133,9 +140,13 @@ func (p *Peers) askOnStream(ctx context.Context, id string, e exchange) error {
 }
 
 const (
+	// livenessInterval is how often a call on a stream checks that its member is still alive.
 	livenessInterval = 100 * time.Millisecond
-	busyPause        = 2 * time.Millisecond // at first
-	maxBusyPause     = 50 * time.Millisecond
+
+	// busyPause is the first pause before a busy member is asked again. It doubles up to maxBusyPause.
+	busyPause = 2 * time.Millisecond
+
+	maxBusyPause = 50 * time.Millisecond
 )
 
 // whileAlive returns a context that ends when a member counts as dead, so that one that hangs does not use up a long timeout.

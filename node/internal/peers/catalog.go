@@ -19,5 +19,5 @@ type Catalog interface {
 	ReadBarrier(ctx context.Context) error
 }
 
-// ChangeOptions hold for each step of a create, a delete or a pause.
+// ChangeOptions apply to each call of a create, a delete or a pause.
 var ChangeOptions = CallOptions{Timeout: time.Second, SkipSuspects: true}

@@ -13,22 +13,33 @@ import (
 // The messages of a topic are in the journals of several nodes. Each node answers for those that it leads, and names the replicated ones of
 // which it has a replica. So the answers together show whether a journal is left out, whichever nodes are down.
 
-// Copy is a replicated journal of which a node has a replica. It travels in answers.
+// Copy describes a node's replica of a journal. It travels in answers, also by gob, so its names stay.
 type Copy struct {
 	Journal string `json:"Journal"`
-	Owner   string `json:"Owner"` // name of a node; empty if it is gone for good
-	Led     bool   `json:"Led"`   // it has a leader, or soon will, because most of its replicas are on live nodes
+
+	// Owner is the name of the node that the journal belongs to, or empty if that is gone for good.
+	Owner string `json:"Owner"`
+
+	// Led is set if the journal has a leader, or soon will because most of its replicas are on live nodes.
+	Led bool `json:"Led"`
 }
 
 // Coverage says which journals the members have answered for.
 type Coverage struct {
-	Answered []string // journals
-	Missing  Missing  // from the latest round
-	Handover bool     // a handover hid messages from the latest round
+	// Answered lists the journals for which a leader has answered.
+	Answered []string
 
-	copies map[string][]Copy // by member, from its latest answer
+	// Missing lists the members that gave no answer in the latest round.
+	Missing Missing
+
+	// Handover is set if a handover of a topic's home hid messages from the latest round.
+	Handover bool
+
+	// copies holds the replicas that each member has named in its latest answer, by member id.
+	copies map[string][]Copy
 }
 
+// takeoverPause is the time between two rounds of Cover.
 const takeoverPause = 50 * time.Millisecond
 
 // Cover calls round, which queries all nodes, and returns which journals the answers cover. While a handover hides

@@ -47,12 +47,16 @@ func (all Missing) Err() error {
 	return fmt.Errorf("node %s %w", all[0].Name, all[0].Why)
 }
 
-// CallOptions say who is worth asking, and for how long.
+// CallOptions says which members are worth asking, and how long to wait for them.
 type CallOptions struct {
-	Timeout      time.Duration // for all members together
-	SkipSuspects bool          // a client waits, so members that gossip suspects are left out
+	// Timeout limits the wait for all members together.
+	Timeout time.Duration
+
+	// SkipSuspects leaves out the members that gossip suspects. It is for calls that a client waits for.
+	SkipSuspects bool
 }
 
+// reasonToSkip returns why a member is not asked at all, or nil if it is.
 func (o CallOptions) reasonToSkip(m Member) error {
 	switch {
 	case m.Self:

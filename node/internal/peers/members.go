@@ -13,18 +13,32 @@ import (
 // Member is a node of the mesh, whether it is up or not.
 type Member struct {
 	registry.Node
-	ID         string
-	Generation uint64 // of its document
-	Self       bool
-	Alive      bool
-	Left       bool // it is away after an orderly stop
-	Remembered bool // there is no document, as after a restart or while it joins: Node has only Name and Sidecar
-	NoReplicas bool // it is a sidecar, and has handed over any replicas that it had
+	ID string
 
-	Gossip *gossip.Member // nil if gossip has not met it since this node's start
+	// Generation rises with each start of the member. It comes from its registry document.
+	Generation uint64
 
+	Self  bool
+	Alive bool
+
+	// Left is set if the member is away after an orderly stop.
+	Left bool
+
+	// Remembered is set if this node has no registry document of the member, as after a restart or
+	// while the member joins. Node then has only Name and Sidecar.
+	Remembered bool
+
+	// NoReplicas is set for a sidecar that has handed over any replicas that it had.
+	NoReplicas bool
+
+	// Gossip is the member as gossip sees it, or nil if gossip has not met it since this node's start.
+	Gossip *gossip.Member
+
+	// suspect is set while gossip suspects that the member has failed. It still counts as alive.
 	suspect bool
-	hangs   bool // see silence.go
+
+	// hangs is set if the member has left a question unanswered, and has been silent since (Peers.hangs).
+	hangs bool
 }
 
 // HTTPAddress returns the address of the member's nsqd API, or nothing if it has none.

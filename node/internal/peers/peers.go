@@ -1,14 +1,20 @@
-// Package peers is the one way in which a node asks other nodes. An answer about the mesh always says who is missing from it.
+// Package peers is the one way in which a node asks other nodes. An answer about the mesh always says
+// who is missing from it.
 //
-//	members.go  the list of members
-//	call.go     a Call declares a question once: its name, transport, format and time
-//	gather.go   asks many members at the same time
-//	cover.go    says whether the answers cover every journal of a topic
-//	version.go  the version of the protocol that all members speak
-//	outlook.go  says whether missing members are worth asking again
-//	silence.go  remembers who gave no answer, so that the next question need not wait for it
+//	peers.go            the connection to gossip, and the streams that other nodes open
+//	members.go          the list of members
+//	sidecars.go         which members can hold replicas
+//	call.go             a Call declares a question once: its name, transport, format and timeout
+//	format.go           the encodings of questions and answers
+//	gather.go           asks many members at the same time
+//	cover.go            says whether the answers cover every journal of a topic
+//	expected_return.go  says whether missing members are worth asking again
+//	silence.go          remembers who gave no answer, so that the next question need not wait
+//	version.go          the version of the protocol that all members speak
+//	catalog.go          the interface to the optional raft catalog
 //
-// A node without gossip is a mesh of one, so callers need no case for it. The package knows nothing about messages.
+// A node without gossip is a mesh of one, so callers need no case for it. The package knows nothing
+// about messages.
 package peers
 
 import (
@@ -44,9 +50,12 @@ type Peers struct {
 	registry *registry.Registry
 	silence  silence
 
-	// These are filled while the node is built.
-	handlers map[string]any // by the name of a call, for questions to this node itself
-	servers  map[string]func(context.Context, net.Conn)
+	// handlers holds the Handler of each Call by its name, for questions to this node itself. Like
+	// servers it is filled while the node is built, and so needs no lock.
+	handlers map[string]any
+
+	// servers holds the function that serves incoming streams, by their purpose.
+	servers map[string]func(context.Context, net.Conn)
 }
 
 // New returns the peers of the node that owns a registry. mesh may be nil.

@@ -19,13 +19,18 @@ const (
 	avoidFor     = time.Minute     // a member that gave no answer is the last choice for this long
 )
 
+// silence remembers which members have lately left a question unanswered.
 type silence struct {
-	mu       sync.Mutex
-	failures map[string]failure // the latest of each member
-	pruned   time.Time
+	mu sync.Mutex
+
+	// failures holds the latest failure of each member, by its id.
+	failures map[string]failure
+
+	// pruned is when failures older than avoidFor were last removed.
+	pruned time.Time
 }
 
-// failure is a question that got no answer.
+// failure holds when an unanswered question was sent, and when the wait for it ended.
 type failure struct{ asked, ended time.Time }
 
 // Unanswered records that a member did not answer a question sent at the time asked, so that later ones can avoid it.

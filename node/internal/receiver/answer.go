@@ -22,15 +22,24 @@ const (
 	Postpone Verb = "postpone"
 	Touch    Verb = "touch"
 
-	giveBack Verb = "give-back" // for messages that were never sent
-	breakOff Verb = "break-off" // for messages whose answer was begun, and has not reached the worker
+	// giveBack returns messages that were never sent. They keep their place in the queue.
+	giveBack Verb = "give-back"
+
+	// breakOff returns messages whose response was begun, but has not reached the worker. They go to
+	// the end of the queue.
+	breakOff Verb = "break-off"
 )
 
 // Answer is what a worker says about some deliveries.
 type Answer struct {
-	Verb  Verb           `json:"verb"`
-	Error string         `json:"error,omitempty"` // for Fail and Reject
-	Delay *time.Duration `json:"delay,omitempty"` // for Fail and Postpone; nil if the worker has named none
+	Verb Verb `json:"verb"`
+
+	// Error is the worker's reason for Fail or Reject.
+	Error string `json:"error,omitempty"`
+
+	// Delay is the time until the next delivery after Fail or Postpone, or nil if the worker has named
+	// none.
+	Delay *time.Duration `json:"delay,omitempty"`
 }
 
 // Cause says why an answer has had no effect on a delivery. Its values travel between nodes.
@@ -38,12 +47,18 @@ type Cause string
 
 // The causes.
 const (
-	Accepted      Cause = ""
-	TimedOut      Cause = "timed_out"
-	Ended         Cause = "ended" // in any other way, or too long ago to tell
+	Accepted Cause = ""
+	TimedOut Cause = "timed_out"
+
+	// Ended means that the delivery has ended in another way than by a timeout, or too long ago to tell.
+	Ended Cause = "ended"
+
 	NodeRestarted Cause = "node_restarted"
 	NodeGone      Cause = "node_gone"
-	Unanswered    Cause = "unanswered" // by a node that counts as alive, so the answer may have had its effect
+
+	// Unanswered means that the delivering node counts as alive but did not reply, so the answer may
+	// have had its effect.
+	Unanswered Cause = "unanswered"
 )
 
 // IsStale reports whether the receipt will never be accepted.
@@ -71,7 +86,8 @@ const (
 
 // Answer applies an answer to deliveries of any nodes, with one call to each, and returns a cause for each receipt.
 func (s *Service) Answer(ctx context.Context, a Answer, receipts []Receipt) []Cause {
-	a.Error = queue.Failure{Error: a.Error}.Cleaned().Error // before it travels
+	// Clean the worker's text before it travels to other nodes.
+	a.Error = queue.Failure{Error: a.Error}.Cleaned().Error
 	positions := map[nodeID][]int{}
 	for start, end := range runs(receipts, func(r Receipt) nodeID { return r.node }) {
 		at := positions[receipts[start].node]

@@ -18,11 +18,20 @@ import (
 // job is a delivery whose receipt is valid, unless an operator or a failover has taken the message back.
 type job struct {
 	delivery
-	from     *subscription
+
+	// from is the subscription that took the message, and so must get its answer.
+	from *subscription
+
+	// deadline is when the job times out, on the clock of worker.now.
 	deadline time.Duration
-	limit    time.Duration // beyond which no touch moves the deadline
+
+	// limit is the time beyond which no touch moves the deadline: MaxMsgTimeout after the delivery.
+	limit time.Duration
+
 	attempts uint16
-	isCapped bool // a touch has reached the limit
+
+	// isCapped is set once a touch has reached the limit.
+	isCapped bool
 }
 
 const (
@@ -31,7 +40,8 @@ const (
 	// timeoutMargin is by how much the channel's own timeout is longer, so that the worker's timer comes first.
 	timeoutMargin = 500 * time.Millisecond
 
-	reviewGap = 50 * time.Millisecond // between two looks for timeouts, each of which visits all jobs
+	// reviewGap is the least time between two checks for timeouts, each of which visits all jobs.
+	reviewGap = 50 * time.Millisecond
 )
 
 // addJobs numbers the deliveries of a batch, and starts their timeouts. w.deliveries is held for reading.
@@ -167,6 +177,7 @@ type recentNumbers struct{ newer, older map[uint64]bool }
 
 const recentHalf = 10_000
 
+// rememberTimeouts records that jobs have timed out, for causeOfEnd.
 func (s *Service) rememberTimeouts(jobs []job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -13,15 +13,21 @@ import (
 
 // Mesh reaches the other nodes.
 type Mesh interface {
-	HasOthers() bool // whether messages may come from other nodes
+	// HasOthers reports whether messages may come from other nodes.
+	HasOthers() bool
+
 	Alive(node string) bool
-	Answer(ctx context.Context, node string, a Answer, receipts []Receipt) ([]Cause, error) // calls AnswerHere there
+
+	// Answer calls AnswerHere on the node with an id.
+	Answer(ctx context.Context, node string, a Answer, receipts []Receipt) ([]Cause, error)
 }
 
 // Links is the Mesh of a real node.
 type Links struct {
 	*peers.Peers
-	LiveNodes func() int // besides this one
+
+	// LiveNodes returns the number of other nodes that are up.
+	LiveNodes func() int
 }
 
 // answerTimeout is far above the time of a call, and below that for which HTTP clients and proxies usually wait.

@@ -16,7 +16,11 @@ import (
 // Poll is a request for messages.
 type Poll struct {
 	Identity
-	Max  int // at least 1
+
+	// Max is the most messages to return. It is at least 1.
+	Max int
+
+	// Wait is how long to wait if there is no message. Even a poll with 0 waits briefly; see leastWait.
 	Wait time.Duration
 
 	// Check is called before each look for messages, and at least once a second. An error ends the poll. It may be nil.
@@ -33,9 +37,12 @@ const (
 	leastWait  = 200 * time.Millisecond
 	attachTime = time.Second
 
-	checkInterval = time.Second // as for the rights of consumers on TCP
+	// checkInterval is how often a waiting poll calls Check. The rights of consumers on TCP are
+	// checked as often.
+	checkInterval = time.Second
 
-	batchBytes = 1 << 20 // a batch takes no more messages once its bodies have this size
+	// batchBytes is the size of the bodies at which a batch takes no more messages.
+	batchBytes = 1 << 20
 )
 
 // Batch holds the messages that a poll has got.
@@ -43,9 +50,14 @@ type Batch struct {
 	Messages []message.Message
 
 	worker *worker
-	from   *subscription
-	first  uint64 // the number of the first delivery; the others follow it
 
+	// from is the subscription that took the messages.
+	from *subscription
+
+	// first is the delivery number of the first message. The others follow without gaps.
+	first uint64
+
+	// writeBegun is set by BeginWrite. If the send then fails, the messages go to the end of the queue.
 	writeBegun bool
 }
 
@@ -115,6 +127,8 @@ func (s *Service) enter(p *Poll) (_ *worker, most int, _ error) {
 	}
 }
 
+// enter adds a poll's demand to the worker and tells the channel. It returns how many messages the
+// poll may take, which the caller later passes to leave.
 func (w *worker) enter(p *Poll) (most int, _ error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -136,6 +150,7 @@ func (w *worker) enter(p *Poll) (most int, _ error) {
 	return most, nil
 }
 
+// leave withdraws the demand of a poll that has ended, and wakes the next waiting poll.
 func (w *worker) leave(most int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -244,6 +259,7 @@ func (b *Batch) fill(s *subscription, most int) {
 	}
 }
 
+// startReading keeps the bodies that a relay lends to a subscription valid until stopReading.
 func (w *worker) startReading(s *subscription) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

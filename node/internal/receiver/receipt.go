@@ -22,8 +22,14 @@ type Receipt struct {
 
 // origin says whom a message was delivered to. It names the channel, so that any node can check a caller's rights.
 type origin struct {
-	node           nodeID
-	run, worker    uint64
+	node nodeID
+
+	// run identifies the start of the node (Service.run), so that a restart makes receipts stale.
+	run uint64
+
+	// worker is the worker's number within that run.
+	worker uint64
+
 	topic, channel string
 }
 
@@ -31,16 +37,26 @@ type nodeID [16]byte
 
 // delivery tells the deliveries of a message apart. Its attempts cannot, because a postponement repeats them.
 type delivery struct {
-	id     message.ID
+	id message.ID
+
+	// number is unique among the deliveries since the node's start.
 	number uint64
 }
 
 const (
-	receiptVersion = 1 // makes a receipt begin with a letter, so that no command takes it for a flag
-	originHeader   = 1 + len(nodeID{}) + 8
-	deliveryBytes  = 16
-	deliveryLength = 22  // of those bytes in base64
-	longestReceipt = 256 // is above the length with the longest names
+	// receiptVersion makes a receipt begin with a letter, so that no command takes it for a flag.
+	receiptVersion = 1
+
+	// originHeader is the size of the fixed part of an origin: version, node and run.
+	originHeader = 1 + len(nodeID{}) + 8
+
+	deliveryBytes = 16
+
+	// deliveryLength is the length of deliveryBytes in base64.
+	deliveryLength = 22
+
+	// longestReceipt exceeds the length of a receipt with the longest names.
+	longestReceipt = 256
 )
 
 var encoding = base64.RawURLEncoding.Strict()

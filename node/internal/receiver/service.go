@@ -30,9 +30,11 @@ import (
 
 // The limits of a node, which docs/limits.md states.
 const (
-	maxPolls      = 100_000
-	maxWorkers    = 20_000
-	maxUnanswered = 100_000 // of one worker
+	maxPolls   = 100_000
+	maxWorkers = 20_000
+
+	// maxUnanswered limits the jobs of one worker.
+	maxUnanswered = 100_000
 )
 
 // ErrDisconnected ends the polls of a worker where a connection would be closed.
@@ -40,27 +42,48 @@ var ErrDisconnected = errors.New("the worker was disconnected, or its channel wa
 
 // Options configures a Service.
 type Options struct {
-	Node          string                                              // the id of this node
-	Channel       func(topic, channel string) (*queue.Channel, error) // creates a missing one, as for SUB
+	// Node is the id of this node.
+	Node string
+
+	// Channel returns a channel, and creates a missing one as SUB does.
+	Channel func(topic, channel string) (*queue.Channel, error)
+
 	Mesh          Mesh
 	MaxMsgTimeout time.Duration
 }
 
 // Service holds the workers that poll this node. It needs no goroutine of its own.
 type Service struct {
-	o          Options
-	node       nodeID
-	run        uint64        // tells this start of the node from all others
-	deliveries atomic.Uint64 // numbers them
+	o    Options
+	node nodeID
 
-	mu         sync.Mutex // guards what follows
+	// run is a random number that tells this start of the node from all others.
+	run uint64
+
+	// deliveries counts the deliveries so far, and so gives each its number.
+	deliveries atomic.Uint64
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// byIdentity finds the worker of a poll, and byNumber that of a receipt. Both hold all workers.
 	byIdentity map[Identity]*worker
-	byNumber   map[uint64]*worker
+
+	byNumber map[uint64]*worker
+
+	// lastWorker is the number of the newest worker.
 	lastWorker uint64
-	polls      int
-	refusal    error
-	refused    chan struct{} // is closed while there is a refusal
-	timedOut   recentNumbers
+
+	// polls counts the calls of Receive that are under way.
+	polls int
+
+	// refusal is the error that all polls get, or nil while they are accepted.
+	refusal error
+
+	// refused is closed while there is a refusal, which wakes the waiting polls.
+	refused chan struct{}
+
+	timedOut recentNumbers
 }
 
 // New returns a Service without workers.

@@ -30,10 +30,18 @@ import (
 // answers, or takes the suspects for one poll, which thus has them alone.
 type Identity struct {
 	Topic, Channel string
-	Timeout        time.Duration // for each job; a subscription has only one
-	ClientID       string
-	Host           string // the IP address that the polls come from
-	User           string // who has logged in, if that was necessary
+
+	// Timeout is how long the worker has for each job. It is part of the identity, because a
+	// subscription has only one timeout.
+	Timeout time.Duration
+
+	ClientID string
+
+	// Host is the IP address that the polls come from.
+	Host string
+
+	// User is the name of the user who has logged in, or empty if no login was necessary.
+	User string
 }
 
 // worker is a consumer that lives from its first poll until it has had neither a poll nor a job for the time linger.
@@ -41,11 +49,21 @@ type worker struct {
 	Identity
 	service *Service
 	origin  origin
-	prefix  string     // of its receipts
-	client  api.Client // without the counters
-	began   time.Time  // the zero of its other times
 
-	wake  chan struct{} // capacity 1; the poll that has waited longest gets the signal
+	// prefix is the text of origin, with which each of the worker's receipts begins.
+	prefix string
+
+	// client describes the worker in statistics. Its counters stay zero; stats fills them into a copy.
+	client api.Client
+
+	// began is when the worker was created. Its other times, and those of its jobs, count from then.
+	began time.Time
+
+	// wake signals that the channel may have messages. It holds one signal, which goes to the poll
+	// that has waited longest.
+	wake chan struct{}
+
+	// ended is closed when the worker ends.
 	ended chan struct{}
 
 	// deliveries is held for reading from a Take until its messages are in jobs, and for writing to end deliveries. A
@@ -53,25 +71,53 @@ type worker struct {
 	// Its holder may wait for a disk.
 	deliveries sleep.RWMutex
 
-	mu            sync.Mutex // guards what follows
-	channel       *queue.Channel
-	current       *subscription   // serves the polls; nil until the first has subscribed
-	forSuspects   *subscription   // an earlier one, while it awaits suspects; mostly nil
-	subscriptions []*subscription // these two, and the retired ones that are not closed yet
-	closedStats   queue.SubscriptionStats
-	demand        int // how many messages the waiting polls may take
-	singlePolls   int // how many of the next polls take only one message; see giveBack
-	jobs          map[message.ID]job
-	lastUsed      time.Duration
-	reviewAt      time.Duration
-	timer         *time.Timer // calls review; nil until it is needed
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	channel *queue.Channel
+
+	// current is the subscription that serves the polls. It is nil until the first poll has subscribed.
+	current *subscription
+
+	// forSuspects is an earlier subscription that the channel has reserved for suspected poison
+	// messages (see Identity). It is mostly nil.
+	forSuspects *subscription
+
+	// subscriptions holds current, forSuspects, and the retired subscriptions that are not closed yet.
+	subscriptions []*subscription
+
+	// closedStats sums the counters of the subscriptions that are closed.
+	closedStats queue.SubscriptionStats
+
+	// demand is how many messages the waiting polls may take together.
+	demand int
+
+	// singlePolls is how many of the next polls take only one message, after a batch could not be
+	// written (see giveBack).
+	singlePolls int
+
+	// jobs holds the deliveries that the worker has yet to answer.
+	jobs map[message.ID]job
+
+	// lastUsed is when a poll last ended or an answer was accepted. An idle worker ends linger later.
+	lastUsed time.Duration
+
+	// reviewAt is when timer fires next, or never.
+	reviewAt time.Duration
+
+	// timer calls review. It is allocated on first use.
+	timer *time.Timer
 }
 
 // subscription adds to a queue.Subscription what worker.mu guards.
 type subscription struct {
 	*queue.Subscription
-	jobs    int // in worker.jobs
-	readers int // polls that may read bodies that a relay has lent
+
+	// jobs counts the entries of worker.jobs that this subscription took.
+	jobs int
+
+	// readers counts the polls that may be reading bodies which a relay has lent. At 0 those are released.
+	readers int
 }
 
 const (
@@ -80,10 +126,13 @@ const (
 	linger = 30 * time.Second
 
 	maxUserAgent = 256
-	subscribed   = 3 // the state of a client in /stats
+
+	// subscribed is the state that /stats shows for a client that has subscribed.
+	subscribed = 3
 )
 
-// newWorker copies the poll's texts, which may be parts of a large request.
+// newWorker returns the worker for a first poll, not yet subscribed. It copies the poll's texts, which
+// may be parts of a large request.
 func newWorker(s *Service, number uint64, p *Poll) *worker {
 	w := &worker{
 		Identity: p.Identity, service: s, began: time.Now(), reviewAt: never,
@@ -220,7 +269,8 @@ func (w *worker) isSpent(s *subscription) bool {
 	return s.jobs == 0 && s != w.current && s != w.forSuspects
 }
 
-// closeIfSpent leaves the closing to review, which excludes a Take that is under way. w.mu is held.
+// closeIfSpent schedules a review if a subscription is retired and has no jobs. The review closes it,
+// because that excludes a Take that is under way. w.mu is held.
 func (w *worker) closeIfSpent(s *subscription) {
 	if w.isSpent(s) {
 		w.reviewBy(w.now())
@@ -246,6 +296,7 @@ func addCounters(sum *queue.SubscriptionStats, s queue.SubscriptionStats) {
 	sum.RequeueCount += s.RequeueCount
 }
 
+// stats describes the worker like a TCP client, with the counters of all its subscriptions so far.
 func (w *worker) stats() api.Client {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -15,19 +15,34 @@ import (
 
 // Cursor says how far a search has come. It names no message that is wanted, so it gives nobody a right.
 type Cursor struct {
-	Period   Period          `json:"period,omitzero"` // here, so that "the last ten minutes" do not move between pages
-	Floor    message.ID      `json:"floor,omitempty"` // ceiling of the round before
-	After    message.ID      `json:"after,omitempty"` // last id that was listed of this round; 0 if it has not begun
-	Spans    map[string]Span `json:"spans,omitempty"` // by store
-	Searched int64           `json:"searched,omitempty"`
-	Found    bool            `json:"found,omitempty"` // the message with the wanted id, so only its dead letters are left to find
+	// Period limits the publish time. The cursor keeps it, so that "the last ten minutes" do not move
+	// between pages.
+	Period Period `json:"period,omitzero"`
 
-	// A search may have several queries, and takes the first that matches anything.
-	Query   int  `json:"query,omitempty"`
-	Matched bool `json:"matched,omitempty"` // on an earlier page
+	// Floor is the id up to which earlier rounds have listed their matches: the previous round's ceiling.
+	Floor message.ID `json:"floor,omitempty"`
+
+	// After is the last id that was listed if a page has ended within a round, and otherwise 0.
+	After message.ID `json:"after,omitempty"`
+
+	// Spans says where the search goes on in each store, by Store.Name.
+	Spans map[string]Span `json:"spans,omitempty"`
+
+	// Searched counts the stored messages that completed rounds have read.
+	Searched int64 `json:"searched,omitempty"`
+
+	// Found is set once the message with the wanted id is listed. Only its dead letters are left to find.
+	Found bool `json:"found,omitempty"`
+
+	// Query is the index of the query that is under way. A search may have several, and takes the
+	// first that matches anything.
+	Query int `json:"query,omitempty"`
+
+	// Matched is set if that query has had a hit on an earlier page.
+	Matched bool `json:"matched,omitempty"`
 }
 
-// Period is a range of timestamps without its end. 0 is no limit.
+// Period is a range of publish times in Unix nanoseconds, which excludes Until. 0 is no limit.
 type Period struct {
 	From  int64 `json:"from,omitempty"`
 	Until int64 `json:"until,omitempty"`
@@ -37,11 +52,17 @@ func (p Period) includes(timestamp int64) bool {
 	return timestamp >= p.From && (p.Until == 0 || timestamp < p.Until)
 }
 
-// Span holds positions in a store.
+// Span is the part of a store that a round reads, as positions in that store.
 type Span struct {
-	From uint64 `json:"from,omitempty"` // where the round begins
-	Seen uint64 `json:"seen,omitempty"` // before this, the messages up to the floor are listed
-	To   uint64 `json:"to,omitempty"`   // where a round that has begun ends
+	// From is where the round begins to read.
+	From uint64 `json:"from,omitempty"`
+
+	// Seen is how far earlier rounds have read. Before it, the matches up to Cursor.Floor are listed
+	// already.
+	Seen uint64 `json:"seen,omitempty"`
+
+	// To is where the round has ended, if the next page must repeat it (Cursor.After is set).
+	To uint64 `json:"to,omitempty"`
 }
 
 // Reached returns the approximate publish time up to which the search has read, or the zero time at its start.

@@ -19,7 +19,9 @@ type Hit struct {
 	Timestamp int64          `json:"timestamp"`
 	Body      []byte         `json:"body"`
 	Places    []api.Location `json:"places"`
-	Letter    *api.Letter    `json:"letter,omitempty"`
+
+	// Letter says where a dead letter comes from. It is nil for other messages, or if that is unknown.
+	Letter *api.Letter `json:"letter,omitempty"`
 }
 
 // identity tells messages apart. The id alone may not: stock nsqds number each topic by itself, and may share a node id.
@@ -50,10 +52,17 @@ func (h *Hit) addLocations(locations []api.Location) {
 
 // hitSet keeps the hits with the lowest ids, as many as fit on a page.
 type hitSet struct {
-	most    int
-	all     map[identity]*Hit
-	bytes   int
-	through message.ID // hits with higher ids were dropped
+	// most is the number of hits at which the page is full.
+	most int
+
+	all map[identity]*Hit
+
+	// bytes is the size of the bodies in all.
+	bytes int
+
+	// through is the id up to which the set is complete. It is maxID until hits are dropped for lack
+	// of room.
+	through message.ID
 }
 
 func newHitSet(most int) *hitSet {
@@ -96,6 +105,7 @@ func (s *hitSet) result() (hits []Hit, through message.ID) {
 	return hits, s.through
 }
 
+// upTo returns those of the sorted hits whose ids are at most id.
 func upTo(hits []Hit, id message.ID) []Hit {
 	if i := slices.IndexFunc(hits, func(h Hit) bool { return h.ID > id }); i >= 0 {
 		return hits[:i]

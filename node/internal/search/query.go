@@ -10,22 +10,38 @@ import (
 
 // Query says which messages are wanted. A field with its zero value restricts nothing.
 type Query struct {
-	Scopes     []Scope    `json:"scopes"`
-	ID         message.ID `json:"id,omitempty"`   // of the message or, for a dead letter, of its original
-	Text       []byte     `json:"text,omitempty"` // is part of the body in any spelling, or such an id
-	Job        []byte     `json:"job,omitempty"`  // the id in one of a scope's JobFields, as a user types it
-	IgnoreCase bool       `json:"ignore_case,omitempty"`
-	OwnFields  bool       `json:"own_fields,omitempty"` // a field in Text does not match JSON that is quoted inside a string
+	Scopes []Scope `json:"scopes"`
+
+	// ID is the id of the message or, for a dead letter, of its original.
+	ID message.ID `json:"id,omitempty"`
+
+	// Text must be a part of the body in any spelling, or an id that matches as ID does.
+	Text []byte `json:"text,omitempty"`
+
+	// Job is the value that one of a scope's JobFields must have, as a user types it.
+	Job []byte `json:"job,omitempty"`
+
+	IgnoreCase bool `json:"ignore_case,omitempty"`
+
+	// OwnFields keeps a JSON field in Text from matching JSON that is quoted inside a string.
+	OwnFields bool `json:"own_fields,omitempty"`
 }
 
 // Scope is a topic, or one channel of it, that is searched.
 type Scope struct {
-	Topic   string   `json:"topic"`
-	Channel string   `json:"channel,omitempty"`
-	States  []string `json:"states,omitempty"`
-	Dead    bool     `json:"dead,omitempty"`    // the topic holds dead letters
-	Letters *Origin  `json:"letters,omitempty"` // only those that are known to come from there
+	Topic   string `json:"topic"`
+	Channel string `json:"channel,omitempty"`
 
+	// States lists the wanted states of api.Location. If it is empty, all are wanted.
+	States []string `json:"states,omitempty"`
+
+	// Dead is set if the topic holds dead letters.
+	Dead bool `json:"dead,omitempty"`
+
+	// Letters, unless it is nil, admits only dead letters that are known to come from this origin.
+	Letters *Origin `json:"letters,omitempty"`
+
+	// JobFields names the fields of a body that may hold Query.Job.
 	JobFields []string `json:"job_fields,omitempty"`
 }
 
@@ -50,11 +66,19 @@ func (o *Origin) includes(l *api.Letter) bool {
 
 // matcher tests all of a query but the state.
 type matcher struct {
-	id, textAsID message.ID
-	text         textMatcher
-	jobs         map[string]jobID // by the name of the field; nil unless a job is wanted
-	period       Period
-	origins      Origins
+	// id is Query.ID, or 0 for any.
+	id message.ID
+
+	// textAsID is Query.Text read as a message id, or 0 if it is none.
+	textAsID message.ID
+
+	text textMatcher
+
+	// jobs holds the wanted job id for each field, by the field's name. It is nil unless a job is wanted.
+	jobs map[string]jobID
+
+	period  Period
+	origins Origins
 }
 
 // jobID is the value that a field must have.
@@ -96,6 +120,7 @@ func (w *matcher) matches(scope *Scope, m *message.Message) bool {
 		(scope.Letters == nil || scope.Letters.includes(w.origins(scope, m)))
 }
 
+// isJob reports whether one of the scope's JobFields has the wanted job id in a body.
 func (w *matcher) isJob(scope *Scope, body string) bool {
 	return slices.ContainsFunc(scope.JobFields, func(name string) bool {
 		wanted := w.jobs[name]

@@ -12,7 +12,8 @@ import (
 
 // Store is a disk queue, or a topic in a journal. Each of its messages has a position, and later ones have higher positions.
 type Store struct {
-	Name string // unique in the mesh, and the same on every node that may serve it
+	// Name is unique in the mesh, and the same on every node that may serve the store.
+	Name string
 
 	// Browse calls yield with the messages from a position on, until it returns false. It returns the position at which to continue.
 	Browse func(from uint64, yield func(at uint64, m *message.Message) bool) (next uint64, err error)
@@ -40,11 +41,14 @@ func Round(q *Question, all []Holdings, origins Origins) (Answer, error) {
 	return roundOf(roundBytes, q, all, origins)
 }
 
+// round holds the state of one call of Round.
 type round struct {
 	*Question
 	matcher
-	hits  *hitSet
-	share int // of the round's bytes, for each store
+	hits *hitSet
+
+	// share is how many bytes the round reads of each store.
+	share int
 }
 
 // roundOf searches this node's messages in memory, and about size further bytes of its stores (disk queues and
@@ -102,7 +106,8 @@ func (r *round) readStore(scope *Scope, s Store) (report Report, err error) {
 			report.Fresh++
 		}
 		unlisted := m.ID > c.After && (m.ID > c.Floor || at >= span.Seen)
-		beyondPage := m.ID > r.hits.through // is marked as a possible match, without being tested
+		// A message beyond the page is marked as a possible match, without being tested.
+		beyondPage := m.ID > r.hits.through
 		if unlisted && (beyondPage || (r.matches(scope, m) && r.add(scope, m, s.Places(at, m)))) {
 			nearLastMark := size-marked <= r.share/64 // close matches share a mark, to keep the report small
 			if last := len(report.Marks) - 1; last >= 0 && nearLastMark {

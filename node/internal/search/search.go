@@ -14,6 +14,13 @@
 // A page may end within a round. The next page then reads the same part of each store again, and skips the ids that were listed.
 //
 // Questions and answers travel between nodes as JSON, so their field names are part of the protocol.
+//
+//	search.go  the messages between nodes, and the loop that collects a page
+//	round.go   what one node reads in a round
+//	cursor.go  how far a search has come
+//	hits.go    the matches that fit on a page
+//	query.go   which messages match
+//	text.go    finds a text however JSON has spelled it
 package search
 
 import (
@@ -29,15 +36,24 @@ import (
 type Question struct {
 	Query  Query  `json:"query"`
 	Cursor Cursor `json:"cursor"`
-	Most   int    `json:"most"` // hits
+
+	// Most is the number of hits at which the answer is full.
+	Most int `json:"most"`
 }
 
 // Answer is a node's part of a round.
 type Answer struct {
-	Hits    []Hit             `json:"hits"`
-	Through message.ID        `json:"through"` // matches with higher ids were left out
-	Stores  map[string]Report `json:"stores"`
-	Memory  int64             `json:"memory"` // messages that were read there
+	Hits []Hit `json:"hits"`
+
+	// Through is the id up to which Hits is complete. It is maxID if no match was left out for lack of
+	// room.
+	Through message.ID `json:"through"`
+
+	// Stores says how far each store was read, by Store.Name.
+	Stores map[string]Report `json:"stores"`
+
+	// Memory counts the messages that were searched in memory.
+	Memory int64 `json:"memory"`
 }
 
 // Nothing returns an empty answer, to stand in for a node that could not search. Its maxID cuts off no hits of other
@@ -46,24 +62,37 @@ func Nothing() Answer { return Answer{Through: maxID} }
 
 // Report says what a round has read of one store.
 type Report struct {
-	End     uint64     `json:"end"`     // position after the last message
-	Ceiling message.ID `json:"ceiling"` // id that it has come to; maxID at the end of the store
-	Marks   []Mark     `json:"marks"`   // by position, with rising ids
-	Fresh   int64      `json:"fresh"`   // messages that no earlier round has read
+	// End is the position after the last message that was read.
+	End uint64 `json:"end"`
+
+	// Ceiling is the id that the read has reached, or maxID at the end of the store.
+	Ceiling message.ID `json:"ceiling"`
+
+	// Marks holds the positions at which the next round may resume. Both positions and ids rise.
+	Marks []Mark `json:"marks"`
+
+	// Fresh counts the messages that no earlier round has read.
+	Fresh int64 `json:"fresh"`
 }
 
-// Mark says that no match before a position has a higher id than the mark before.
+// Mark is a position in a store at which possible matches begin. A node does not know the ceiling of
+// the whole round, so it reports several. The next round resumes at the first whose ID is above the
+// ceiling.
 type Mark struct {
-	At uint64     `json:"at"`
-	ID message.ID `json:"id"` // the highest up to the next mark
+	At uint64 `json:"at"`
+
+	// ID is the highest id of a possible match from At up to the next mark.
+	ID message.ID `json:"id"`
 }
 
 const maxID = message.ID(math.MaxUint64)
 
 // Page is a part of the result.
 type Page struct {
-	Hits     []Hit
-	Next     *Cursor // nil if the search is complete
+	Hits []Hit
+	Next *Cursor // nil if the search is complete
+
+	// Searched counts the messages that this page and the earlier ones have examined.
 	Searched int64
 }
 

@@ -16,9 +16,13 @@ import (
 
 // textMatcher looks for a text in bodies.
 type textMatcher struct {
-	literal    string
+	// literal is the text as it was typed, or in lower case with ignoreCase.
+	literal string
+
 	ignoreCase bool
-	words      []string // that every spelling of the text has, to rule out most bodies cheaply
+
+	// words holds the parts that every spelling of the text has. They rule out most bodies cheaply.
+	words []string
 
 	// keepsQuoting is set if an escaped quote differs from a plain one, so that a field does not match
 	// JSON inside a string.
@@ -26,7 +30,9 @@ type textMatcher struct {
 	// padded is set if the text begins or ends with spaces that a body must really have.
 	padded bool
 
-	// The normal forms of the text. A text does not say where it begins, nor whether its backslashes are escapes.
+	// inProse and inJSON hold the normal forms to look for in plain bodies and in JSON. There are
+	// several, because a text does not say whether it begins inside a string, nor whether its
+	// backslashes are escapes.
 	inProse, inJSON []string
 }
 
@@ -34,20 +40,22 @@ type textMatcher struct {
 type position int
 
 const (
-	inProse       position = iota // they are characters like any other
-	inString                      // of JSON, which a quote ends
-	betweenValues                 // of JSON, where spaces are layout
+	inProse       position = iota // outside JSON they are characters like any other
+	inString                      // inside a JSON string, a quote ends it
+	betweenValues                 // between JSON's values, spaces are layout
 )
 
 const (
-	spaces    = " \t\r\n"
-	maxLayers = 3 // of escapes, for JSON in a string of JSON
+	spaces = " \t\r\n"
+
+	// maxLayers is how many layers of escapes are undone, for JSON inside a string of JSON.
+	maxLayers = 3
 )
 
 // A normal form has these bytes, which UTF-8 never has.
 const (
-	gap          = "\xff" // a place where JSON allows spaces
-	escapedQuote = "\xfe" // only with keepsQuoting
+	gap          = "\xff" // marks a place where JSON allows spaces
+	escapedQuote = "\xfe" // stands for \" if keepsQuoting is set
 )
 
 // class is what a character may mean in JSON.
@@ -99,6 +107,7 @@ func splitPadding(text string) (before, middle, after string) {
 	return before, middle, after
 }
 
+// newTextMatcher computes the words and normal forms of a query's text, once for all bodies.
 func newTextMatcher(q *Query) textMatcher {
 	text := string(q.Text)
 	m := textMatcher{literal: text, ignoreCase: q.IgnoreCase, keepsQuoting: q.OwnFields && (isPartOfJSON(text) || strings.Contains(text, `\"`))}
@@ -234,6 +243,7 @@ func (m *textMatcher) normal(text string, at position, unescape bool) string {
 	return string(out)
 }
 
+// fold returns r in lower case if the search ignores case.
 func (m *textMatcher) fold(r rune) rune {
 	if m.ignoreCase {
 		return unicode.ToLower(r)

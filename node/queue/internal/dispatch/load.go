@@ -32,9 +32,12 @@ type Load struct {
 	// Healthy is set if a consumer has been finishing its messages lately.
 	Healthy bool
 
-	// OnlyTwins is set if some consumers are siblings, whose process also seems to be connected to
-	// the source node, and no other consumer has room. If another has room, all fields but Room leave
-	// the siblings out.
+	// OnlyTwins tells the source node that relaying a message here would be a detour, because it would
+	// reach a worker process that seems to be connected to the source node too. Such consumers are
+	// siblings; the field keeps their former name, which queue.Load has released.
+	//
+	// It is set if there are siblings, and no other consumer has room. If another has room, all fields
+	// but Room leave the siblings out.
 	OnlyTwins bool
 
 	// othersFull is set with OnlyTwins if there are other consumers, so the load may still improve.

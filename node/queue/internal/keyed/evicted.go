@@ -97,8 +97,9 @@ func (ls *lanes) evictDelayed() {
 	ls.cannotEvict = c.State().Deferred // so that those which remain do not cause another attempt
 }
 
-// add evicts deferred messages from memory, with all that wait behind them for the same keys. Only
-// their journal positions stay, and each key sleeps until its deferred message is due.
+// add frees the memory of keys that are blocked by a long delay. Each delayed message, and those that
+// wait behind it in its key's lane, are replaced by their journal positions. The key then sleeps until
+// the delayed message is due.
 func (e *evicted) add(delayed []message.Message) {
 	_, wallAhead := e.channel.Clock()
 	var batch []message.Message
