@@ -109,7 +109,9 @@ func (e *entry) chooseRevoked() (asked []Revoker) {
 	for _, p := range e.batches {
 		if p.revoker != nil {
 			asked = append(asked, p.revoker)
-			e.addRevocations(p.revoker.Choose(p.topic.last + added[p.topic] + 1))
+			// The batch will follow the log's stored messages and the entry's earlier batches.
+			firstNumber := p.topic.last + added[p.topic] + 1
+			e.addRevocations(p.revoker.Choose(firstNumber))
 		}
 		added[p.topic] += uint64(len(p.batch))
 	}

@@ -259,11 +259,14 @@ func (in *intake) reserveRead(n int, now int64) int {
 	q := &in.channel.contents
 	if n > 0 {
 		n = in.limitRead(n, now)
-		in.waits = in.waits && n == 0
 	}
-	q.asked, q.footprint.reading = int32(n), min(int64(n)*in.cost(), storeBatch+in.cost())
+	largestRead := storeBatch + in.cost() // a store stops after the message that fills its batch
+	q.asked = int32(n)
+	q.footprint.reading = min(int64(n)*in.cost(), largestRead)
 	if n > 0 {
-		q.charge() // at once: any allocation may stall this goroutine, while others find the same room
+		in.waits = false
+		// Charge at once: any allocation may stall this goroutine, while others find the same room.
+		q.charge()
 	}
 	return n
 }

@@ -97,7 +97,10 @@ func (c Cursor) afterRound(round Answer, ceiling message.ID) Cursor {
 		}
 		spans[name] = s
 	}
-	c.Floor, c.After, c.Spans, c.Searched = ceiling, 0, spans, c.Searched+round.fresh()
+	c.Floor = ceiling
+	c.After = 0
+	c.Spans = spans
+	c.Searched += round.fresh()
 	return c
 }
 

@@ -90,7 +90,9 @@ func roundOf(size int, q *Question, all []Holdings, origins Origins) (_ Answer, 
 // publishes reach channels in different orders, and all copies of a message must be in one round.
 func (r *round) readStore(scope *Scope, s Store) (report Report, err error) {
 	c := &r.Cursor
-	span, size, marked, highest := c.Spans[s.Name], 0, 0, message.ID(0)
+	span := c.Spans[s.Name]
+	var size, sizeAtLastMark int
+	var highest message.ID
 	report.Ceiling = maxID
 	report.End, err = s.Browse(span.From, func(at uint64, m *message.Message) bool {
 		repeatIsDone := c.After > 0 && at >= span.To // a slice that is read again for the next page must end where it did before
@@ -109,11 +111,12 @@ func (r *round) readStore(scope *Scope, s Store) (report Report, err error) {
 		// A message beyond the page is marked as a possible match, without being tested.
 		beyondPage := m.ID > r.hits.through
 		if unlisted && (beyondPage || (r.matches(scope, m) && r.add(scope, m, s.Places(at, m)))) {
-			nearLastMark := size-marked <= r.share/64 // close matches share a mark, to keep the report small
+			nearLastMark := size-sizeAtLastMark <= r.share/64 // close matches share a mark, to keep the report small
 			if last := len(report.Marks) - 1; last >= 0 && nearLastMark {
 				report.Marks[last].ID = max(report.Marks[last].ID, m.ID)
 			} else if last < 0 || m.ID > report.Marks[last].ID {
-				report.Marks, marked = append(report.Marks, Mark{at, m.ID}), size
+				report.Marks = append(report.Marks, Mark{at, m.ID})
+				sizeAtLastMark = size
 			}
 		}
 		size += message.HeaderSize + len(m.Body)

@@ -103,20 +103,34 @@ func (ls *lanes) evictDelayed() {
 func (e *evicted) add(delayed []message.Message) {
 	_, wallAhead := e.channel.Clock()
 	var batch []message.Message
-	var keys []uint64
+	var keys []uint64 // keys[i] is the hash of the key of batch[i]
 	for _, m := range delayed {
-		l := e.lanes.permitted[idOf(&m)]
-		e.lanes.applyAnswer(&m, delivery.Returned)
-		batch, keys = append(batch, m), append(keys, l.hash)
-		for len(l.parked) > 0 {
-			batch, keys = append(batch, e.lanes.unpark(l)), append(keys, l.hash)
+		var key uint64
+		batch, key = e.removeLane(batch, m)
+		for len(keys) < len(batch) {
+			keys = append(keys, key)
 		}
-		delete(e.lanes.byKey, l.hash)
-		heap.Push(&e.asleep, wakeup{l.hash, m.Due - wallAhead}) // on the channel's monotonic clock
+		monotonicDue := m.Due - wallAhead
+		heap.Push(&e.asleep, wakeup{key, monotonicDue})
 	}
+	// Later messages of a key may be evicted already, so these go in front. Pushing them in reverse
+	// keeps their order.
 	for i, p := range slices.Backward(e.setAside(batch)) {
-		e.pushFront(keys[i], p) // ahead of later messages of the key that are evicted already
+		e.pushFront(keys[i], p)
 	}
+}
+
+// removeLane removes the lane in which first has the permit. It appends first and the messages that
+// wait behind it to batch, and also returns the hash of their key.
+func (e *evicted) removeLane(batch []message.Message, first message.Message) (_ []message.Message, key uint64) {
+	l := e.lanes.permitted[idOf(&first)]
+	e.lanes.applyAnswer(&first, delivery.Returned)
+	batch = append(batch, first)
+	for len(l.parked) > 0 {
+		batch = append(batch, e.lanes.unpark(l))
+	}
+	delete(e.lanes.byKey, l.hash)
+	return batch, l.hash
 }
 
 // join evicts new messages of keys that are evicted already, and queues their journal positions
