@@ -37,7 +37,7 @@ func (r *router) change(op openapi.Operation, kind admin.Kind, do executor) {
 func (r *router) needOf(op openapi.Operation, kind admin.Kind) need {
 	return func(req *http.Request, q *params) []access.Need {
 		act := readAction(op, kind, req, q)
-		return act.Needs(r.ofLookups)
+		return act.Needs(r.isLookupAPI)
 	}
 }
 

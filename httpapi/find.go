@@ -30,7 +30,7 @@ const (
 // addFind adds the message search to the nsqd or lookup API. Results are limited to the topics and dead letters that
 // the sender may consume. It is not logged, because its text may be as private as a body.
 func addFind(r *router, n *node.Node) {
-	r.quiet(opFindMessages, searches, func(req *http.Request, q *params) (any, error) {
+	r.quiet(opFindMessages, searchNeeds, func(req *http.Request, q *params) (any, error) {
 		s, ctx := parseSearch(q), q.withScope(req.Context())
 		if q.err != nil {
 			return nil, q.err
@@ -56,8 +56,8 @@ func addFind(r *router, n *node.Node) {
 	})
 }
 
-// searches returns the rights that a search needs: to consume each named topic or, if it has only patterns, any one topic.
-func searches(_ *http.Request, q *params) []access.Need {
+// searchNeeds returns the rights that a search needs: to consume each named topic or, if it has only patterns, any one topic.
+func searchNeeds(_ *http.Request, q *params) []access.Need {
 	var needs []access.Need
 	for _, topic := range q.all("topic") {
 		if names.ValidTopic(topic) {

@@ -152,7 +152,7 @@ func TestLookupdAnswers(t *testing.T) {
 			if w.Code != c.status || w.Body.String() != c.body {
 				t.Errorf("%d %s", w.Code, w.Body)
 			}
-			marked := w.Header().Get(markerHeader) == "nsq; version=1.0"
+			marked := w.Header().Get(versionHeader) == "nsq; version=1.0"
 			if bare := (c.target == "/ping" && c.method == "GET") || c.method == "OPTIONS"; marked == bare {
 				t.Errorf("marker is %v", marked)
 			}

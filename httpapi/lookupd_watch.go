@@ -87,12 +87,12 @@ func (x *watcher) token() string {
 
 // poll answers a long poll of /watch with the next change, or with an empty report if there is none within wait.
 func (x *watcher) poll(ctx context.Context, w http.ResponseWriter, wait time.Duration) {
-	news := x.await(ctx, wait)
-	if news == nil {
-		news = x.report(false, []json.RawMessage{}, nil)
+	report := x.await(ctx, wait)
+	if report == nil {
+		report = x.report(false, []json.RawMessage{}, nil)
 	}
-	w.Header()[markerHeader] = markerValue
-	write(w, http.StatusOK, jsonType, news)
+	w.Header()[versionHeader] = versionValue
+	write(w, http.StatusOK, jsonType, report)
 }
 
 // await returns the next report for the client, or nil if nothing changes within wait.
@@ -100,8 +100,8 @@ func (x *watcher) await(ctx context.Context, wait time.Duration) []byte {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	for {
-		if news := x.next(); news != nil {
-			return news
+		if report := x.next(); report != nil {
+			return report
 		}
 		if v := x.a.Directory.View(); v.Revision() == x.revision && !sleep.Until(ctx, v.Changed()) {
 			return nil
@@ -123,8 +123,8 @@ func (x *watcher) stream(ctx context.Context, w http.ResponseWriter) {
 			kind = "snapshot"
 		}
 		event := []byte(":\n\n") // a comment, which keeps the connection alive
-		if news := x.await(ctx, wait); news != nil {
-			event = fmt.Appendf(nil, "id: %s\nevent: %s\ndata: %s\n\n", x.token(), kind, news)
+		if report := x.await(ctx, wait); report != nil {
+			event = fmt.Appendf(nil, "id: %s\nevent: %s\ndata: %s\n\n", x.token(), kind, report)
 		}
 		_ = out.SetWriteDeadline(time.Now().Add(watchWriteTimeout))
 		if _, err := w.Write(event); err != nil || out.Flush() != nil {

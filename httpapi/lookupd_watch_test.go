@@ -54,7 +54,7 @@ func (l *testLookupd) poll(t *testing.T, query string) watchReport {
 	t.Helper()
 	w := l.ask("GET", "/watch?"+query)
 	var x watchReport
-	if err := json.Unmarshal(w.Body.Bytes(), &x); err != nil || w.Code != 200 || w.Header().Get(markerHeader) == "" {
+	if err := json.Unmarshal(w.Body.Bytes(), &x); err != nil || w.Code != 200 || w.Header().Get(versionHeader) == "" {
 		t.Fatalf("%d %s: %v", w.Code, w.Body, err)
 	}
 	return x

@@ -136,7 +136,7 @@ func refuse(w http.ResponseWriter, req *http.Request, err error) int {
 		w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
 	}
 	body, _ := json.Marshal(api.Refusal{Message: code, Reasons: access.Explain(req.Context(), err)}) // strings cannot fail
-	w.Header()[markerHeader] = markerValue
+	w.Header()[versionHeader] = versionValue
 	write(w, status, jsonType, body)
 	return status
 }

@@ -132,12 +132,12 @@ type NsqdOptions struct {
 // Nsqd is the HTTP API of an nsqd.
 type Nsqd struct {
 	NsqdOptions
-	routes     *router
-	batches    sync.Pool // of *batch
-	warnBinary sync.Once // about odd values of the parameter "binary"
-	changes    *changeTracker
-	backups    loglimit.Limiter
-	polls      pollLimits
+	routes        *router
+	batches       sync.Pool // of *batch
+	warnBinary    sync.Once // about odd values of the parameter "binary"
+	changes       *changeTracker
+	recentBackups loglimit.Limiter
+	polls         pollLimits
 }
 
 // NewNsqd returns the API with these options.

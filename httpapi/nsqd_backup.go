@@ -31,7 +31,7 @@ func (a *Nsqd) addBackup(r *router) {
 func (a *Nsqd) recordBackupStart(req *http.Request, snapshot string) {
 	who := a.routes.gate.Sender(req).Name
 	id, _, _ := strings.Cut(snapshot, ".") // the snapshots of one backup are named BACKUP.1, BACKUP.2 and so on
-	if _, isNew := a.backups.Allow(who + " " + id); !isNew {
+	if _, isNew := a.recentBackups.Allow(who + " " + id); !isNew {
 		return
 	}
 	a.Log.Info("backup started", "who", who, "from", req.RemoteAddr)

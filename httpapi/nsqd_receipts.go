@@ -66,7 +66,7 @@ func (a *Nsqd) answer(w http.ResponseWriter, req *http.Request, op openapi.Opera
 		result, status := resultOf(receipts, a.Node.Workers.Answer(req.Context(), answer, receipts))
 		result.IgnoredArguments = ignoredArguments(req, op)
 		body, _ := json.Marshal(result) // strings and numbers cannot fail
-		w.Header()[markerHeader] = markerValue
+		w.Header()[versionHeader] = versionValue
 		write(w, status, jsonType, body)
 		return status
 	})(w, req)

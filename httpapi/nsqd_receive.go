@@ -67,7 +67,7 @@ func (a *Nsqd) pollOf(req *http.Request) (*node.Poll, error) {
 	}
 	q, p := new(paramsOf(req)), &node.Poll{UserAgent: req.UserAgent(), TLS: req.TLS}
 	p.Topic, p.Channel = q.channel()
-	p.Max = q.number("max", 1, a.polls.most, a.polls.invalidMax)
+	p.Max = q.number("max", 1, a.polls.maxMessages, a.polls.invalidMax)
 	if p.Wait = q.duration("wait", 0, 0, errInvalidPollWait); p.Wait > longestWait {
 		q.fail(errInvalidPollWait)
 	}
@@ -97,15 +97,15 @@ func isEmptyBody(body string) bool {
 
 // pollLimits holds the limits of a poll that depend on the node's options.
 type pollLimits struct {
-	most                       int
+	maxMessages                int
 	invalidMax, invalidTimeout error
 }
 
 func newPollLimits(o *NsqdOptions) pollLimits {
 	most := int(min(maxReceived, o.MaxRdyCount))
 	return pollLimits{
-		most:       most,
-		invalidMax: &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_MAX: give a number from 1 to %d", most)},
+		maxMessages: most,
+		invalidMax:  &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_MAX: give a number from 1 to %d", most)},
 		invalidTimeout: &apiError{http.StatusBadRequest,
 			fmt.Sprintf("INVALID_TIMEOUT: give a duration with its unit, from %v to the node's --max-msg-timeout of %v", minTimeout, o.MaxMsgTimeout)},
 	}
@@ -143,13 +143,13 @@ func (a *Nsqd) refusePoll(w http.ResponseWriter, req *http.Request, err error) i
 // batchBuffers holds buffers of up to keptBuffer bytes for the answers of /receive.
 var batchBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
-const keptBuffer = 256 << 10
+const maxPooledBuffer = 256 << 10
 
 // sendBatch writes the answer of /receive. It fails if the client cannot have got all of it.
 func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch) error {
 	buffer := batchBuffers.Get().(*[]byte)
 	body := appendReceived((*buffer)[:0], b.Messages, b.AppendReceipt, ignoredArguments(req, opReceive))
-	if cap(body) <= keptBuffer {
+	if cap(body) <= maxPooledBuffer {
 		*buffer = body
 		defer batchBuffers.Put(buffer)
 	}
@@ -162,7 +162,7 @@ func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch
 		_ = control.SetWriteDeadline(time.Now().Add(bodyTimeout(int64(len(body))))) // fails if the client has left
 	}
 	header := w.Header()
-	header[markerHeader], header["Content-Type"], header["Content-Length"] = markerValue, jsonType, []string{strconv.Itoa(len(body))}
+	header[versionHeader], header["Content-Type"], header["Content-Length"] = versionValue, jsonType, []string{strconv.Itoa(len(body))}
 	if _, err := w.Write(body); err != nil {
 		return errHungUp
 	}

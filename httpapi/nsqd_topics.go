@@ -16,17 +16,17 @@ func (a *Nsqd) addTopics(r *router) {
 	m := a.Metadata
 	emptyTopic := func(ctx context.Context, topic string) error { return m.Empty(ctx, topic, "") }
 	r.change(opCreateTopic, admin.CreateTopic, onTopic(errInvalidTopic, m.CreateTopic))
-	r.change(opDeleteTopic, admin.DeleteTopic, a.deleting(localForStockTools(onTopic(nil, m.DeleteTopic))))
-	r.change(opEmptyTopic, admin.EmptyTopic, reportingDrops(a.asStandIn(onTopic(errInvalidTopic, emptyTopic))))
+	r.change(opDeleteTopic, admin.DeleteTopic, a.wrapDelete(localForStockTools(onTopic(nil, m.DeleteTopic))))
+	r.change(opEmptyTopic, admin.EmptyTopic, reportingDrops(a.succeedOnStandIn(onTopic(errInvalidTopic, emptyTopic))))
 	r.change(opCreateChannel, admin.CreateChannel, createFrom(onChannel(a.createChannel), a.Node))
 	r.change(opReplayChannel, admin.Replay, replay(a.Node))
 	r.route(opReadMessages, ofTopic(access.Consume), r.logged(a.messages))
-	r.change(opDeleteChannel, admin.DeleteChannel, a.deleting(onChannel(m.DeleteChannel)))
-	r.change(opEmptyChannel, admin.EmptyChannel, reportingDrops(a.asStandIn(onChannel(m.Empty))))
-	r.change(opPauseTopic, admin.PauseTopic, a.asStandIn(a.pauseTopic(true)))
-	r.change(opUnpauseTopic, admin.UnpauseTopic, a.asStandIn(a.pauseTopic(false)))
-	r.change(opPauseChannel, admin.PauseChannel, a.asStandIn(a.pauseChannel(true)))
-	r.change(opUnpauseChannel, admin.UnpauseChannel, a.asStandIn(a.pauseChannel(false)))
+	r.change(opDeleteChannel, admin.DeleteChannel, a.wrapDelete(onChannel(m.DeleteChannel)))
+	r.change(opEmptyChannel, admin.EmptyChannel, reportingDrops(a.succeedOnStandIn(onChannel(m.Empty))))
+	r.change(opPauseTopic, admin.PauseTopic, a.succeedOnStandIn(a.pauseTopic(true)))
+	r.change(opUnpauseTopic, admin.UnpauseTopic, a.succeedOnStandIn(a.pauseTopic(false)))
+	r.change(opPauseChannel, admin.PauseChannel, a.succeedOnStandIn(a.pauseChannel(true)))
+	r.change(opUnpauseChannel, admin.UnpauseChannel, a.succeedOnStandIn(a.pauseChannel(false)))
 }
 
 func (a *Nsqd) pauseTopic(paused bool) executor {
@@ -80,8 +80,8 @@ func (p *params) withScope(ctx context.Context) context.Context {
 	return ctx
 }
 
-// deleting completes the executor of a delete, and gives it the node's default scope.
-func (a *Nsqd) deleting(next executor) executor {
+// wrapDelete completes the executor of a delete, and gives it the node's default scope.
+func (a *Nsqd) wrapDelete(next executor) executor {
 	return reportingDrops(func(req *http.Request, q *params, act admin.Action) (any, error) {
 		if a.LocalDeletes && q.Get("scope") == "" {
 			ctx := node.Alone(req.Context())
@@ -91,7 +91,7 @@ func (a *Nsqd) deleting(next executor) executor {
 			req = req.WithContext(ctx)
 		}
 		answer, err := next(req, q, act)
-		if a.standsIn(err, act.Topic, "") { // the channel may have gone with the delete on a sidecar
+		if a.failedAsStandIn(err, act.Topic, "") { // the channel may have gone with the delete on a sidecar
 			return nil, nil
 		}
 		return answer, err
@@ -113,17 +113,17 @@ func isStockTool(req *http.Request) bool {
 	return strings.Contains(req.Header.Get("Accept"), "application/vnd.nsq")
 }
 
-// standsIn reports whether an action has failed with err only because lookups list this node for a topic of sidecars.
+// failedAsStandIn reports whether an action has failed with err only because lookups list this node for a topic of sidecars.
 // Tools and scripts send an action to every listed node, so it must succeed here too.
-func (a *Nsqd) standsIn(err error, topic, channel string) bool {
+func (a *Nsqd) failedAsStandIn(err error, topic, channel string) bool {
 	return errors.Is(err, queue.ErrTopicNotFound) && a.Node != nil && a.Node.NeedsStandIn(topic, channel)
 }
 
-// asStandIn lets an action succeed that has nothing to do on a stand-in.
-func (a *Nsqd) asStandIn(next executor) executor {
+// succeedOnStandIn lets an action succeed that has nothing to do on a stand-in.
+func (a *Nsqd) succeedOnStandIn(next executor) executor {
 	return func(req *http.Request, q *params, act admin.Action) (any, error) {
 		answer, err := next(req, q, act)
-		if a.standsIn(err, act.Topic, act.Channel) {
+		if a.failedAsStandIn(err, act.Topic, act.Channel) {
 			return nil, nil
 		}
 		return answer, err
@@ -133,7 +133,7 @@ func (a *Nsqd) asStandIn(next executor) executor {
 // createChannel creates a channel on this node. A stand-in gets the topic first, as it would for a consumer.
 func (a *Nsqd) createChannel(ctx context.Context, topic, channel string) error {
 	err := a.Metadata.CreateChannel(ctx, topic, channel)
-	if !a.standsIn(err, topic, "") {
+	if !a.failedAsStandIn(err, topic, "") {
 		return err
 	}
 	if err := a.Metadata.CreateTopic(ctx, topic); err != nil {

@@ -33,12 +33,12 @@ var (
 )
 
 // Header values are shared slices under canonical keys: http.Header.Set would allocate one for every answer.
-const markerHeader = "X-Nsq-Content-Type"
+const versionHeader = "X-Nsq-Content-Type"
 
 var (
-	markerValue = []string{"nsq; version=1.0"}
-	jsonType    = []string{"application/json; charset=utf-8"}
-	textType    = []string{"text/plain; charset=utf-8"}
+	versionValue = []string{"nsq; version=1.0"}
+	jsonType     = []string{"application/json; charset=utf-8"}
+	textType     = []string{"text/plain; charset=utf-8"}
 )
 
 // router wraps httprouter with NSQ's conventions for unknown paths, wrong methods, panics, redirects to the canonical path (301 for
@@ -50,8 +50,8 @@ type router struct {
 	needs  map[string]need // by method and path
 	routes []openapi.Operation
 
-	events    *admin.Admin // records changes; may be nil
-	ofLookups bool
+	events      *admin.Admin // records changes; may be nil
+	isLookupAPI bool
 
 	onDenied func(*http.Request) // is called when the gate refuses a request
 }
@@ -180,7 +180,7 @@ func (r *router) respond(h handler, plain bool) answerer {
 			}
 		}
 		if !plain {
-			w.Header()[markerHeader] = markerValue
+			w.Header()[versionHeader] = versionValue
 		}
 		write(w, status, contentType, body)
 		return status
@@ -227,7 +227,7 @@ func (e *apiError) body(reason string) []byte {
 }
 
 func writeError(w http.ResponseWriter, e *apiError) int {
-	w.Header()[markerHeader] = markerValue
+	w.Header()[versionHeader] = versionValue
 	write(w, e.status, jsonType, e.body(""))
 	return e.status
 }

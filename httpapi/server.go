@@ -85,6 +85,6 @@ func ReadsOnly(h http.Handler, httpsPort int) http.Handler {
 
 // DemandTLS responds with 403 TLS_REQUIRED. The JSON is written by hand, to match the spacing and field order of stock nsqd.
 func DemandTLS(w http.ResponseWriter, httpsPort int) {
-	w.Header()[markerHeader] = markerValue
+	w.Header()[versionHeader] = versionValue
 	write(w, http.StatusForbidden, jsonType, fmt.Appendf(nil, `{"message": "TLS_REQUIRED", "https_port": %d}`, httpsPort))
 }

@@ -13,19 +13,19 @@ import (
 // changeTracker tracks when the counters of each topic last changed, so that clients that poll /stats get only the changed topics.
 // Encoding 5,000 topics for each request was most of the cost of an open admin page.
 type changeTracker struct {
-	mu      sync.Mutex
-	process string // makes the cursors of an earlier process invalid
-	marks   queue.Marks
-	number  uint64
-	changed map[string]uint64
-	deleted map[string]uint64
+	mu       sync.Mutex
+	epoch    string // makes the cursors of an earlier process invalid
+	marks    queue.Marks
+	revision uint64
+	changed  map[string]uint64
+	deleted  map[string]uint64
 }
 
 // maxDeleted limits the deleted topics that are tracked. Beyond it all cursors become invalid, and each client gets all topics once.
 const maxDeleted = 10_000
 
 func newChangeTracker() *changeTracker {
-	return &changeTracker{process: rand.Text()[:8], marks: queue.Marks{}, changed: map[string]uint64{}, deleted: map[string]uint64{}}
+	return &changeTracker{epoch: rand.Text()[:8], marks: queue.Marks{}, changed: map[string]uint64{}, deleted: map[string]uint64{}}
 }
 
 // since returns the topics that were changed or deleted since a cursor of /stats, and the next cursor. known is false
@@ -33,36 +33,36 @@ func newChangeTracker() *changeTracker {
 func (c *changeTracker) since(q Queues, cursor string) (changed map[string]bool, deleted []string, next string, known bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	moved, gone := q.Moved(c.marks)
-	if len(moved)+len(gone) > 0 {
-		c.number++
+	updated, gone := q.Moved(c.marks)
+	if len(updated)+len(gone) > 0 {
+		c.revision++
 	}
-	for i := range moved {
-		c.changed[moved[i].Name] = c.number
-		delete(c.deleted, moved[i].Name)
+	for i := range updated {
+		c.changed[updated[i].Name] = c.revision
+		delete(c.deleted, updated[i].Name)
 	}
 	for _, name := range gone {
 		delete(c.changed, name)
-		c.deleted[name] = c.number
+		c.deleted[name] = c.revision
 	}
 	if len(c.deleted) > maxDeleted {
-		c.process = rand.Text()[:8]
+		c.epoch = rand.Text()[:8]
 		clear(c.deleted)
 	}
-	next = c.process + "-" + strconv.FormatUint(c.number, 10)
-	process, text, _ := strings.Cut(cursor, "-")
+	next = c.epoch + "-" + strconv.FormatUint(c.revision, 10)
+	epoch, text, _ := strings.Cut(cursor, "-")
 	from, err := strconv.ParseUint(text, 10, 64)
-	if err != nil || process != c.process || from > c.number {
+	if err != nil || epoch != c.epoch || from > c.revision {
 		return nil, nil, next, false
 	}
 	changed = map[string]bool{}
-	for name, number := range c.changed {
-		if number > from {
+	for name, revision := range c.changed {
+		if revision > from {
 			changed[name] = true
 		}
 	}
-	for name, number := range c.deleted {
-		if number > from {
+	for name, revision := range c.deleted {
+		if revision > from {
 			deleted = append(deleted, name)
 		}
 	}

@@ -59,7 +59,7 @@ func (s *fakeStats) get(t *testing.T, uri string) string {
 	})
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequest("GET", uri, nil))
-	if w.Code != 200 || w.Header().Get(markerHeader) == "" {
+	if w.Code != 200 || w.Header().Get(versionHeader) == "" {
 		t.Fatalf("got %d %s, header %v", w.Code, w.Body, w.Header())
 	}
 	want := "text/plain; charset=utf-8"

@@ -151,8 +151,8 @@ func splitRoot(base, target string) (root, rest string) {
 	return base, target
 }
 
-// route is where a token goes that is meant for a plain port.
-type route struct {
+// tokenRoute is where a token goes that is meant for a plain port.
+type tokenRoute struct {
 	way    Way
 	root   string
 	prefix string // at root, the path to the plain port's own routes
@@ -160,33 +160,33 @@ type route struct {
 
 // urlOf returns the URL for a request on the port that was chosen for the token. Every port serves /api/v1; other paths
 // may need a prefix there to reach the original API.
-func (r *route) urlOf(target string) string {
+func (r *tokenRoute) urlOf(target string) string {
 	if strings.HasPrefix(target, API+"/") {
 		return r.root + target
 	}
 	return r.root + r.prefix + target
 }
 
-// routeLife is how long a route is used. A node may restart with another configuration.
-const routeLife = 10 * time.Second
+// routeTTL is how long a route is used. A node may restart with another configuration.
+const routeTTL = 10 * time.Second
 
-// route returns where to send a token that is meant for a plain HTTP port. It caches the result only for routeLife,
+// route returns where to send a token that is meant for a plain HTTP port. It caches the result only for routeTTL,
 // because the node may restart with other TLS settings.
-func (g *TokenGuard) route(ctx context.Context, plain Port) (*route, error) {
+func (g *TokenGuard) route(ctx context.Context, plain Port) (*tokenRoute, error) {
 	if known, ok := g.routes.Load(plain.URL); ok {
-		return known.(*route), nil
+		return known.(*tokenRoute), nil
 	}
 	r, err := g.findRoute(ctx, plain)
 	if err != nil {
 		return nil, err
 	}
 	g.routes.Store(plain.URL, r)
-	time.AfterFunc(routeLife, func() { g.routes.CompareAndDelete(plain.URL, r) })
+	time.AfterFunc(routeTTL, func() { g.routes.CompareAndDelete(plain.URL, r) })
 	return r, nil
 }
 
 // findRoute finds the safest port on which the node behind a plain port accepts a token. It asks without sending the token.
-func (g *TokenGuard) findRoute(ctx context.Context, plain Port) (*route, error) {
+func (g *TokenGuard) findRoute(ctx context.Context, plain Port) (*tokenRoute, error) {
 	base, err := url.Parse(plain.URL)
 	if err != nil {
 		return nil, err
@@ -197,7 +197,7 @@ func (g *TokenGuard) findRoute(ctx context.Context, plain Port) (*route, error) 
 	}
 	if entry.HTTPSPort > 0 { // the same API has an HTTPS port; otherwise that of the nsqd API has to serve
 		way := g.Decide(Recipient{Member: true, HasTLS: true, RequiresTLS: true})
-		return &route{way: way, root: OverHTTPS(base, entry.HTTPSPort).String()}, nil
+		return &tokenRoute{way: way, root: OverHTTPS(base, entry.HTTPSPort).String()}, nil
 	}
 	host := base.Hostname()
 	if entry.Instead != "" { // for want of TLS the port names the nsqd API's address, whose host is in the certificate
@@ -209,11 +209,11 @@ func (g *TokenGuard) findRoute(ctx context.Context, plain Port) (*route, error) 
 			return nil, noTLSError{err}
 		}
 	}
-	direct := &route{way: g.Decide(Recipient{Member: true}), root: plain.URL}
+	direct := &tokenRoute{way: g.Decide(Recipient{Member: true}), root: plain.URL}
 	if entry.NsqdHTTPSPort == 0 {
 		return direct, nil
 	}
-	secure := &route{
+	secure := &tokenRoute{
 		way:  g.Decide(Recipient{Member: true, HasTLS: true, RequiresTLS: entry.TLSRequired}),
 		root: "https://" + net.JoinHostPort(host, strconv.Itoa(entry.NsqdHTTPSPort)),
 	}

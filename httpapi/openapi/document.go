@@ -89,9 +89,9 @@ func setUnlessZero[T comparable](o object, key string, value T) {
 }
 
 func (a Arg) parameter() object {
-	schema := object{"type": a.kind}
-	if a.words != nil {
-		schema["enum"] = a.words
+	schema := object{"type": a.jsonType}
+	if a.enum != nil {
+		schema["enum"] = a.enum
 	}
 	if a.repeated {
 		schema = object{"type": "array", "items": schema}
@@ -112,7 +112,7 @@ func (s *schemas) responses(o Operation) object {
 		success["content"] = s.content(o.Answer)
 	}
 	for _, h := range o.Headers {
-		headers[h.name] = object{"description": h.help, "schema": object{"type": h.kind}}
+		headers[h.name] = object{"description": h.help, "schema": object{"type": h.jsonType}}
 	}
 	if len(headers) > 0 {
 		success["headers"] = headers

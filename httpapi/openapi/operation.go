@@ -77,24 +77,26 @@ var tags = []Tag{Publishing, Consuming, Queues, Messages, Policies, Lookups, Nod
 
 // Arg is an argument in the query, or a header.
 type Arg struct {
-	name, help, kind           string
-	words                      []string
+	name, help, jsonType       string
+	enum                       []string
 	required, repeated, header bool
 }
 
 // Text returns an argument that is any text, or one of some words.
 func Text(name, help string, words ...string) Arg {
-	return Arg{name: name, help: help, kind: "string", words: words}
+	return Arg{name: name, help: help, jsonType: "string", enum: words}
 }
 
 // Number returns an argument that is a whole number.
-func Number(name, help string) Arg { return Arg{name: name, help: help, kind: "integer"} }
+func Number(name, help string) Arg { return Arg{name: name, help: help, jsonType: "integer"} }
 
 // Switch returns an argument that is true or false.
-func Switch(name, help string) Arg { return Arg{name: name, help: help, kind: "boolean"} }
+func Switch(name, help string) Arg { return Arg{name: name, help: help, jsonType: "boolean"} }
 
 // Header returns a header.
-func Header(name, help string) Arg { return Arg{name: name, help: help, kind: "string", header: true} }
+func Header(name, help string) Arg {
+	return Arg{name: name, help: help, jsonType: "string", header: true}
+}
 
 // Required returns the argument as one that must be given.
 func (a Arg) Required() Arg {
