@@ -95,23 +95,8 @@ func parseSearch(q *params) node.Search {
 	if len(s.Text) > findMaxText {
 		q.fail(invalidArg("text", "the text may have %d bytes", findMaxText))
 	}
-	if s.Job = q.Get("id"); len(s.Job) > names.MaxJobID {
-		q.fail(errInvalidJobID)
-	} else if id, ok := message.ParseID([]byte(strings.ToLower(strings.TrimSpace(s.Job)))); ok {
-		s.ID = id
-	}
-	if q.isOn("no_jobs") && s.Job != "" {
-		if s.ID == 0 {
-			q.fail(invalidArg("id", "%.100q %v", s.Job, node.ErrNoSuchID))
-		}
-		s.Job = ""
-	}
-	for _, text := range strings.FieldsFunc(strings.Join(q.all("state"), ","), func(r rune) bool { return r == ',' }) {
-		state, err := typed.Word(text, api.Waiting, "in-flight", api.Deferred, api.Dead, api.Retained)
-		if s.States = append(s.States, strings.ReplaceAll(state, "-", "_")); err != nil {
-			q.fail(invalidArg("state", "state %.100q %v", text, err))
-		}
-	}
+	s.ID, s.Job = idArg(q)
+	s.States = statesArg(q)
 	// The dead-letter commands of every release search this way, and drop what they find.
 	s.OwnFields = slices.Equal(s.States, []string{api.Dead}) && !q.isOn("nested")
 	if s.Channel != "" && len(s.States) == 1 && s.States[0] == api.Retained {
@@ -121,6 +106,37 @@ func parseSearch(q *params) node.Search {
 		q.fail(invalidArg("until", "until must be later than from"))
 	}
 	return s
+}
+
+// idArg reads the parameter id, which may name a message or a job. id is 0 unless the text has the form
+// of a message id, and job is empty if no_jobs rules that reading out.
+func idArg(q *params) (id message.ID, job string) {
+	job = q.Get("id")
+	if len(job) > names.MaxJobID {
+		q.fail(errInvalidJobID)
+	} else if parsed, ok := message.ParseID([]byte(strings.ToLower(strings.TrimSpace(job)))); ok {
+		id = parsed
+	}
+	if q.isOn("no_jobs") && job != "" {
+		if id == 0 {
+			q.fail(invalidArg("id", "%.100q %v", job, node.ErrNoSuchID))
+		}
+		job = ""
+	}
+	return id, job
+}
+
+// statesArg reads the parameter state, which may be repeated or hold a list with commas.
+func statesArg(q *params) (states []string) {
+	list := strings.Join(q.all("state"), ",")
+	for _, text := range strings.FieldsFunc(list, func(r rune) bool { return r == ',' }) {
+		state, err := typed.Word(text, api.Waiting, "in-flight", api.Deferred, api.Dead, api.Retained)
+		if err != nil {
+			q.fail(invalidArg("state", "state %.100q %v", text, err))
+		}
+		states = append(states, strings.ReplaceAll(state, "-", "_"))
+	}
+	return states
 }
 
 // timestampArg parses the parameter from or until into Unix nanoseconds. It returns 0 for no limit.

@@ -23,7 +23,8 @@ type originCheck struct {
 // checkOrigins returns a filter that keeps the sender from dead letters whose source channel she lacks the rights to,
 // since teams may share a dead-letter topic. It returns nil if nothing needs to be hidden.
 func (r *router) checkOrigins(req *http.Request, q *params, rights access.Rights) *originCheck {
-	c, everywhere := &originCheck{sender: r.gate.Stranger(req), rights: rights, patterns: q.all("origin")}, access.Need{Rights: rights}
+	c := &originCheck{sender: r.gate.Stranger(req), rights: rights, patterns: q.all("origin")}
+	everywhere := access.Need{Rights: rights}
 	if !c.sender.May(everywhere) { // her credentials matter only if anonymous rights do not suffice
 		c.sender, _, _ = r.gate.Caller(req) // the gate has admitted her
 	}

@@ -70,7 +70,8 @@ var (
 // NewLookupd returns the HTTP API of an nsqlookupd, with additions for meshes: /watch, /mesh and lookups for publishers.
 func NewLookupd(o LookupdOptions) http.Handler {
 	r := newRouter(o.Gate, o.Log)
-	r.events, r.isLookupAPI = o.Events, true
+	r.events = o.Events
+	r.isLookupAPI = true
 	a := &lookupdAPI{LookupdOptions: o, routes: r, instance: rand.Text()[:8]}
 	r.plain(openapi.Ping, nothing, func(*http.Request, *params) (any, error) { return healthy, nil })
 	r.api(opGetInfo, nothing, func(*http.Request, *params) (any, error) {

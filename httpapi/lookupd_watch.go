@@ -77,7 +77,8 @@ func (x *watcher) resume(token string) {
 	instance, revision, _ := strings.Cut(token, "-")
 	revision, x.routesVersion, _ = strings.Cut(revision, "-")
 	at, err := strconv.ParseUint(revision, 10, 64)
-	x.revision, x.needsSnapshot = at, err != nil || instance != x.a.instance
+	x.revision = at
+	x.needsSnapshot = err != nil || instance != x.a.instance
 }
 
 // token returns the text with which a client resumes its watch. It names this process, to which the revision belongs.
@@ -146,7 +147,8 @@ func (x *watcher) next() []byte {
 	x.revision = c.View.Revision()
 	routes := x.a.routesFor(x.req, x.purpose, c.View)
 	if version := routes.version(); version != x.routesVersion { // any answer may differ now
-		x.routesVersion, c.Nodes = version, true
+		x.routesVersion = version
+		c.Nodes = true
 		c.Topics = append(c.Topics, x.knownTopics(c.View)...)
 	}
 	var publishers []byte
@@ -172,7 +174,8 @@ func (x *watcher) snapshot() []byte {
 	v := x.a.Directory.View()
 	routes := x.a.routesFor(x.req, x.purpose, v)
 	x.revision, x.routesVersion = v.Revision(), routes.version()
-	x.needsSnapshot, x.publishers = false, routes.PublishersJSON()
+	x.needsSnapshot = false
+	x.publishers = routes.PublishersJSON()
 	return x.report(true, topicEntries(routes, x.knownTopics(v)), x.publishers)
 }
 

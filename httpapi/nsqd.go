@@ -145,7 +145,8 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	a := &Nsqd{NsqdOptions: o, changes: newChangeTracker(), polls: newPollLimits(&o)}
 	a.batches.New = func() any { return new(batch) }
 	r := newRouter(o.Gate, o.Log)
-	r.onDenied, r.events = a.countDenied, o.Events
+	r.onDenied = a.countDenied
+	r.events = o.Events
 	a.routes = r
 	r.plain(openapi.Ping, nothing, a.ping)
 	r.api(opGetInfo, nothing, a.info)
@@ -175,6 +176,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	r.quiet(opCancelJob, ofTopic(access.Publish), a.cancelJob)
 	a.addWorkers(r)
 	a.addTopics(r)
+	a.addChannels(r)
 	a.addBackup(r)
 	a.addDefinition(r)
 	addPolicies(r, a.Node)

@@ -174,7 +174,8 @@ func appendLines(batch []message.Message, body string, maxMsgSize int64) ([]mess
 
 // appendBinary reads an int32 count and that many messages, each after its int32 size, all big endian. It ignores what follows.
 func appendBinary(batch []message.Message, body string, limits Limits) ([]message.Message, error) {
-	const header, smallest = 4, 5 // the count; a message of one byte with its size
+	const header = 4   // the count takes four bytes
+	const smallest = 5 // the smallest message has a size and one byte
 	count, body, ok := cutInt32(body)
 	if !ok || count <= 0 || int64(count) > (limits.MaxBodySize-header)/smallest {
 		return batch, errBadBody

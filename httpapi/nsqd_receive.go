@@ -65,7 +65,8 @@ func (a *Nsqd) pollOf(req *http.Request) (*node.Poll, error) {
 	case len(body) > maxPollBody || !isEmptyBody(body):
 		return nil, errPollHasBody
 	}
-	q, p := new(paramsOf(req)), &node.Poll{UserAgent: req.UserAgent(), TLS: req.TLS}
+	q := new(paramsOf(req))
+	p := &node.Poll{UserAgent: req.UserAgent(), TLS: req.TLS}
 	p.Topic, p.Channel = q.channel()
 	p.Max = q.number("max", 1, a.polls.maxMessages, a.polls.invalidMax)
 	if p.Wait = q.duration("wait", 0, 0, errInvalidPollWait); p.Wait > longestWait {
@@ -162,7 +163,9 @@ func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch
 		_ = control.SetWriteDeadline(time.Now().Add(bodyTimeout(int64(len(body))))) // fails if the client has left
 	}
 	header := w.Header()
-	header[versionHeader], header["Content-Type"], header["Content-Length"] = versionValue, jsonType, []string{strconv.Itoa(len(body))}
+	header[versionHeader] = versionValue
+	header["Content-Type"] = jsonType
+	header["Content-Length"] = []string{strconv.Itoa(len(body))}
 	if _, err := w.Write(body); err != nil {
 		return errHungUp
 	}

@@ -12,21 +12,38 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
+// addTopics adds the routes that create, delete, empty and pause a topic, and the one that reads its
+// retained messages.
 func (a *Nsqd) addTopics(r *router) {
-	m := a.Metadata
-	emptyTopic := func(ctx context.Context, topic string) error { return m.Empty(ctx, topic, "") }
-	r.change(opCreateTopic, admin.CreateTopic, onTopic(errInvalidTopic, m.CreateTopic))
-	r.change(opDeleteTopic, admin.DeleteTopic, a.wrapDelete(localForStockTools(onTopic(nil, m.DeleteTopic))))
-	r.change(opEmptyTopic, admin.EmptyTopic, reportingDrops(a.succeedOnStandIn(onTopic(errInvalidTopic, emptyTopic))))
-	r.change(opCreateChannel, admin.CreateChannel, createFrom(onChannel(a.createChannel), a.Node))
-	r.change(opReplayChannel, admin.Replay, replay(a.Node))
-	r.route(opReadMessages, ofTopic(access.Consume), r.logged(a.messages))
-	r.change(opDeleteChannel, admin.DeleteChannel, a.wrapDelete(onChannel(m.DeleteChannel)))
-	r.change(opEmptyChannel, admin.EmptyChannel, reportingDrops(a.succeedOnStandIn(onChannel(m.Empty))))
+	create := onTopic(errInvalidTopic, a.Metadata.CreateTopic)
+	remove := localForStockTools(onTopic(nil, a.Metadata.DeleteTopic))
+	empty := a.succeedOnStandIn(onTopic(errInvalidTopic, a.emptyTopic))
+
+	r.change(opCreateTopic, admin.CreateTopic, create)
+	r.change(opDeleteTopic, admin.DeleteTopic, a.wrapDelete(remove))
+	r.change(opEmptyTopic, admin.EmptyTopic, reportingDrops(empty))
 	r.change(opPauseTopic, admin.PauseTopic, a.succeedOnStandIn(a.pauseTopic(true)))
 	r.change(opUnpauseTopic, admin.UnpauseTopic, a.succeedOnStandIn(a.pauseTopic(false)))
+	r.route(opReadMessages, ofTopic(access.Consume), r.logged(a.messages))
+}
+
+// addChannels adds the routes that create, delete, empty, pause and replay a channel.
+func (a *Nsqd) addChannels(r *router) {
+	create := createFrom(onChannel(a.createChannel), a.Node)
+	remove := onChannel(a.Metadata.DeleteChannel)
+	empty := a.succeedOnStandIn(onChannel(a.Metadata.Empty))
+
+	r.change(opCreateChannel, admin.CreateChannel, create)
+	r.change(opDeleteChannel, admin.DeleteChannel, a.wrapDelete(remove))
+	r.change(opEmptyChannel, admin.EmptyChannel, reportingDrops(empty))
 	r.change(opPauseChannel, admin.PauseChannel, a.succeedOnStandIn(a.pauseChannel(true)))
 	r.change(opUnpauseChannel, admin.UnpauseChannel, a.succeedOnStandIn(a.pauseChannel(false)))
+	r.change(opReplayChannel, admin.Replay, replay(a.Node))
+}
+
+// emptyTopic drops the messages of the topic queue. The channels keep theirs.
+func (a *Nsqd) emptyTopic(ctx context.Context, topic string) error {
+	return a.Metadata.Empty(ctx, topic, "")
 }
 
 func (a *Nsqd) pauseTopic(paused bool) executor {

@@ -94,7 +94,8 @@ func (r *router) raw(op openapi.Operation, n need, h http.HandlerFunc) {
 // route adds a route behind the checks for rights, TLS and CSRF. All other ways to add a route call it.
 func (r *router) route(op openapi.Operation, n need, a answerer) {
 	method, path := op.Method(), routerPath(op)
-	r.routes, a = append(r.routes, op), r.guarded(n, a)
+	r.routes = append(r.routes, op)
+	a = r.guarded(n, a)
 	switch {
 	case method == http.MethodGet: // only GET routes return message bodies
 		a = requireTLSForBodies(n, a)

@@ -46,7 +46,8 @@ func (a *Nsqd) readStats(q *params) *api.Stats {
 	}
 	stats.Topics = []api.Topic{}
 	for _, t := range topics {
-		hasChannel, hasChanged := channel == "" || len(t.Channels) > 0, stats.Since == "" || changed[t.Name]
+		hasChannel := channel == "" || len(t.Channels) > 0
+		hasChanged := stats.Since == "" || changed[t.Name]
 		if hasChannel && hasChanged && (!onlyNonEmpty || hasMessages(&t)) {
 			stats.Topics = append(stats.Topics, t)
 		}

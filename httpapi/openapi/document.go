@@ -21,7 +21,9 @@ type object = map[string]any
 
 // Document returns the OpenAPI document of ports. It fails for an operation that lacks a part, or shares its id or route with another.
 func Document(ports []Port, types Types) ([]byte, error) {
-	s, paths, routes := newSchemas(types), map[string]object{}, map[string]string{}
+	s := newSchemas(types)
+	paths := map[string]object{}
+	routeByID := map[string]string{}
 	for _, port := range ports {
 		for _, o := range port.Operations {
 			path, method := strings.ReplaceAll(o.Path(), "...}", "}"), strings.ToLower(o.Method())
@@ -32,7 +34,7 @@ func Document(ports []Port, types Types) ([]byte, error) {
 			switch {
 			case o.ID == "" || o.Summary == "" || o.Tag == "":
 				return nil, fmt.Errorf("%s needs an id, a tag and a summary", o.Route)
-			case known && entry["operationId"] != o.ID, !known && routes[o.ID] != "":
+			case known && entry["operationId"] != o.ID, !known && routeByID[o.ID] != "":
 				return nil, fmt.Errorf("%s (%s) shares its route or its id with another operation", o.Route, o.ID)
 			case !known:
 				entry = s.operation(o)
@@ -40,7 +42,8 @@ func Document(ports []Port, types Types) ([]byte, error) {
 			setUnlessZero(entry, "x-rights", o.Rights)
 			servers, _ := entry["servers"].([]object)
 			entry["servers"] = append(servers, object{"url": fmt.Sprintf("http://127.0.0.1:%d", port.Number), "description": port.Name})
-			paths[path][method], routes[o.ID] = entry, o.Route
+			paths[path][method] = entry
+			routeByID[o.ID] = o.Route
 		}
 	}
 	var chapters []object

@@ -148,7 +148,8 @@ func (s *schemas) oneOf(o OneOf) object {
 		}
 		name := capitalized(v.Value) + t.Name()
 		s.all[name] = object{"type": "object", "description": v.Help, "properties": properties, "required": strings.Fields(o.Field + " " + v.Required)}
-		mapping[v.Value], refs = schemaRef+name, append(refs, object{"$ref": schemaRef + name})
+		mapping[v.Value] = schemaRef + name
+		refs = append(refs, object{"$ref": schemaRef + name})
 	}
 	s.all["Any"+t.Name()] = object{"oneOf": refs, "discriminator": object{"propertyName": o.Field, "mapping": mapping}}
 	return object{"$ref": schemaRef + "Any" + t.Name()}
