@@ -12,8 +12,10 @@ import (
 )
 
 const (
-	pprofPath     = "/debug/pprof/"
-	maxSymbolBody = 1 << 20 // limits request bodies of the debug endpoints
+	pprofPath = "/debug/pprof/"
+
+	// maxSymbolBody limits the request bodies of the debug routes, in bytes.
+	maxSymbolBody = 1 << 20
 )
 
 // addPprof adds Go's profiles. The two daemons of stock NSQ have their index at different paths.
@@ -28,7 +30,7 @@ func addPprof(r *router, index openapi.Operation) {
 // servePprof serves a profile if the program imports net/http/pprof. That import changes http.DefaultServeMux, so it is left to the
 // program: a node may be embedded in one that must not show its profiles.
 func servePprof(w http.ResponseWriter, req *http.Request) {
-	route := &http.Request{Method: http.MethodGet, URL: &url.URL{Path: req.URL.Path}} // as net/http/pprof registers it
+	route := &http.Request{Method: http.MethodGet, URL: &url.URL{Path: req.URL.Path}} // net/http/pprof registers only GET
 	if route.URL.Path+"/" == pprofPath {
 		route.URL.Path = pprofPath
 	}

@@ -46,6 +46,7 @@ type errorTable []struct {
 	text   string
 }
 
+// errorResponses applies to all routes. A route with a table of its own applies that one first.
 var errorResponses = errorTable{
 	{queue.ErrTopicNotFound, http.StatusNotFound, "TOPIC_NOT_FOUND"},
 	{queue.ErrNoAutoCreate, http.StatusNotFound, "TOPIC_NOT_FOUND: "},

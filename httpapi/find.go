@@ -20,11 +20,16 @@ import (
 )
 
 const (
-	findDefault    = 100
-	findMax        = 1000
+	// findDefault and findMax are the default and the highest number of messages in a page of results.
+	findDefault = 100
+	findMax     = 1000
+
+	// findTimeout and findMaxTimeout are the default and the longest time to search for one page.
 	findTimeout    = 2 * time.Second
 	findMaxTimeout = 10 * time.Second
-	findMaxText    = 4096
+
+	// findMaxText limits the text to search for, in bytes.
+	findMaxText = 4096
 )
 
 // addFind adds the message search to the nsqd or lookup API. Results are limited to the topics and dead letters that
@@ -70,10 +75,12 @@ func searchNeeds(_ *http.Request, q *params) []access.Need {
 	return needs
 }
 
+// invalidArg returns a 400 with the code INVALID_NAME for a parameter, followed by an explanation.
 func invalidArg(name, format string, args ...any) error {
 	return &apiError{http.StatusBadRequest, "INVALID_" + strings.ToUpper(name) + ": " + fmt.Sprintf(format, args...)}
 }
 
+// parseSearch reads and checks the parameters of /messages/find. It records the first error in q.
 func parseSearch(q *params) node.Search {
 	s := node.Search{
 		Topics: q.all("topic"), Channel: q.Get("channel"), Text: q.Get("text"), IgnoreCase: q.isOn("ignore_case"), Nodes: q.all("node"),

@@ -14,9 +14,16 @@ import (
 // originCheck keeps a request away from the dead letters of channels to which its sender lacks a right. The route's need is about the
 // queue in which they wait, which teams may share. A nil check withholds nothing.
 type originCheck struct {
-	sender   access.Principal
-	rights   access.Rights
-	patterns []string // of the parameter origin, by which pages narrow the rights of a node to those of their user
+	sender access.Principal
+
+	// rights holds the rights that the sender needs to the channel that a dead letter comes from.
+	rights access.Rights
+
+	// patterns holds the values of the parameter origin. If there are any, a letter's channel must
+	// match one. The web UI calls with a node's rights, and narrows them to its user's in this way.
+	patterns []string
+
+	// withheld is set once the check has hidden a letter.
 	withheld atomic.Bool
 }
 

@@ -51,6 +51,7 @@ func visibleTopics(v *registry.View, hidden func(string) bool) []string {
 	return slices.DeleteFunc(append([]string{}, v.Topics()...), hidden)
 }
 
+// topics serves /topics: the names of all topics that the sender may see.
 func (a *lookupdAPI) topics(req *http.Request, _ *params) (any, error) {
 	v := a.Directory.View()
 	if hidden := a.routes.hiddenTopics(req); hidden != nil {

@@ -33,32 +33,64 @@ type LookupdMetadata interface {
 
 // LookupdOptions configures the API of an nsqlookupd.
 type LookupdOptions struct {
-	Directory *registry.Registry // its views hold pre-encoded answers, so lookups are cheap
-	Metadata  LookupdMetadata
-	Mesh      Mesh       // nil on a node without a mesh
-	Raft      Raft       // nil if the node has no raft
-	Node      *node.Node // has the policies and the history of topics
-	Alone     bool       // there is no node, so it has only the routes of NSQ, and no client takes it for a mesh
-	Version   string
-	HTTPSPort int             // where the same API is served with TLS; 0 if it is not
-	Done      <-chan struct{} // closed when the node stops, which ends all watches
-	Gate      *access.Gate    // nil lets everybody in
-	Events    *admin.Admin    // records the changes; may be nil
-	Log       *slog.Logger
+	// Directory is the registry that lookups read. Its views hold encoded answers, so lookups are cheap.
+	Directory *registry.Registry
 
-	Weaknesses func() []api.Weakness // of the whole mesh; may be nil
+	Metadata LookupdMetadata
 
-	External    ExternalAddresses
-	Synced      <-chan struct{} // lookups wait until it is closed, after the first sync with the mesh; may be nil
-	NotReady    func() []string // returns why the node should get no clients; nil is always ready
-	TLSRequired bool            // those reasons are shown only over TLS
+	// Mesh is nil on a node without a mesh.
+	Mesh Mesh
+
+	// Raft is nil on a node without raft.
+	Raft Raft
+
+	// Node serves policies, searches and replays. It is nil if Alone is set.
+	Node *node.Node
+
+	// Alone is set for a stand-alone nsqlookupd. It lacks the routes of a mesh, such as /watch and
+	// /mesh, so that no client takes it for one.
+	Alone bool
+
+	Version string
+
+	// HTTPSPort serves the same API with TLS. It is 0 if no port does.
+	HTTPSPort int
+
+	// Done is closed when the node stops, which ends all watches.
+	Done <-chan struct{}
+
+	// Gate checks the rights of each request. If it is nil, everybody may do everything.
+	Gate *access.Gate
+
+	// Events records changes in the audit log. It may be nil.
+	Events *admin.Admin
+
+	Log *slog.Logger
+
+	// Weaknesses returns the security problems of the whole mesh, for /mesh. It may be nil.
+	Weaknesses func() []api.Weakness
+
+	// External holds the addresses that lookups give to clients outside the mesh's network.
+	External ExternalAddresses
+
+	// Synced is closed after the first sync with the mesh. Lookups wait for that, unless it is nil.
+	Synced <-chan struct{}
+
+	// NotReady returns why the node should get no clients. If it is nil, the node is always ready.
+	NotReady func() []string
+
+	// TLSRequired makes /health/ready show the reasons of NotReady only over TLS.
+	TLSRequired bool
 }
 
 // lookupdAPI holds the immutable state of the nsqlookupd handlers.
 type lookupdAPI struct {
 	LookupdOptions
-	routes   *router
-	instance string // part of resume tokens, which are valid only for this process
+	routes *router
+
+	// instance is a random text in the tokens that resume a watch, which makes them valid only for
+	// this process.
+	instance string
 }
 
 // Package server finds this by type assertion on both APIs.
@@ -109,6 +141,7 @@ func NewLookupd(o LookupdOptions) http.Handler {
 	return r
 }
 
+// channels serves /channels. An unknown topic has an empty list.
 func (a *lookupdAPI) channels(_ *http.Request, q *params) (any, error) {
 	if t := a.Directory.View().Topic(q.required("topic")); t != nil {
 		return json.RawMessage(t.ChannelsJSON()), nil

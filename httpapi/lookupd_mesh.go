@@ -41,7 +41,7 @@ func (a *lookupdAPI) mesh(req *http.Request, q *params) (any, error) {
 		answer.ExternalAddress = net.JoinHostPort(host, strconv.Itoa(port))
 	}
 	compare := q.onOff("compare", true)
-	if compare && a.Weaknesses != nil && a.routes.hiddenTopics(req) == nil { // they would show a stranger where to get in
+	if compare && a.Weaknesses != nil && a.routes.hiddenTopics(req) == nil { // they would show an outsider where to get in
 		answer.Weaknesses = a.Weaknesses()
 	}
 	if a.Mesh == nil {
@@ -169,10 +169,16 @@ func (a *lookupdAPI) forget(_ *http.Request, q *params, act admin.Action) (any, 
 // Raft is this node's part in the catalog group of its mesh.
 type Raft interface {
 	Status() api.Raft
+
+	// Transfer hands the leadership to another voter.
 	Transfer(ctx context.Context, to string) error
+
 	Remove(ctx context.Context, server string) error
 	Snapshot() error
+
+	// Release turns the catalog off, so that changes spread by gossip, or on again if off is false.
 	Release(ctx context.Context, off bool) error
+
 	// ReadBarrier returns when this node has applied everything that was committed before the call.
 	ReadBarrier(ctx context.Context) error
 }

@@ -18,7 +18,8 @@ import (
 
 // ExternalAddresses holds the TCP addresses for clients outside the mesh's network. The zero value has none.
 type ExternalAddresses struct {
-	ports map[string]int // by canonical host
+	// ports maps each external host, as canonicalHost spells it, to its TCP port.
+	ports map[string]int
 }
 
 // ParseExternalAddresses parses a list of host:port. Its error completes a sentence that begins with the option's name.
@@ -41,6 +42,7 @@ func ParseExternalAddresses(addresses []string) (ExternalAddresses, error) {
 
 var hostName = regexp.MustCompile(`^[a-z0-9_][a-z0-9_.-]*$`)
 
+// isDiallable reports whether a canonical host is a name or a specific IP address, rather than a wildcard.
 func isDiallable(host string) bool {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return !ip.IsUnspecified()
@@ -71,10 +73,14 @@ func (e ExternalAddresses) match(req *http.Request) (host string, port int) {
 // clientRoutes says where the sender of a request should connect, under the policies of one moment.
 type clientRoutes struct {
 	registry.Routes
+
+	// policies decide which topics are relayed. They are kept so that version changes with them.
 	policies policy.Rules
 }
 
-// routesFor returns the routes for a request whose argument "for" is purpose.
+// routesFor returns the addresses that lookups should give to the sender of a request. purpose is its
+// argument "for". With "inspect", they are those of the nodes that really have a topic, without
+// stand-ins or external addresses.
 func (a *lookupdAPI) routesFor(req *http.Request, purpose string, v *registry.View) clientRoutes {
 	if purpose == "inspect" {
 		return clientRoutes{Routes: registry.Routes{View: v, Relayed: func(string) bool { return false }}}

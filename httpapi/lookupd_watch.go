@@ -19,24 +19,45 @@ import (
 )
 
 const (
-	watchPause        = 50 * time.Millisecond // batches a burst of changes into one event
-	watchKeepalive    = 5 * time.Second       // keeps proxies from closing the stream, and shows the client that this node is up
-	watchWriteTimeout = 10 * time.Second      // timeout for writing one event
-	maxWait           = 5 * time.Minute
+	// watchPause is the pause after each event, which batches a burst of changes into one.
+	watchPause = 50 * time.Millisecond
+
+	// watchKeepalive is the interval of empty events in an idle stream. They keep proxies from
+	// closing it, and show the client that this node is up.
+	watchKeepalive = 5 * time.Second
+
+	// watchWriteTimeout limits the time for writing one event.
+	watchWriteTimeout = 10 * time.Second
+
+	// maxWait is the longest time that a long poll of /watch waits.
+	maxWait = 5 * time.Minute
 )
 
 var errInvalidArgWait = &apiError{http.StatusBadRequest, "INVALID_ARG_WAIT"}
 
-// watcher follows the directory for one client.
+// watcher follows the registry for one request to /watch. Only that request's goroutine uses it.
 type watcher struct {
-	a             *lookupdAPI
-	req           *http.Request
-	purpose       string   // the argument "for"
-	topics        []string // only these; empty means all
-	revision      uint64   // revision that the client has
-	routesVersion string   // of the routes that the client has
-	needsSnapshot bool     // the client needs a snapshot
-	publishers    []byte   // as last sent
+	a   *lookupdAPI
+	req *http.Request
+
+	// purpose is the request's argument "for"; see routesFor.
+	purpose string
+
+	// topics names the watched topics. If it is empty, all that the client may see are watched.
+	topics []string
+
+	// revision is the revision of the registry that the client has.
+	revision uint64
+
+	// routesVersion is the clientRoutes.version of the answers that the client has. When it changes,
+	// all watched topics are sent again.
+	routesVersion string
+
+	// needsSnapshot is set until a client without a valid token has got the full state.
+	needsSnapshot bool
+
+	// publishers is the JSON list of the nodes that accept publishes, as it was last sent.
+	publishers []byte
 }
 
 // watch reports changes as a stream of server-sent events or, with wait=, as a long poll. since= and Last-Event-ID resume from a
@@ -135,7 +156,9 @@ func (x *watcher) stream(ctx context.Context, w http.ResponseWriter) {
 	}
 }
 
-// next returns the changes since the client's revision, or nil if there are none.
+// next returns a report of the changes since the client's revision, or nil if none concerns the
+// client, and advances that revision. It returns a snapshot if the registry no longer knows those
+// changes.
 func (x *watcher) next() []byte {
 	if x.needsSnapshot {
 		return x.snapshot()

@@ -26,10 +26,19 @@ import (
 
 // Queues are the topics and channels of this node.
 type Queues interface {
-	FindTopic(name string) *queue.Topic      // nil if there is none
-	Stats(topic, channel string) []api.Topic // an empty name means all
+	// FindTopic returns nil if this node does not have the topic.
+	FindTopic(name string) *queue.Topic
+
+	// Stats returns the counters of a topic and channel. An empty name means all.
+	Stats(topic, channel string) []api.Topic
+
+	// Moved returns the topics whose counters have changed since the last call with these marks, and
+	// the names of the deleted ones.
 	Moved(queue.Marks) (moved []api.Topic, gone []string)
+
+	// Letter returns the origin of a dead letter, if it is known.
 	Letter(id message.ID) (queue.Letter, bool)
+
 	Health() error
 }
 
@@ -44,14 +53,21 @@ type Metadata interface {
 	CreateChannel(ctx context.Context, topic, channel string) error
 	DeleteChannel(ctx context.Context, topic, channel string) error
 	PauseChannel(ctx context.Context, topic, channel string, paused bool) error
-	Empty(ctx context.Context, topic, channel string) error // without a channel, the topic queue
+
+	// Empty drops the messages of a channel or, if channel is empty, of the topic queue.
+	Empty(ctx context.Context, topic, channel string) error
 }
 
 // Limits holds the limits for publishes.
 type Limits struct {
-	MaxMsgSize    int64
-	MaxBodySize   int64
-	MaxReqTimeout time.Duration // the longest defer
+	// MaxMsgSize limits one message, in bytes.
+	MaxMsgSize int64
+
+	// MaxBodySize limits the whole body of /mpub, in bytes.
+	MaxBodySize int64
+
+	// MaxReqTimeout is the longest delay of a deferred publish, unless the topic's policy sets another.
+	MaxReqTimeout time.Duration
 }
 
 // Config reads and changes the options of the running node by their keys in the config file. Values are those in effect:
@@ -71,15 +87,28 @@ var (
 type NsqdOptions struct {
 	Queues   Queues
 	Metadata Metadata
-	Topic    func(name string) (*queue.Topic, error) // returns the topic of a publish, created if policies allow that
-	Publish  func(*queue.Topic, []message.Message) error
-	Node     *node.Node                // has the policies and the history of topics
-	Clients  func() []nsqd.ClientStats // the connections of the TCP protocol, and the workers that use this API
-	Config   Config
-	Info     api.Info // does not change while the node runs
-	Limits   Limits
 
-	LocalDeletes bool // a delete without a scope is for this node alone
+	// Topic returns the topic of a publish. It creates a missing one if the policies allow that.
+	Topic func(name string) (*queue.Topic, error)
+
+	Publish func(*queue.Topic, []message.Message) error
+
+	// Node serves features that a stock nsqd lacks, such as policies, searches, replays, backups and
+	// workers.
+	Node *node.Node
+
+	// Clients lists the connections of the TCP protocol, and the workers that use this API.
+	Clients func() []nsqd.ClientStats
+
+	Config Config
+
+	// Info is the part of /info that does not change while the node runs.
+	Info api.Info
+
+	Limits Limits
+
+	// LocalDeletes makes a delete without a scope apply to this node alone.
+	LocalDeletes bool
 
 	// Refused is called for each publish that gets an error: with a reason if the protocol refuses it, else with the error of the node.
 	// It may be nil.
@@ -110,37 +139,70 @@ type NsqdOptions struct {
 	// MeshID returns the id of the mesh, and whether the node still looks for its first member. It is nil without gossip.
 	MeshID func() (id string, unjoined bool)
 
-	NotReady func() []string // returns why the node should get no messages
-	Metrics  http.Handler    // of Prometheus
+	// NotReady returns why the node should get no messages, or nothing if it is ready.
+	NotReady func() []string
+
+	// Metrics serves /metrics to Prometheus.
+	Metrics http.Handler
+
 	Draining Draining
-	Journals func() []api.Journal                 // the replicas of journals on this node
-	Disk     func(topic string) (api.Disk, error) // what fills the data directory; for a topic, only its share is complete
-	Vitals   func() api.Vitals                    // without the numbers of the Go runtime
-	History  History                              // nil leaves out /history
-	Audit    func() (json.RawMessage, error)      // returns the log of actions taken on this node; nil leaves out /audit
-	// AuditPart returns the part of that log which the arguments select. With nil they are ignored.
+
+	// Journals lists the replicas of journals on this node.
+	Journals func() []api.Journal
+
+	// Disk measures the data directory. If a topic is given, only that topic's share is complete.
+	Disk func(topic string) (api.Disk, error)
+
+	// Vitals returns the node's part of /vitals. The handler adds the rest, such as the figures of
+	// Go's runtime.
+	Vitals func() api.Vitals
+
+	// History serves /history. If it is nil, those routes are left out.
+	History History
+
+	// Audit returns the log of the actions taken on this node. If it is nil, /audit is left out.
+	Audit func() (json.RawMessage, error)
+
+	// AuditPart returns the part of that log which a query selects. If it is nil, queries are ignored.
 	AuditPart func(url.Values) (json.RawMessage, error)
-	// Remembered returns the last counters that this node has of the one with an HTTP address, or nil. It may be nil.
+
+	// Remembered returns the last counters that this node has of the node with an HTTP address, or
+	// nil if it has none. The field may be nil.
 	Remembered func(address string) json.RawMessage
 
-	Policies func() policy.Rules // is ignored
-	Gate     *access.Gate        // nil lets everybody in
-	Events   *admin.Admin        // records the changes; may be nil
-	Log      *slog.Logger
+	// Policies is ignored. The policies come from Node.
+	Policies func() policy.Rules
+
+	// Gate checks the rights of each request. If it is nil, everybody may do everything.
+	Gate *access.Gate
+
+	// Events records changes in the audit log. It may be nil.
+	Events *admin.Admin
+
+	Log *slog.Logger
 }
 
 // Nsqd is the HTTP API of an nsqd.
 type Nsqd struct {
 	NsqdOptions
-	routes        *router
-	batches       sync.Pool // of *batch
-	warnBinary    sync.Once // about odd values of the parameter "binary"
-	changes       *changeTracker
+	routes *router
+
+	// batches pools *batch values, which saves each publish an allocation.
+	batches sync.Pool
+
+	// warnBinary limits the warning about a deprecated value of the parameter "binary" to one.
+	warnBinary sync.Once
+
+	// changes lets /stats?since= list only the topics that have changed.
+	changes *changeTracker
+
+	// recentBackups keeps the many requests of one backup from each being recorded as its start.
 	recentBackups loglimit.Limiter
-	polls         pollLimits
+
+	polls pollLimits
 }
 
-// NewNsqd returns the API with these options.
+// NewNsqd returns the HTTP API of an nsqd, with all its routes registered.
 func NewNsqd(o NsqdOptions) *Nsqd {
 	a := &Nsqd{NsqdOptions: o, changes: newChangeTracker(), polls: newPollLimits(&o)}
 	a.batches.New = func() any { return new(batch) }
@@ -217,6 +279,8 @@ func (a *Nsqd) readiness(details bool) answerer {
 	}
 }
 
+// writeReadiness answers /health/ready and returns the status, which is 503 if there are reasons. It
+// shows them only if details is set.
 func writeReadiness(w http.ResponseWriter, reasons []string, details bool) int {
 	health, status := api.Health{Status: "ready", Reasons: []string{}}, http.StatusOK
 	if len(reasons) > 0 {
@@ -272,6 +336,7 @@ func (a *Nsqd) getConfig(req *http.Request, _ *params) (any, error) {
 	return value, nil
 }
 
+// putConfig sets the option in the path to the value in the body, until the next start.
 func (a *Nsqd) putConfig(req *http.Request, _ *params, act admin.Action) (any, error) {
 	body, err := readBody(req, a.Limits.MaxMsgSize)
 	if err != nil {

@@ -14,6 +14,7 @@ import (
 
 // The routes of package backup. They show and store the bodies of all topics, so they need every right.
 
+// maxBackupPage is the most bytes that a backup may ask for in one page.
 const maxBackupPage = 16 << 20
 
 var errInvalidRange = &apiError{http.StatusBadRequest, "INVALID_RANGE"}
@@ -27,7 +28,8 @@ func (a *Nsqd) addBackup(r *router) {
 	r.quiet(opRestoreBatch, isAdmin, a.restore)
 }
 
-// recordBackupStart logs and records that a backup has begun, once for each backup. A client need not report the end.
+// recordBackupStart logs and records that a backup has begun, because its client need not report the
+// end. Further requests of the same backup and user are recorded about once a minute at most.
 func (a *Nsqd) recordBackupStart(req *http.Request, snapshot string) {
 	who := a.routes.gate.Sender(req).Name
 	id, _, _ := strings.Cut(snapshot, ".") // the snapshots of one backup are named BACKUP.1, BACKUP.2 and so on

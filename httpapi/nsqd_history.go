@@ -9,7 +9,10 @@ import (
 
 // History holds past values of the queues.
 type History interface {
+	// Read returns the last hour or day of the named series. If points is not 0, each list has that
+	// many values at most.
 	Read(names []string, day bool, points int) api.History
+
 	Trends() api.Trends
 	Base() api.HistoryBase
 }

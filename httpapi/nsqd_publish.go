@@ -160,6 +160,7 @@ func (a *Nsqd) isBinary(q *params) bool {
 	return true
 }
 
+// appendLines appends a message for each line of body that is not empty.
 func appendLines(batch []message.Message, body string, maxMsgSize int64) ([]message.Message, error) {
 	for line := range strings.SplitSeq(body, "\n") {
 		if int64(len(line)) > maxMsgSize {

@@ -15,8 +15,11 @@ import (
 )
 
 const (
-	maxReceipts     = maxReceived
-	maxReceiptsBody = 256 << 10 // holds that many of the longest receipts
+	// maxReceipts limits the receipts in one request. It is enough to answer the largest poll.
+	maxReceipts = maxReceived
+
+	// maxReceiptsBody is large enough, in bytes, for maxReceipts of the longest receipts.
+	maxReceiptsBody = 256 << 10
 )
 
 var (
@@ -147,7 +150,9 @@ func needsOf(receipts []node.Receipt) (needs []access.Need) {
 	return needs
 }
 
-// resultOf returns the answer to a request with receipts, and its status.
+// resultOf returns the answer to a request with receipts, and its status. causes has an entry for
+// each receipt, which is empty if it was accepted. The status is 503 if the node of any receipt did
+// not answer, and 410 if all receipts are stale.
 func resultOf(receipts []node.Receipt, causes []node.Cause) (api.Receipts, int) {
 	result := api.Receipts{Stale: []api.StaleReceipt{}}
 	for i, cause := range causes {

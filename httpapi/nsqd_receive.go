@@ -23,11 +23,18 @@ import (
 
 // The limits of a poll, which docs/limits.md states.
 const (
+	// maxReceived is the most messages in one answer.
 	maxReceived = 1000
+
 	longestWait = 5 * time.Minute
-	minTimeout  = time.Second // as in IDENTIFY
+
+	// minTimeout is the shortest message timeout that a worker may ask for, as in IDENTIFY.
+	minTimeout = time.Second
+
 	maxClientID = 128
-	maxPollBody = 64 // more than any empty body has
+
+	// maxPollBody is enough bytes for the bodies that count as empty, such as {}.
+	maxPollBody = 64
 )
 
 var (
@@ -98,7 +105,11 @@ func isEmptyBody(body string) bool {
 
 // pollLimits holds the limits of a poll that depend on the node's options.
 type pollLimits struct {
-	maxMessages                int
+	// maxMessages is the highest value of the parameter max.
+	maxMessages int
+
+	// invalidMax and invalidTimeout are the errors for those parameters. They are formatted once, and
+	// not for each poll.
 	invalidMax, invalidTimeout error
 }
 
@@ -141,7 +152,7 @@ func (a *Nsqd) refusePoll(w http.ResponseWriter, req *http.Request, err error) i
 	return writeError(w, a.routes.clientError(req, pollErrors.translate(err)))
 }
 
-// batchBuffers holds buffers of up to keptBuffer bytes for the answers of /receive.
+// batchBuffers holds buffers of up to maxPooledBuffer bytes for the answers of /receive.
 var batchBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 const maxPooledBuffer = 256 << 10

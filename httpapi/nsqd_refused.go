@@ -15,7 +15,7 @@ func (a *Nsqd) countingRefusals(publish handler) handler {
 	}
 	return func(req *http.Request, q *params) (any, error) {
 		answer, err := publish(req, q)
-		if err != nil && !errors.Is(err, errInternal) { // which means that the client has gone
+		if err != nil && !errors.Is(err, errInternal) { // errInternal means that the client has gone
 			a.countRefusal(q.Get("topic"), err)
 		}
 		return answer, err

@@ -97,7 +97,8 @@ func (p *params) withScope(ctx context.Context) context.Context {
 	return ctx
 }
 
-// wrapDelete completes the executor of a delete, and gives it the node's default scope.
+// wrapDelete adds three things to the executor of a delete: the node's default scope, the report of
+// dropped messages, and success on a stand-in (see failedAsStandIn).
 func (a *Nsqd) wrapDelete(next executor) executor {
 	return reportingDrops(func(req *http.Request, q *params, act admin.Action) (any, error) {
 		if a.LocalDeletes && q.Get("scope") == "" {
@@ -126,17 +127,21 @@ func localForStockTools(next executor) executor {
 	}
 }
 
+// isStockTool reports whether a request has the Accept header that NSQ's own programs send, such as
+// nsqadmin.
 func isStockTool(req *http.Request) bool {
 	return strings.Contains(req.Header.Get("Accept"), "application/vnd.nsq")
 }
 
-// failedAsStandIn reports whether an action has failed with err only because lookups list this node for a topic of sidecars.
+// failedAsStandIn reports whether an action has failed with err only because this node is a stand-in:
+// it lacks the topic, but lookups list it, because it relays the topic's messages from sidecars.
 // Tools and scripts send an action to every listed node, so it must succeed here too.
 func (a *Nsqd) failedAsStandIn(err error, topic, channel string) bool {
 	return errors.Is(err, queue.ErrTopicNotFound) && a.Node != nil && a.Node.NeedsStandIn(topic, channel)
 }
 
-// succeedOnStandIn lets an action succeed that has nothing to do on a stand-in.
+// succeedOnStandIn wraps an executor, so that a missing topic is no error on a node that only relays
+// that topic from sidecars.
 func (a *Nsqd) succeedOnStandIn(next executor) executor {
 	return func(req *http.Request, q *params, act admin.Action) (any, error) {
 		answer, err := next(req, q, act)

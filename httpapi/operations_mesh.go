@@ -143,14 +143,21 @@ var (
 	}
 )
 
-// watchEvent describes what a watcher puts together from encoded parts.
+// watchEvent describes an event of /watch for OpenAPI. A watcher builds the same JSON from encoded parts.
 type watchEvent struct {
-	Token    string `json:"token"`
-	Snapshot bool   `json:"snapshot"`
-	Topics   []struct {
+	// Token resumes the watch after this event, as the parameter since.
+	Token string `json:"token"`
+
+	// Snapshot is set if Topics has all watched topics, and not only the changed ones.
+	Snapshot bool `json:"snapshot"`
+
+	Topics []struct {
 		Topic   string `json:"topic"`
 		Deleted bool   `json:"deleted"`
 		api.Lookup
 	} `json:"topics"`
-	Publishers []api.Producer `json:"publishers"` // the nodes that take messages, the nearest first, if they have changed
+
+	// Publishers lists the nodes that accept publishes, the nearest first. It is present in a
+	// snapshot, and when it has changed.
+	Publishers []api.Producer `json:"publishers"`
 }

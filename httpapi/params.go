@@ -17,9 +17,15 @@ import (
 // query without escapes is searched in place, because building a map would be a large part of the cost of a publish; both ways give
 // the same result (FuzzParams).
 type params struct {
-	raw       string
-	values    url.Values // instead of raw if that holds escapes
-	malformed bool       // the query is invalid, so reading any parameter is an error
+	// raw is the query, if it has no escapes.
+	raw string
+
+	// values is the parsed query, which takes the place of raw. It is nil unless the query has
+	// escapes, or params.all has needed it.
+	values url.Values
+
+	// malformed is set if the query is invalid. Reading any parameter is then an error.
+	malformed bool
 
 	// err is the first parameter error. A handler reads all its parameters and then checks err. A handler without side effects may
 	// skip the check, because the router discards its result if err is set.

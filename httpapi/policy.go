@@ -71,6 +71,7 @@ func (a policyAPI) change(verb policy.Verb) executor {
 	}
 }
 
+// preview reports the effect of a change without making it. The parameter action names the kind of change.
 func (a policyAPI) preview(req *http.Request, q *params) (any, error) {
 	c, err := readChange(policy.Verb(q.text("action", string(policy.Merge))), req, q)
 	if err != nil {

@@ -145,6 +145,7 @@ func parseNext(text string) (r node.Reading, err error) {
 	return r, json.Unmarshal(b, &r)
 }
 
+// messageLine encodes a retained message as one line of /messages.
 func messageLine(topic string, m *node.RetainedMessage) []byte {
 	line := api.KeptMessage{Topic: topic, ID: m.ID.String(), Timestamp: time.Unix(0, m.Timestamp).UTC(), Node: m.Node}
 	if utf8.ValidString(m.Body) {

@@ -32,7 +32,10 @@ var (
 	errInvalidArgChannel = &apiError{http.StatusBadRequest, "INVALID_ARG_CHANNEL"}
 )
 
-// Header values are shared slices under canonical keys: http.Header.Set would allocate one for every answer.
+// versionHeader tells NSQ's clients the format of an answer.
+//
+// Header values are shared slices under canonical keys, because http.Header.Set would allocate one
+// for every answer.
 const versionHeader = "X-Nsq-Content-Type"
 
 var (
@@ -44,16 +47,25 @@ var (
 // router wraps httprouter with NSQ's conventions for unknown paths, wrong methods, panics, redirects to the canonical path (301 for
 // GET, 307 otherwise) and the access log.
 type router struct {
-	mux    *httprouter.Router
-	gate   *access.Gate
-	log    *slog.Logger
-	needs  map[string]need // by method and path
+	mux  *httprouter.Router
+	gate *access.Gate
+	log  *slog.Logger
+
+	// needs holds the required rights of each route, under keys such as "POST /pub".
+	needs map[string]need
+
+	// routes describes the routes in the order in which they were added.
 	routes []openapi.Operation
 
-	events      *admin.Admin // records changes; may be nil
+	// events records changes in the audit log. It may be nil.
+	events *admin.Admin
+
+	// isLookupAPI is set for the API of an nsqlookupd, where stock NSQ lets anybody create names and
+	// set tombstones.
 	isLookupAPI bool
 
-	onDenied func(*http.Request) // is called when the gate refuses a request
+	// onDenied is called when the gate refuses a request. It is never nil.
+	onDenied func(*http.Request)
 }
 
 // newRouter returns a router without routes. A nil gate lets everybody in.
@@ -115,6 +127,8 @@ type answerer func(http.ResponseWriter, *http.Request) int
 // ServeHTTP implements http.Handler.
 func (a answerer) ServeHTTP(w http.ResponseWriter, req *http.Request) { a(w, req) }
 
+// logged wraps a route, so that each request gets a line in the access log. The frequent reads of
+// api.QuietAgent are logged at the debug level.
 func (r *router) logged(next answerer) answerer {
 	return func(w http.ResponseWriter, req *http.Request) int {
 		start := time.Now()

@@ -17,7 +17,9 @@ var (
 
 // errorLog turns the lines of an http.Server into warnings, without letting a load balancer's probes fill the log.
 type errorLog struct {
-	log        *slog.Logger
+	log *slog.Logger
+
+	// handshakes limits the warnings about failed TLS handshakes, by host and reason.
 	handshakes loglimit.Limiter
 }
 

@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/statsd"
 )
 
+// stats serves /stats as text or JSON, without the topics that the sender may not see.
 func (a *Nsqd) stats(req *http.Request, q *params) (any, error) {
 	stats := a.readStats(q)
 	if hidden := a.routes.hiddenTopics(req); hidden != nil {

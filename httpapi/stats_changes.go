@@ -13,12 +13,22 @@ import (
 // changeTracker tracks when the counters of each topic last changed, so that clients that poll /stats get only the changed topics.
 // Encoding 5,000 topics for each request was most of the cost of an open admin page.
 type changeTracker struct {
-	mu       sync.Mutex
-	epoch    string // makes the cursors of an earlier process invalid
-	marks    queue.Marks
+	// mu guards all fields.
+	mu sync.Mutex
+
+	// epoch is a random text with which each cursor begins. A new one makes all earlier cursors invalid.
+	epoch string
+
+	// marks holds a hash of each topic's counters as of the last request.
+	marks queue.Marks
+
+	// revision rises with each request that finds a change. It is the second part of a cursor.
 	revision uint64
-	changed  map[string]uint64
-	deleted  map[string]uint64
+
+	// changed and deleted map a topic to the revision of its last change or its delete. No topic is
+	// in both.
+	changed map[string]uint64
+	deleted map[string]uint64
 }
 
 // maxDeleted limits the deleted topics that are tracked. Beyond it all cursors become invalid, and each client gets all topics once.

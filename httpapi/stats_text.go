@@ -86,6 +86,7 @@ func clientText(c *api.Client, now time.Time) string {
 	return head + fmt.Sprintf("msgs: %-8d topics: %s=%d connected: %s\n", p.Count, p.Topic, p.Count, connected)
 }
 
+// latencyText lists the percentiles for the text form of /stats, each in the unit that suits it.
 func latencyText(l api.Latency) string {
 	var values []string
 	for _, p := range l.Percentiles {

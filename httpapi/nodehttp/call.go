@@ -66,11 +66,17 @@ func Read(resp *http.Response, into any) error {
 
 // StatusError is a response with a status other than 200.
 type StatusError struct {
-	Status    int      `json:"-"`
-	Message   string   `json:"message"`
-	Reason    string   `json:"reason,omitempty"`     // beside a message that stock clients compare
-	Reasons   []string `json:"reasons,omitempty"`    // of a refusal or a health check
-	HTTPSPort int      `json:"https_port,omitempty"` // if the node requires TLS
+	Status  int    `json:"-"`
+	Message string `json:"message"`
+
+	// Reason gives the cause where Message is a bare code that stock clients compare.
+	Reason string `json:"reason,omitempty"`
+
+	// Reasons names the missing rights of a refusal, or says why a health check fails.
+	Reasons []string `json:"reasons,omitempty"`
+
+	// HTTPSPort is the port to ask instead if the node requires TLS, and otherwise 0.
+	HTTPSPort int `json:"https_port,omitempty"`
 }
 
 func parseStatusError(status int, body []byte) *StatusError {

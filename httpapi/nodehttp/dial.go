@@ -69,5 +69,5 @@ func Distrusted(err error) bool {
 		return true
 	}
 	alert, ok := errors.AsType[*net.OpError](err)
-	return ok && alert.Op == "remote error" // as crypto/tls reports the alerts of a peer
+	return ok && alert.Op == "remote error" // crypto/tls reports a peer's alert this way
 }

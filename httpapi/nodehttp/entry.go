@@ -2,11 +2,19 @@ package nodehttp
 
 // The paths by which a command reaches the whole mesh. Every HTTP port of a node has them.
 const (
-	API         = "/api/v1"
-	EntryPath   = API + "/entry"       // answers with an Entry, and needs no login
-	LookupdPath = API + "/via/lookupd" // followed by a path of the node's lookup API
-	NsqdPath    = API + "/via/nsqd/"   // followed by Self or a member's HTTP address, and a path of its nsqd API
-	TCPPath     = API + "/via/tcp"     // upgrades the connection to TCPProtocol
+	API = "/api/v1"
+
+	// EntryPath answers with an Entry, and needs no login.
+	EntryPath = API + "/entry"
+
+	// LookupdPath is followed by a path of the node's lookup API.
+	LookupdPath = API + "/via/lookupd"
+
+	// NsqdPath is followed by Self or a member's HTTP address, and a path of that node's nsqd API.
+	NsqdPath = API + "/via/nsqd/"
+
+	// TCPPath upgrades the connection to TCPProtocol.
+	TCPPath = API + "/via/tcp"
 
 	Self        = "self"
 	TCPProtocol = "nsq"
@@ -30,12 +38,27 @@ const (
 
 // Entry describes the port that a command has reached.
 type Entry struct {
-	Port      string `json:"port"`                 // nsqd, lookupd or pages
-	HTTPSPort int    `json:"https_port,omitempty"` // of the same API with TLS, where tokens belong
-	Instead   string `json:"instead,omitempty"`    // the node's nsqd HTTP address, if this port serves only a part for want of TLS
-	Stranger  bool   `json:"stranger,omitempty"`   // with check=true: other nodes do not accept this one's requests in the place of a user's
+	// Port is the kind of port: "nsqd", "lookupd" or "pages".
+	Port string `json:"port"`
 
-	Node          string `json:"node,omitempty"`            // its name
-	NsqdHTTPSPort int    `json:"nsqd_https_port,omitempty"` // of the node's nsqd API, where tokens belong unless there is an https_port
-	TLSRequired   bool   `json:"tls_required,omitempty"`    // the node has --tls-required=true
+	// HTTPSPort serves the same API with TLS, so tokens belong there. It is absent if there is none.
+	HTTPSPort int `json:"https_port,omitempty"`
+
+	// Instead is the HTTP address of the node's nsqd API. It is present only if this port serves just
+	// a part of the API, because it lacks TLS.
+	Instead string `json:"instead,omitempty"`
+
+	// Stranger is set if other nodes refuse the requests that this node makes on behalf of a user.
+	// Only check=true finds that out.
+	Stranger bool `json:"stranger,omitempty"`
+
+	// Node is the node's name.
+	Node string `json:"node,omitempty"`
+
+	// NsqdHTTPSPort is the HTTPS port of the node's nsqd API, if any. Tokens belong there unless
+	// there is an HTTPSPort.
+	NsqdHTTPSPort int `json:"nsqd_https_port,omitempty"`
+
+	// TLSRequired is set if the node has --tls-required=true.
+	TLSRequired bool `json:"tls_required,omitempty"`
 }

@@ -21,14 +21,25 @@ import (
 
 // Port is one HTTP API of one node.
 type Port struct {
-	Client   *http.Client
-	URL      string      // to which the targets of requests are appended
-	Fallback string      // host to dial if that of URL cannot be reached; may be empty
-	Header   http.Header // of every request
+	Client *http.Client
 
-	Token  string
-	Guard  *TokenGuard // decides whether and how Token is sent; nil sends it to URL
-	Member bool        // for Guard; see Recipient
+	// URL is the base to which the target of each request is appended.
+	URL string
+
+	// Fallback is the host to dial if that of URL cannot be reached. It may be empty.
+	Fallback string
+
+	// Header is added to every request.
+	Header http.Header
+
+	// Token is the bearer token, or empty for anonymous requests.
+	Token string
+
+	// Guard decides whether and how Token is sent. If it is nil, the token goes to URL.
+	Guard *TokenGuard
+
+	// Member tells Guard that the server may be given the token; see Recipient.Member.
+	Member bool
 
 	// TokenNeedsTLS keeps the token off plain HTTP.
 	//
@@ -45,7 +56,10 @@ func (p Port) anonymousAt(url string) Port {
 // Request is a request to a Port. It can be sent more than once.
 type Request struct {
 	Method string
-	Target string // path and query
+
+	// Target holds the path and the query.
+	Target string
+
 	Header http.Header
 	Body   []byte
 }
@@ -83,6 +97,7 @@ func (p Port) sendOrUpgrade(ctx context.Context, to *url.URL, r Request) (*http.
 	return resp, nil
 }
 
+// sendTo sends a request to a URL with the port's headers and token, without asking the Guard.
 func (p Port) sendTo(ctx context.Context, to *url.URL, r Request) (*http.Response, error) {
 	req, err := http.NewRequestWithContext(context.WithValue(ctx, fallbackKey{}, p.Fallback), r.Method, to.String(), bytes.NewReader(r.Body))
 	if err != nil {

@@ -18,7 +18,10 @@ import (
 
 // Recipient is a server that a token might be sent to.
 type Recipient struct {
-	Member      bool // of the mesh, or named by the user; anybody can register with a node as an nsqd
+	// Member is set for a member of the mesh, or a server that the user has named. No other gets a
+	// token, because anybody can register with a node as an nsqd.
+	Member bool
+
 	HasTLS      bool
 	RequiresTLS bool
 }
@@ -28,19 +31,33 @@ type Way int
 
 // The ways.
 const (
-	Withheld  Way = iota // it is not sent
-	Plain                // in the clear
-	Encrypted            // over TLS with a certificate for any name, which still hides it from those who only listen
-	Verified             // over TLS with a certificate that the sender trusts
+	// Withheld means that the token is not sent.
+	Withheld Way = iota
+
+	// Plain sends it in the clear.
+	Plain
+
+	// Encrypted sends it over TLS with a certificate for any name, which still hides it from
+	// eavesdroppers.
+	Encrypted
+
+	// Verified sends it over TLS with a certificate that the sender trusts.
+	Verified
 )
 
 // TokenGuard decides where a token goes, for commands and between nodes, over HTTP and TCP. Its fields must not change
 // after the first request.
 type TokenGuard struct {
-	Verifies bool // the sender verifies certificates with their names even where TLS is optional
-	NeedsTLS bool // the sender itself requires TLS
+	// Verifies is set if the sender verifies certificates with their names even where TLS is optional.
+	Verifies bool
 
-	routes    sync.Map // maps the URL of a plain port to its *route
+	// NeedsTLS is set if the sender itself requires TLS, and so never sends a token in the clear.
+	NeedsTLS bool
+
+	// routes caches a *tokenRoute for the URL of each plain port, for routeTTL.
+	routes sync.Map
+
+	// encrypted is the client for the way Encrypted. It does not verify the server's name.
 	encrypted *http.Client
 }
 
@@ -151,11 +168,16 @@ func splitRoot(base, target string) (root, rest string) {
 	return base, target
 }
 
-// tokenRoute is where a token goes that is meant for a plain port.
+// tokenRoute says where and how to send a request with a token that is addressed to a plain port.
 type tokenRoute struct {
-	way    Way
-	root   string
-	prefix string // at root, the path to the plain port's own routes
+	way Way
+
+	// root is the base URL of the chosen port, which may be the plain one itself.
+	root string
+
+	// prefix is the path under root that leads to the plain port's API. It is LookupdPath if the nsqd
+	// API's port serves for a lookup port, and otherwise empty.
+	prefix string
 }
 
 // urlOf returns the URL for a request on the port that was chosen for the token. Every port serves /api/v1; other paths
@@ -185,7 +207,9 @@ func (g *TokenGuard) route(ctx context.Context, plain Port) (*tokenRoute, error)
 	return r, nil
 }
 
-// findRoute finds the safest port on which the node behind a plain port accepts a token. It asks without sending the token.
+// findRoute finds the safest port on which the node behind a plain port accepts a token: the HTTPS
+// port of the same API, else that of the node's nsqd API, else the plain port itself. It asks without
+// sending the token.
 func (g *TokenGuard) findRoute(ctx context.Context, plain Port) (*tokenRoute, error) {
 	base, err := url.Parse(plain.URL)
 	if err != nil {
@@ -248,7 +272,7 @@ func (p Port) describe(ctx context.Context) (entry Entry, err error) {
 		case http.StatusNotFound, http.StatusUnauthorized: // try the next path
 		case http.StatusForbidden: // a node that requires TLS names its HTTPS port in the refusal
 			return Entry{HTTPSPort: refusal.HTTPSPort}, nil
-		case http.StatusBadRequest: // as a server of HTTPS answers plain HTTP
+		case http.StatusBadRequest: // an HTTPS server answers plain HTTP this way
 			return entry, fmt.Errorf("%s answered 400: if it serves HTTPS, begin its address with https://", p.URL)
 		default:
 			return entry, err

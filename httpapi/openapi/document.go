@@ -12,8 +12,11 @@ import (
 
 // Port is an HTTP port with its routes.
 type Port struct {
-	Name       string
-	Number     int // by default
+	Name string
+
+	// Number is the default number of the port.
+	Number int
+
 	Operations []Operation
 }
 
@@ -67,6 +70,7 @@ func Document(ports []Port, types Types) ([]byte, error) {
 
 var pathParameter = regexp.MustCompile(`\{(\w+)`)
 
+// operation returns the OpenAPI object of a route, with its parameters, body and responses.
 func (s *schemas) operation(o Operation) object {
 	parameters := []object{}
 	for _, m := range pathParameter.FindAllStringSubmatch(o.Path(), -1) {
@@ -91,6 +95,7 @@ func setUnlessZero[T comparable](o object, key string, value T) {
 	}
 }
 
+// parameter returns the OpenAPI object of an argument.
 func (a Arg) parameter() object {
 	schema := object{"type": a.jsonType}
 	if a.enum != nil {
@@ -107,6 +112,8 @@ func (a Arg) parameter() object {
 	return p
 }
 
+// responses returns a route's responses by status: its success, its own errors, and a default for all
+// others.
 func (s *schemas) responses(o Operation) object {
 	const failureRef = "#/components/responses/Failure"
 	status := cmp.Or(o.Status, http.StatusOK)

@@ -11,9 +11,14 @@ import (
 
 // Operation describes a route. One that several ports have is the same value on each.
 type Operation struct {
-	ID, Route string // "publish", "POST /pub"; a part of the path may be {name}, and its rest {name...}
-	Tag       Tag
-	Stock     bool // NSQ has it too
+	// ID is a unique name such as "publish", and Route a method and path such as "POST /pub". A part
+	// of the path may be {name}, and its rest {name...}.
+	ID, Route string
+
+	Tag Tag
+
+	// Stock is set if stock NSQ has the route too.
+	Stock bool
 
 	Summary, Details string
 	Args             []Arg
@@ -21,11 +26,17 @@ type Operation struct {
 	// Body and Answer are a value of the type that is sent as JSON, a Media, an Either or a OneOf. Nil is no body.
 	Body, Answer any
 
-	Status  int    // of success; 0 means 200
-	Headers []Arg  // of the answer
-	Errors  Errors // besides those that any route may have
+	// Status is the status of a success. Zero means 200.
+	Status int
 
-	Rights string // that it needs; its router fills this in
+	// Headers lists the headers of a successful answer.
+	Headers []Arg
+
+	// Errors lists the route's own errors, without those that any route may have.
+	Errors Errors
+
+	// Rights describes the rights that the route needs. Its router fills this in.
+	Rights string
 }
 
 // Method returns the HTTP method of the route.
@@ -77,8 +88,11 @@ var tags = []Tag{Publishing, Consuming, Queues, Messages, Policies, Lookups, Nod
 
 // Arg is an argument in the query, or a header.
 type Arg struct {
-	name, help, jsonType       string
-	enum                       []string
+	name, help, jsonType string
+
+	// enum lists the allowed values. It is nil if any will do.
+	enum []string
+
 	required, repeated, header bool
 }
 

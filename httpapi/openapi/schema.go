@@ -11,18 +11,27 @@ import (
 	"time"
 )
 
-// Types says what reflection cannot.
+// Types holds the facts about Go types that reflection cannot find.
 type Types struct {
-	Comments  map[string]string    // by "package.Type.Field"
-	EncodedAs map[reflect.Type]any // for each type with its own MarshalJSON, a value whose type has the same JSON
+	// Comments holds the descriptions of fields, under keys such as "package.Type.Field".
+	Comments map[string]string
+
+	// EncodedAs maps each type with its own MarshalJSON to a value whose type has the same JSON.
+	EncodedAs map[reflect.Type]any
 }
 
 // schemas collects the schemas of named types.
 type schemas struct {
 	Types
-	all   object
+
+	// all holds the schemas by name, as the document's components list them.
+	all object
+
+	// names maps each struct that has a schema to its name in all.
 	names map[reflect.Type]string
-	err   error
+
+	// err is the latest failure to describe a type. Document returns it at the end.
+	err error
 }
 
 const schemaRef = "#/components/schemas/"

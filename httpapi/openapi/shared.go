@@ -46,8 +46,15 @@ const introduction = "Every node has the HTTP APIs of an nsqd, an nsqlookupd and
 
 // failure is the body of an error.
 type failure struct {
-	Message   string   `json:"message"`    // a code such as TOPIC_NOT_FOUND, which a colon and a sentence may follow
-	Reason    string   `json:"reason"`     // the cause, where NSQ's clients need a bare code
-	Reasons   []string `json:"reasons"`    // with 401 and 403, the missing rights
-	HTTPSPort int      `json:"https_port"` // with TLS_REQUIRED
+	// Message is a code such as TOPIC_NOT_FOUND, which a colon and a sentence may follow.
+	Message string `json:"message"`
+
+	// Reason gives the cause where NSQ's clients need a bare code.
+	Reason string `json:"reason"`
+
+	// Reasons names the missing rights, with the statuses 401 and 403.
+	Reasons []string `json:"reasons"`
+
+	// HTTPSPort is the port to ask instead, with TLS_REQUIRED.
+	HTTPSPort int `json:"https_port"`
 }
