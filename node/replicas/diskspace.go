@@ -43,7 +43,7 @@ func (g *group) mayStore(bytes int64) bool {
 type OtherDisks struct{ g *group }
 
 // Cramped reports whether a journal that this node leads has no majority of replicas with enough free disk space.
-func (d OtherDisks) Cramped() bool { return d.g.cramped.Load() }
+func (d OtherDisks) Cramped() bool { return d.g.lowOnDisk.Load() }
 
 // Lacking returns how many bytes each replica must free so that a majority regains its minimum of free disk space. That
 // is the median shortage, or this node's if the median is unknown.
@@ -81,7 +81,7 @@ func (r *Replicas) shortage() int64 {
 
 // successorWithSpace returns a member that could take the publishes which this one's full disk refuses, or "".
 func (g *group) successorWithSpace(st raftstore.MemberStatus, nodes map[string]Node) string {
-	if !nodes[g.o.Node].isFull() || isCramped(st, nodes) { // without a quorum of disks with space, another leader would do no better
+	if !nodes[g.o.Node].isFull() || isLowOnDisk(st, nodes) { // without a quorum of disks with space, another leader would do no better
 		return ""
 	}
 	for _, m := range st.Members {
@@ -92,8 +92,8 @@ func (g *group) successorWithSpace(st raftstore.MemberStatus, nodes map[string]N
 	return ""
 }
 
-// isCramped reports whether at least half of a journal's voters are on nearly full disks.
-func isCramped(st raftstore.MemberStatus, nodes map[string]Node) bool {
+// isLowOnDisk reports whether at least half of a journal's voters are on nearly full disks.
+func isLowOnDisk(st raftstore.MemberStatus, nodes map[string]Node) bool {
 	return !hasQuorumOn(st, func(node string) bool { return !nodes[node].isFull() })
 }
 

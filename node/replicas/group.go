@@ -53,7 +53,7 @@ type group struct {
 
 	catchingUp atomic.Bool // it was on disk at the start, and has not caught up since
 	leaderDead atomic.Bool // this member believes that the process of its leader has ended
-	cramped    atomic.Bool // see OtherDisks.Cramped
+	lowOnDisk  atomic.Bool // see OtherDisks.Cramped
 
 	suspects files.Suspects // failing sectors of its files, remembered from one opening to the next
 
@@ -164,7 +164,7 @@ func (g *group) run(ctx context.Context) {
 			continue
 		}
 		failed.add(err)
-		if failed.areLasting(g.o.Grace) && g.isLedElsewhere(ctx) { // the others can replace a replica that counts as damaged
+		if failed.arePersistent(g.o.Grace) && g.isLedElsewhere(ctx) { // the others can replace a replica that counts as damaged
 			err = fmt.Errorf("%w: %w", raftstore.ErrDamaged, err)
 		}
 		if ctx.Err() != nil { // the next start looks again

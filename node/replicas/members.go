@@ -112,11 +112,11 @@ func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (catchingUp 
 		clear(mg.since)
 	}
 	if to := mg.g.drainSuccessor(st, nodes); to != "" {
-		mg.transferLeadership(ctx, to, mg.g.patience(nodes))
+		mg.transferLeadership(ctx, to, mg.g.waitForConsumers(nodes))
 		return false
 	}
 	if to := mg.successor(st, nodes); to != "" {
-		mg.transferLeadership(ctx, to, mg.g.patience(nodes))
+		mg.transferLeadership(ctx, to, mg.g.waitForConsumers(nodes))
 		return false
 	}
 	s := mg.g.membership()
@@ -288,9 +288,9 @@ func (g *group) canYield() bool {
 	return m != nil && m.Leads() && g.drainSuccessor(m.Status(), g.r.nodes()) != ""
 }
 
-// patience returns how long a transfer of the leadership waits for consumers' answers. A home waits only
+// waitForConsumers returns how long a transfer of the leadership waits for consumers' answers. A home waits only
 // for a moment, unless this node leaves for good, after which the next leader cannot ask it for them.
-func (g *group) patience(nodes map[string]Node) time.Duration {
+func (g *group) waitForConsumers(nodes map[string]Node) time.Duration {
 	if g.r.isHome(g.id) && !nodes[g.o.Node].leavesForGood() {
 		return homePause
 	}

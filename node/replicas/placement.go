@@ -170,15 +170,15 @@ func (mg *manager) rebalance(ctx context.Context, st raftstore.MemberStatus, nod
 		g.announceMove(noteMoving)
 		err := mg.invite(ctx, targets[:1])
 		if err != nil {
-			mg.putOffMove()
+			mg.postponeMove()
 		}
 		return err
 	}
 	return nil
 }
 
-// putOffMove sets when a failed move is tried again.
-func (mg *manager) putOffMove() {
+// postponeMove sets when a failed move is tried again.
+func (mg *manager) postponeMove() {
 	if time.Since(mg.nextMove) > maxMoveBackoff { // the last failure was that of an earlier move
 		mg.moveBackoff = 0
 	}

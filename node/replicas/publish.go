@@ -14,8 +14,8 @@ import (
 type preference int
 
 const (
-	unsuited    preference = iota
-	cramped                // most replicas have free space only for small topics
+	ineligible  preference = iota
+	lowOnDisk              // most replicas have free space only for small topics
 	ownerless              // it is to become empty and end
 	otherOwners            // it is to return to its owner
 	own
@@ -27,13 +27,13 @@ func (s state) preference(st raftstore.MemberStatus, nodes map[string]Node) pref
 	takesSmallTopics := func(node string) bool { return nodes[node].takesSmallTopics() }
 	switch {
 	case !s.delivering || s.transferring || voters(st) <= s.Replicas/2: // a recovered journal begins with one replica
-		return unsuited
+		return ineligible
 	// No majority of the replicas has space even for small topics. If this node's own disk is full, the journal
 	// stays a target, because it then refuses publishes with that reason.
 	case takesSmallTopics(NodeOf(s.Server)) && !hasQuorumOn(st, takesSmallTopics):
-		return unsuited
-	case isCramped(st, nodes):
-		return cramped
+		return ineligible
+	case isLowOnDisk(st, nodes):
+		return lowOnDisk
 	case s.isOwner():
 		return own
 	case isMember(st, s.Owner):
@@ -48,26 +48,26 @@ func (r *Replicas) routePublishes() {
 	r.routing.Lock()
 	defer r.routing.Unlock()
 	targets, best, nodes := map[int]string{}, map[int]preference{}, r.nodes()
-	var suited []string
+	var eligible []string
 	for _, g := range r.all() {
 		s := g.currentState()
 		if !s.delivering {
-			g.cramped.Store(false)
+			g.lowOnDisk.Store(false)
 			continue
 		}
 		st := s.member.Status()
-		g.cramped.Store(isCramped(st, nodes))
+		g.lowOnDisk.Store(isLowOnDisk(st, nodes))
 		p := s.preference(st, nodes)
 		if p > best[s.Replicas] {
 			targets[s.Replicas], best[s.Replicas] = s.ID, p
 		}
-		if p > unsuited {
-			suited = append(suited, s.ID)
+		if p > ineligible {
+			eligible = append(eligible, s.ID)
 		}
 	}
-	if !maps.Equal(targets, r.targets) || !slices.Equal(suited, r.suited) {
-		r.targets, r.suited = targets, suited
-		r.o.Broker.PublishTo(targets, suited...)
+	if !maps.Equal(targets, r.targets) || !slices.Equal(eligible, r.eligible) {
+		r.targets, r.eligible = targets, eligible
+		r.o.Broker.PublishTo(targets, eligible...)
 	}
 }
 

@@ -66,9 +66,9 @@ func (f *failures) add(err error) {
 	f.last = now
 }
 
-// areLasting reports whether a replica should be replaced: it has had only I/O errors for unreadableTime, or errors of
+// arePersistent reports whether a replica should be replaced: it has had only I/O errors for unreadableTime, or errors of
 // any kind for the whole grace period.
-func (f *failures) areLasting(grace time.Duration) bool {
+func (f *failures) arePersistent(grace time.Duration) bool {
 	return f.last.Sub(f.lastOther) >= unreadableTime || f.last.Sub(f.first) >= max(grace, unreadableTime)
 }
 

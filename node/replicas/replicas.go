@@ -77,7 +77,7 @@ func (n Node) leavesForGood() bool { return n.Draining && !n.Stopping }
 // Broker delivers the messages of journals that this node leads.
 type Broker interface {
 	AddJournal(id string, j *journal.Journal, replicas int, own bool) error
-	PublishTo(journals map[int]string, suited ...string)
+	PublishTo(journals map[int]string, eligible ...string)
 	PauseJournal(ctx context.Context, id string) error
 	ResumeJournal(id string)
 	RemoveJournal(id string)
@@ -161,9 +161,9 @@ type Replicas struct {
 
 	joining sleep.Mutex // held while a group begins; above mu
 
-	routing sleep.Mutex    // held while the broker is told where to publish; above mu
-	targets map[int]string // the last arguments of Broker.PublishTo
-	suited  []string
+	routing  sleep.Mutex    // held while the broker is told where to publish; above mu
+	targets  map[int]string // the last arguments of Broker.PublishTo
+	eligible []string
 
 	mu     sync.Mutex // guards what follows
 	groups map[string]*group

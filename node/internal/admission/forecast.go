@@ -17,7 +17,7 @@ import (
 // forward the publish, it asks the other nodes too.
 func (in *Intake) forecast(ctx context.Context) map[string]error {
 	refused := map[string]error{}
-	forwarded := map[transfer.Way]map[string]error{}
+	forwarded := map[transfer.Destination]map[string]error{}
 	for _, topic := range in.topics() {
 		err := in.obstacle(topic)
 		if queue.Refused(err) {
@@ -27,14 +27,14 @@ func (in *Intake) forecast(ctx context.Context) map[string]error {
 			continue
 		}
 		l := in.limits(topic)
-		w := transfer.Way{Safety: l.Safety(), Home: in.o.Homes.Of(topic)}
-		if l.Homed() && w.Home.IsZero() { // the first publish will make the mesh choose a home
+		to := transfer.Destination{Safety: l.Safety(), Home: in.o.Homes.Of(topic)}
+		if l.Homed() && to.Home.IsZero() { // the first publish will make the mesh choose a home
 			continue
 		}
-		if forwarded[w] == nil {
-			forwarded[w] = map[string]error{}
+		if forwarded[to] == nil {
+			forwarded[to] = map[string]error{}
 		}
-		forwarded[w][topic] = err
+		forwarded[to][topic] = err
 	}
 	maps.Copy(refused, in.o.Sender.Forecast(ctx, forwarded))
 	return refused

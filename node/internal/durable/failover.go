@@ -43,10 +43,10 @@ func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own 
 	return js.removeAllDeleted(j) // again, for deletes that came before the topics were connected to the journal
 }
 
-// PublishTo sets the replicated journal that takes publishes for each number of replicas. suited lists all journals that
+// PublishTo sets the replicated journal that takes publishes for each number of replicas. eligible lists all journals that
 // can take publishes as the home of a topic. The caller must not change the arguments afterwards.
-func (js *Journals) PublishTo(journals map[int]string, suited ...string) {
-	js.change(func(s *journalSet) { s.targets, s.suited = journals, suited })
+func (js *Journals) PublishTo(journals map[int]string, eligible ...string) {
+	js.change(func(s *journalSet) { s.targets, s.eligible = journals, eligible })
 	js.broker.Enforce()
 }
 

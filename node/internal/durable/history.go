@@ -109,8 +109,8 @@ func (s *stream) label() string {
 	return s.journal.name
 }
 
-// OnlyHere reports whether a journal name or stream label stands for a local journal, which is not replicated.
-func OnlyHere(label string) bool {
+// IsLocal reports whether a journal name or stream label stands for a local journal, which is not replicated.
+func IsLocal(label string) bool {
 	label, _, _ = strings.Cut(label, journal.MoveMark)
 	_, local := localJournals[strings.TrimSuffix(label, journal.ArchiveMark)]
 	return local

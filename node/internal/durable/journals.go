@@ -81,9 +81,9 @@ type Journals struct {
 
 // journalSet is replaced, never changed.
 type journalSet struct {
-	open    map[string]*openJournal
-	targets map[int]string // the replicated journals that take publishes, by their number of replicas
-	suited  []string       // the replicated journals that can take publishes as the home of a topic
+	open     map[string]*openJournal
+	targets  map[int]string // the replicated journals that take publishes, by their number of replicas
+	eligible []string       // the replicated journals that can take publishes as the home of a topic
 }
 
 type openJournal struct {
@@ -323,7 +323,7 @@ func (js *Journals) leadsHome(h policy.Home) bool {
 // homeJournal returns the name of the journal of a home that this node leads, or "" if it cannot take publishes. A home keeps
 // its journal until the handover, even if the policy asks for more safety by now.
 func (js *Journals) homeJournal(p *policy.Limits) string {
-	if p.Home.Replicas > 1 && !slices.Contains(js.state.Load().suited, p.Home.ID) {
+	if p.Home.Replicas > 1 && !slices.Contains(js.state.Load().eligible, p.Home.ID) {
 		return ""
 	}
 	return JournalOf(p.Home, cmp.Or(p.HomeSafety, p.Safety()))

@@ -127,10 +127,10 @@ func (p Part) Sync() error { return p.host.Sync() }
 // IsHidden reports whether a handover has taken the topic out of use in this journal.
 func (p Part) IsHidden() bool { return p.host.hides(p.topic) }
 
-// Suited reports whether the journal could take publishes.
-func (p Part) Suited() bool {
+// Eligible reports whether the journal could take publishes.
+func (p Part) Eligible() bool {
 	if p.host.replicated() {
-		return slices.Contains(p.js.state.Load().suited, p.host.name)
+		return slices.Contains(p.js.state.Load().eligible, p.host.name)
 	}
 	return p.host.Err() == nil
 }
@@ -160,9 +160,9 @@ func (p Part) Hide() {
 	}
 }
 
-// Spare exempts the topic's hidden messages in this journal from a delete on this node. Show later applies the deletes
+// ExemptFromLocalDelete exempts the topic's hidden messages in this journal from a delete on this node. Show later applies the deletes
 // that were meant for the whole mesh.
-func (p Part) Spare() {
+func (p Part) ExemptFromLocalDelete() {
 	p.js.mu.Lock()
 	defer p.js.mu.Unlock()
 	delete(p.host.users, p.topic) // a delete reaches only the journals that list the topic as a user

@@ -6,8 +6,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// agenda holds the topics that Run has been asked to review.
-type agenda struct {
+// workQueue holds the topics that Run has been asked to review.
+type workQueue struct {
 	wake chan struct{} // receives after each addition
 
 	mu     sync.Mutex // guards what follows
@@ -15,25 +15,25 @@ type agenda struct {
 	all    bool
 }
 
-func (a *agenda) add(topics ...string) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.topics = append(a.topics, topics...)
-	sleep.Signal(a.wake)
+func (q *workQueue) add(topics ...string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.topics = append(q.topics, topics...)
+	sleep.Signal(q.wake)
 }
 
-func (a *agenda) addAll() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.all = true
-	sleep.Signal(a.wake)
+func (q *workQueue) addAll() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.all = true
+	sleep.Signal(q.wake)
 }
 
-// take empties the agenda. all says that addAll was called.
-func (a *agenda) take() (topics []string, all bool) {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	topics, all = a.topics, a.all
-	a.topics, a.all = nil, false
+// take empties the queue. all says that addAll was called.
+func (q *workQueue) take() (topics []string, all bool) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	topics, all = q.topics, q.all
+	q.topics, q.all = nil, false
 	return topics, all
 }

@@ -67,7 +67,7 @@ func (a arrival) do() (reply, error) {
 	s.noteMu.Lock()
 	defer s.noteMu.Unlock()
 	switch current, n := a.h.recordOf(a.Topic), parseNote(a.part.Note()); {
-	case a.Do == doOpen && current.line == a.record.line: // a later handover may have begun since, which is fine
+	case a.Do == doOpen && current.lineage == a.record.lineage: // a later handover may have begun since, which is fine
 		return reply{}, a.part.Sync()
 	case current != a.record: // the step is of another handover
 	case a.Do == doHide && !a.part.IsHidden():
@@ -95,11 +95,11 @@ func (a arrival) checkOffer() error {
 	}
 	limits, members := h.policyOf(a.Topic), h.o.Peers.Members()
 	// A home that its policy pins elsewhere is taken all the same while that place is down.
-	wouldPassOn := !h.mayStay(to, limits) || (!h.suits(to, limits, members) && !h.isDown(h.pinned(limits, members), members))
+	wouldPassOn := !h.mayStay(to, limits) || (!h.isWellPlaced(to, limits, members) && !h.isDown(h.pinned(limits, members), members))
 	if wouldPassOn {
 		return errors.New("it drains, or has another policy for the topic")
 	}
-	if !a.part.Suited() {
+	if !a.part.Eligible() {
 		return fmt.Errorf("journal %s lacks members or disk space", to.journal())
 	}
 	// Messages from before the topic had a home must leave first, because a failed copy is dropped with all that is here.
@@ -119,7 +119,7 @@ func (a arrival) checkOffer() error {
 func (a arrival) hide() (reply, error) {
 	note{clearing, a.record}.set(a.part)
 	a.part.Hide()
-	a.part.Spare() // a delete on this node must not drop the hidden messages
+	a.part.ExemptFromLocalDelete() // a delete on this node must not drop the hidden messages
 
 	if a.part.InTransit() { // a log that is being moved, as by a drain, must be neither copied nor cleared
 		return reply{}, durable.ErrMoving

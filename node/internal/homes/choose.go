@@ -39,9 +39,9 @@ func (h *Homes) stays(m peers.Member) bool {
 // canTake reports whether a member can become a home now.
 func (h *Homes) canTake(m peers.Member) bool { return isUp(m) && h.stays(m) && !m.Sidecar }
 
-// usersFirst moves the members that have a topic to the front. A node that never had it may run for another purpose,
+// holdersFirst moves the members that have a topic to the front. A node that never had it may run for another purpose,
 // and be stopped by somebody who does not know that the topic depends on it.
-func (h *Homes) usersFirst(topic string, members peers.Members) peers.Members {
+func (h *Homes) holdersFirst(topic string, members peers.Members) peers.Members {
 	uses := map[string]bool{h.o.Registry.ID(): h.o.Broker.FindTopic(topic) != nil} // the registry follows in a moment
 	for _, m := range h.o.Peers.Holders(topic) {
 		uses[m.ID] = true
@@ -92,8 +92,8 @@ func (h *Homes) mayStay(at location, l policy.Limits) bool {
 	return at.safety == l.Safety() && (at.safety.Replicated() || (!h.leaving.Load() && !h.o.Sidecar))
 }
 
-// suits reports whether a home need not move: it meets its policy, which does not pin the topic elsewhere.
-func (h *Homes) suits(at location, l policy.Limits, members peers.Members) bool {
+// isWellPlaced reports whether a home need not move: it meets its policy, which does not pin the topic elsewhere.
+func (h *Homes) isWellPlaced(at location, l policy.Limits, members peers.Members) bool {
 	pinned := h.pinned(l, members)
 	return h.mayStay(at, l) && (pinned.isZero() || pinned == at)
 }
@@ -108,10 +108,10 @@ func (h *Homes) checkLowering(ctx context.Context, topic string, at location, to
 		return nil
 	}
 	asked := slices.Concat(h.nodesOf(at, members), electorateOf(topic, members).voters)
-	opinions, missing := voteCall.AskAll(ctx, h.o.Peers, asked, ballot{Topic: topic})
-	for _, o := range opinions {
-		if o.Value.Safety > to {
-			return fmt.Errorf("the policy of node %s asks for %v", o.From.Name, o.Value.Safety)
+	replies, missing := voteCall.AskAll(ctx, h.o.Peers, asked, voteRequest{Topic: topic})
+	for _, a := range replies {
+		if a.Value.Safety > to {
+			return fmt.Errorf("the policy of node %s asks for %v", a.From.Name, a.Value.Safety)
 		}
 	}
 	if mayDifferByNode(h.o.Policies(), topic, at.safety) {
@@ -126,8 +126,8 @@ func (h *Homes) chooseNext(ctx context.Context, topic string, at location, limit
 	if pinned := h.pinned(limits, members); !pinned.isZero() && (h.mayStay(at, limits) || !h.isDown(pinned, members)) {
 		return pinned, nil
 	}
-	able := h.usersFirst(topic, ranked(topic, members.Where(h.canTake)))
-	selfFirst := append(able.Where(func(m peers.Member) bool { return m.Self }), able...)
+	eligible := h.holdersFirst(topic, ranked(topic, members.Where(h.canTake)))
+	selfFirst := append(eligible.Where(func(m peers.Member) bool { return m.Self }), eligible...)
 	return h.locationOn(ctx, selfFirst, limits)
 }
 

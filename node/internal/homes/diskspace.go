@@ -48,8 +48,8 @@ func (h *Homes) moveToFreeSpace(ctx context.Context, topic string) error {
 	if !h.lacksSpace(topic, h.recordOf(topic).at, members) {
 		return nil
 	}
-	able := ranked(topic, members.Where(func(m peers.Member) bool { return !m.Self && h.canTake(m) }))
-	err := h.moveToAny(ctx, topic, h.usersFirst(topic, able), "the disk is nearly full")
+	eligible := ranked(topic, members.Where(func(m peers.Member) bool { return !m.Self && h.canTake(m) }))
+	err := h.moveToAny(ctx, topic, h.holdersFirst(topic, eligible), "the disk is nearly full")
 	if errors.Is(err, errNoSpace) { // the disk has its own alert
 		return nil
 	}
@@ -62,10 +62,10 @@ var errNoSpace = errors.New("no other node has the same policy, and space for it
 // topic's size. The margin keeps the move from causing a move back.
 func (h *Homes) moveToAny(ctx context.Context, topic string, nodes peers.Members, reason string) error {
 	r, bytes := h.recordOf(topic), h.o.Disk.Bytes(topic)
-	disagrees := func(o peers.Answer[opinion]) bool { return o.Value.Safety != r.at.safety || o.Value.Room <= 2*bytes }
+	disagrees := func(a peers.Answer[voteReply]) bool { return a.Value.Safety != r.at.safety || a.Value.Room <= 2*bytes }
 	agree := func(asked peers.Members) bool {
-		opinions, missing := voteCall.AskAll(ctx, h.o.Peers, asked, ballot{Topic: topic})
-		return len(missing) == 0 && !slices.ContainsFunc(opinions, disagrees)
+		replies, missing := voteCall.AskAll(ctx, h.o.Peers, asked, voteRequest{Topic: topic})
+		return len(missing) == 0 && !slices.ContainsFunc(replies, disagrees)
 	}
 	for node := range slices.Chunk(nodes[:min(len(nodes), maxVoters)], 1) { // each node as a list of one
 		if !agree(node) {

@@ -31,19 +31,19 @@ const (
 
 var errNoMajority = errors.New("too few nodes answer; start them, forget those that are gone for good, or set home=NODE in the policy")
 
-var voteCall = peers.Call[ballot, opinion]{
-	Name: "home-vote", Question: peers.JSON[ballot](4 << 10), Answer: peers.JSON[opinion](4 << 10),
+var voteCall = peers.Call[voteRequest, voteReply]{
+	Name: "home-vote", Question: peers.JSON[voteRequest](4 << 10), Answer: peers.JSON[voteReply](4 << 10),
 	CallOptions: peers.CallOptions{Timeout: voteTimeout},
 }
 
-// ballot tells a node the asker's record of a topic, and may ask it to vote for the next one.
-type ballot struct {
+// voteRequest tells a node the asker's record of a topic, and may ask it to vote for the next one.
+type voteRequest struct {
 	Topic    string `json:"topic"`
 	Record   string `json:"record"`
 	Proposal string `json:"proposal"`
 }
 
-type opinion struct {
+type voteReply struct {
 	Record   string        `json:"record"`
 	Known    bool          `json:"known"` // some member may have the home of that record
 	Vote     string        `json:"vote"`
@@ -52,30 +52,30 @@ type opinion struct {
 	Room     int64         `json:"room"` // see Homes.freeSpace
 }
 
-// answerBallot answers a poll or vote on a topic's home. It saves the home that the asker knows, if that is newer, and
+// answerVote answers a poll or vote on a topic's home. It saves the home that the asker knows, if that is newer, and
 // returns this node's vote, and the free space, policy and message count by which a home is chosen.
-func (h *Homes) answerBallot(_ context.Context, b ballot) (opinion, error) {
-	if !names.ValidTopic(b.Topic) {
-		return opinion{}, queue.ErrTopicNotFound
+func (h *Homes) answerVote(_ context.Context, q voteRequest) (voteReply, error) {
+	if !names.ValidTopic(q.Topic) {
+		return voteReply{}, queue.ErrTopicNotFound
 	}
-	if b.Record != "" {
-		h.adopt(b.Topic, parseRecord(b.Record))
+	if q.Record != "" {
+		h.adopt(q.Topic, parseRecord(q.Record))
 		if err := h.o.Registry.Persist(); err != nil {
-			return opinion{}, err
+			return voteReply{}, err
 		}
 	}
-	r := h.recordOf(b.Topic)
-	o := opinion{
+	r := h.recordOf(q.Topic)
+	a := voteReply{
 		Record: r.String(), Known: len(h.nodesOf(r.at, h.o.Peers.Members())) > 0,
-		Vote: h.stateOf(b.Topic).voteFor(parseRecord(b.Proposal), r).String(), Room: h.freeSpace(),
+		Vote: h.stateOf(q.Topic).voteFor(parseRecord(q.Proposal), r).String(), Room: h.freeSpace(),
 	}
-	if l := h.o.PolicyOf(b.Topic); l.Homed() && !h.o.Sidecar {
-		o.Safety = l.Safety()
+	if l := h.o.PolicyOf(q.Topic); l.Homed() && !h.o.Sidecar {
+		a.Safety = l.Safety()
 	}
-	if t := h.o.Broker.FindTopic(b.Topic); t != nil {
-		o.Messages = t.Holding()
+	if t := h.o.Broker.FindTopic(q.Topic); t != nil {
+		a.Messages = t.Holding()
 	}
-	return o, nil
+	return a, nil
 }
 
 // voteFor returns this node's vote on a topic's next home. It keeps to the first proposal newer than present, so that
@@ -143,8 +143,8 @@ func (h *Homes) Await(t *queue.Topic) error {
 // electInTurn is like elect for a topic for which no publisher waits.
 func (h *Homes) electInTurn(ctx context.Context, topic string, after record) error {
 	select {
-	case h.elections <- struct{}{}:
-		defer func() { <-h.elections }()
+	case h.electionSlots <- struct{}{}:
+		defer func() { <-h.electionSlots }()
 		return h.elect(ctx, topic, after)
 	case <-ctx.Done():
 		return ctx.Err()
@@ -162,20 +162,20 @@ func (h *Homes) elect(ctx context.Context, topic string, after record) error {
 		return nil
 	}
 	e := electorateOf(topic, members)
-	opinions := h.poll(ctx, topic, e)
+	replies := h.poll(ctx, topic, e)
 	if h.recordOf(topic) != after {
 		return nil
 	}
-	if slices.ContainsFunc(opinions, func(o peers.Answer[opinion]) bool { return o.Value.Known }) {
+	if slices.ContainsFunc(replies, func(a peers.Answer[voteReply]) bool { return a.Value.Known }) {
 		return errors.New("other nodes expect its home to return")
 	}
 	var present peers.Members
 	for _, voter := range e.voters {
-		if slices.ContainsFunc(opinions, func(o peers.Answer[opinion]) bool { return o.From.ID == voter.ID }) {
+		if slices.ContainsFunc(replies, func(a peers.Answer[voteReply]) bool { return a.From.ID == voter.ID }) {
 			present = append(present, voter)
 		}
 	}
-	at, err := h.chooseFirst(ctx, topic, limits, opinions, members)
+	at, err := h.chooseFirst(ctx, topic, limits, replies, members)
 	if err != nil {
 		return err
 	}
@@ -198,46 +198,46 @@ func (h *Homes) elect(ctx context.Context, topic string, after record) error {
 
 // poll prepares an election. It asks the voters, this node and some nodes with the topic what they can offer as its
 // home, and adopts any newer home that they know. Answers of nodes with the topic come first.
-func (h *Homes) poll(ctx context.Context, topic string, e electorate) []peers.Answer[opinion] {
+func (h *Homes) poll(ctx context.Context, topic string, e electorate) []peers.Answer[voteReply] {
 	holders := h.o.Peers.Holders(topic).Permanent().Where(isUp)
 	chosen := slices.Concat(e.voters, holders[:min(len(holders), askedHolders)])
 	asked := e.all.Where(func(m peers.Member) bool {
 		_, is := chosen.Find(m.ID)
 		return is || m.Self
 	})
-	opinions, _ := voteCall.AskAll(ctx, h.o.Peers, h.usersFirst(topic, asked), ballot{Topic: topic, Record: h.recordOf(topic).String()})
-	for _, o := range opinions {
-		h.adopt(topic, parseRecord(o.Value.Record))
+	replies, _ := voteCall.AskAll(ctx, h.o.Peers, h.holdersFirst(topic, asked), voteRequest{Topic: topic, Record: h.recordOf(topic).String()})
+	for _, a := range replies {
+		h.adopt(topic, parseRecord(a.Value.Record))
 	}
-	return opinions
+	return replies
 }
 
 // chooseFirst proposes a home among the nodes that have the same policy. It prefers the node with most messages of the
 // topic, because they then keep their order and their ids. Of the others, those that lack disk space come last.
 // Among equals, a replicated home goes to the node with the fewest homes.
-func (h *Homes) chooseFirst(ctx context.Context, topic string, limits policy.Limits, opinions []peers.Answer[opinion],
+func (h *Homes) chooseFirst(ctx context.Context, topic string, limits policy.Limits, replies []peers.Answer[voteReply],
 	members peers.Members) (location, error) {
 	if pinned := h.pinned(limits, members); !pinned.isZero() {
 		return pinned, nil
 	}
-	if !limits.Home.IsZero() && limits.Safety().Replicated() && !slices.ContainsFunc(opinions, hasRecord) {
+	if !limits.Home.IsZero() && limits.Safety().Replicated() && !slices.ContainsFunc(replies, hasRecord) {
 		// No node knows of a home, so assume that gossip has yet to bring the journal that the policy names.
 		return location{limits.Safety(), limits.Home.ID}, nil
 	}
-	byMerit := func(a, b peers.Answer[opinion]) int {
+	byMerit := func(a, b peers.Answer[voteReply]) int {
 		byShortage := cmp.Compare(min(b.Value.Room, 0), min(a.Value.Room, 0)) // all nodes with enough room are equal
 		return cmp.Or(cmp.Compare(b.Value.Messages, a.Value.Messages), byShortage)
 	}
-	opinions = slices.DeleteFunc(opinions, func(o peers.Answer[opinion]) bool {
-		samePolicy := o.Value.Safety == limits.Safety() || o.From.Self
-		return !samePolicy || !h.canTake(o.From)
+	replies = slices.DeleteFunc(replies, func(a peers.Answer[voteReply]) bool {
+		samePolicy := a.Value.Safety == limits.Safety() || a.From.Self
+		return !samePolicy || !h.canTake(a.From)
 	})
-	slices.SortStableFunc(opinions, byMerit)
-	var able, best peers.Members
-	for _, o := range opinions {
-		able = append(able, o.From)
-		if byMerit(o, opinions[0]) == 0 && !o.From.NoReplicas {
-			best = append(best, o.From)
+	slices.SortStableFunc(replies, byMerit)
+	var eligible, best peers.Members
+	for _, a := range replies {
+		eligible = append(eligible, a.From)
+		if byMerit(a, replies[0]) == 0 && !a.From.NoReplicas {
+			best = append(best, a.From)
 		}
 	}
 	// locationOn takes a node that the policy names, even one that was not polled, and otherwise the first in the list.
@@ -245,22 +245,22 @@ func (h *Homes) chooseFirst(ctx context.Context, topic string, limits policy.Lim
 	if limits.Safety().Replicated() {
 		if node, found := h.placer.choose(topic, best, h.owners(members)); found {
 			at, err := h.locationOn(ctx, append(peers.Members{node}, named...), limits)
-			if err == nil || h.placer.isPatient(topic) {
+			if err == nil || h.placer.stillWaits(topic) {
 				return at, err
 			}
 		}
 	}
-	return h.locationOn(ctx, append(able, named...), limits)
+	return h.locationOn(ctx, append(eligible, named...), limits)
 }
 
 // hasRecord reports whether the answering node knows of a home for the topic.
-func hasRecord(o peers.Answer[opinion]) bool { return o.Value.Record != "" }
+func hasRecord(a peers.Answer[voteReply]) bool { return a.Value.Record != "" }
 
 // vote collects votes on a topic's home, and returns the proposal that was voted on and who agreed. The first voter's
 // choice replaces the proposal, so that concurrent proposers do not split the vote.
 func (h *Homes) vote(ctx context.Context, topic string, proposal record, voters peers.Members) (_ record, agreed peers.Members) {
 	for _, voter := range voters {
-		answers, _ := voteCall.AskAll(ctx, h.o.Peers, peers.Members{voter}, ballot{Topic: topic, Proposal: proposal.String()})
+		answers, _ := voteCall.AskAll(ctx, h.o.Peers, peers.Members{voter}, voteRequest{Topic: topic, Proposal: proposal.String()})
 		if len(answers) == 0 {
 			continue
 		}
@@ -279,7 +279,7 @@ func (h *Homes) vote(ctx context.Context, topic string, proposal record, voters 
 // announceElected makes the voters and this node store r, which names a topic's newly chosen home. A generation above 1
 // means that r replaces a lost home whose messages were not copied, so the operator is warned.
 func (h *Homes) announceElected(ctx context.Context, topic string, r record, voters peers.Members) {
-	voteCall.AskAll(ctx, h.o.Peers, voters, ballot{Topic: topic, Record: r.String()})
+	voteCall.AskAll(ctx, h.o.Peers, voters, voteRequest{Topic: topic, Record: r.String()})
 	h.adopt(topic, r)
 	if r.generation > 1 {
 		h.o.Log.Warn("home of a topic given up; messages that return with it are out of order", "topic", topic, "home", h.describe(r.at))
@@ -302,12 +302,12 @@ func (h *Homes) Down(pattern string) []string {
 func (h *Homes) GiveUp(ctx context.Context, topic string) error {
 	members := h.o.Peers.Members()
 	e := electorateOf(topic, members)
-	opinions, limits := h.poll(ctx, topic, e), h.policyOf(topic)
+	replies, limits := h.poll(ctx, topic, e), h.policyOf(topic)
 	current := h.recordOf(topic)
 	if !limits.Homed() || !h.isDown(current.at, members) {
 		return nil
 	}
-	at, err := h.chooseFirst(ctx, topic, limits, opinions, members)
+	at, err := h.chooseFirst(ctx, topic, limits, replies, members)
 	if err == nil && at.id != current.at.id { // a more specific policy may still name the old home
 		h.announceElected(ctx, topic, current.replaced(at, h.o.Broker.Clock().Now()), e.voters)
 	}

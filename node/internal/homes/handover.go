@@ -33,13 +33,13 @@ type handover struct {
 // handOver moves a topic to the home that it should have.
 func (h *Homes) handOver(ctx context.Context, topic string) error {
 	select {
-	case h.turns <- struct{}{}: // limits how many handovers run at once
-		defer func() { <-h.turns }()
+	case h.handoverSlots <- struct{}{}: // limits how many handovers run at once
+		defer func() { <-h.handoverSlots }()
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 	current, limits, members := h.recordOf(topic), h.policyOf(topic), h.o.Peers.Members()
-	if !limits.Homed() || !h.leads(current.at) || h.suits(current.at, limits, members) {
+	if !limits.Homed() || !h.leads(current.at) || h.isWellPlaced(current.at, limits, members) {
 		return nil
 	}
 	if err := h.checkLowering(ctx, topic, current.at, limits.Safety(), members); err != nil {
@@ -59,7 +59,7 @@ func (h *Homes) handOver(ctx context.Context, topic string) error {
 // move hands a topic's home over: it gets the destination's consent, announces the handover, and copies the messages.
 func (h *Homes) move(ctx context.Context, topic string, r record, to location) error {
 	ho := &handover{h: h, topic: topic, record: r.towards(to)}
-	taker, err := h.askLeader(ctx, to, step{Do: doOffer, Topic: topic, Record: ho.record.String()})
+	target, err := h.askLeader(ctx, to, step{Do: doOffer, Topic: topic, Record: ho.record.String()})
 	if err != nil {
 		return err
 	}
@@ -70,7 +70,7 @@ func (h *Homes) move(ctx context.Context, topic string, r record, to location) e
 	if ho.from.InTransit() { // another move, such as a drain, has one of the topic's logs
 		return durable.ErrMoving
 	}
-	ho.copy = h.o.Mover.NewCopy(move.Route{Topic: topic, Taker: taker, Logs: ho.from.Streams, Append: ho.append})
+	ho.copy = h.o.Mover.NewCopy(move.Route{Topic: topic, Target: target, Logs: ho.from.Streams, Append: ho.append})
 	defer ho.copy.Close(ctx)
 	if err := ho.copy.Reserve(ctx, to.journal()); err != nil {
 		return err
@@ -143,7 +143,7 @@ func (ho *handover) run(ctx context.Context) error {
 
 func (ho *handover) ask(ctx context.Context, s step) (reply, error) {
 	s.Topic, s.Record = ho.topic, ho.record.String()
-	return ho.h.ask(ctx, ho.copy.Taker, s)
+	return ho.h.ask(ctx, ho.copy.Target, s)
 }
 
 // clear removes the topic from the destination, so that a failed copy can be dropped as a whole. Any messages that the

@@ -88,13 +88,13 @@ type Options struct {
 
 // Homes knows the home of each topic, and moves those that this node leads.
 type Homes struct {
-	o         Options
-	agenda    agenda
-	turns     chan struct{} // has an element for each handover that runs
-	elections chan struct{} // has an element for each electInTurn that runs
-	leaving   atomic.Bool   // this node drains
-	topics    sync.Map      // maps each name to its *state
-	placer    placer
+	o             Options
+	workQueue     workQueue
+	handoverSlots chan struct{} // has an element for each handover that runs
+	electionSlots chan struct{} // has an element for each electInTurn that runs
+	leaving       atomic.Bool   // this node drains
+	topics        sync.Map      // maps each name to its *state
+	placer        placer
 
 	leavingFullDisk sleep.Mutex // held while a home leaves a full disk, so that no two count on the same space
 }
@@ -105,7 +105,7 @@ type state struct {
 	stopped    atomic.Bool // a handover has hidden the home, and is not complete
 	electionMu sleep.Mutex // held during a vote
 	noteMu     sleep.Mutex // held while a hidden part or its note changes
-	missed     condition   // the home is nowhere
+	missing    condition   // the home is nowhere
 	diskFull   condition   // its disk refuses it
 
 	parsed atomic.Pointer[parsedRecord] // by the last recordOf
@@ -125,10 +125,10 @@ var unknown = location{policy.Safety(policy.OnDisk), "unknown"}
 
 // New returns the Homes of a node, which answer other nodes from now on.
 func New(o Options) *Homes {
-	h := &Homes{o: o, turns: make(chan struct{}, maxHandovers), elections: make(chan struct{}, maxElections)}
-	h.agenda.wake = make(chan struct{}, 1)
+	h := &Homes{o: o, handoverSlots: make(chan struct{}, maxHandovers), electionSlots: make(chan struct{}, maxElections)}
+	h.workQueue.wake = make(chan struct{}, 1)
 	h.placer.recent = map[string]placement{}
-	voteCall.Handle(o.Peers, h.answerBallot)
+	voteCall.Handle(o.Peers, h.answerVote)
 	stepCall.Handle(o.Peers, h.answerStep)
 	return h
 }
@@ -191,7 +191,7 @@ func (h *Homes) Apply() {
 	}
 	if len(changed) > 0 {
 		h.o.Changed(changed)
-		h.agenda.add(changed...)
+		h.workQueue.add(changed...)
 	}
 }
 
@@ -232,7 +232,7 @@ func (h *Homes) Need(topic string, safety policy.Safety) {
 	s.needed, s.neededAt = safety, time.Now()
 	s.mu.Unlock()
 	h.enforce(topic)
-	h.agenda.add(topic)
+	h.workQueue.add(topic)
 }
 
 // mayDifferByNode reports whether config files decide if a topic has some durability or replicas. If a policy of the mesh
@@ -324,12 +324,12 @@ func (h *Homes) InUse() (ids []string) {
 }
 
 // Review makes Run look at a topic's home soon. It does not block.
-func (h *Homes) Review(topic string) { h.agenda.add(topic) }
+func (h *Homes) Review(topic string) { h.workQueue.add(topic) }
 
 // SetLeaving sets whether this node gives its homes to others.
 func (h *Homes) SetLeaving(on bool) {
 	h.leaving.Store(on)
-	h.agenda.addAll()
+	h.workQueue.addAll()
 }
 
 // Here returns the topics that a drain must wait for: this node is their home, or holds messages of their handover.

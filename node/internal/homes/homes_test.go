@@ -74,8 +74,8 @@ func FuzzNote(f *testing.F) {
 
 func TestHomesKeepTheirFormat(t *testing.T) {
 	wiretest.Bytes(t, note{arriving, moving}.String(), "'arriving 00000001 7ffffffffffffff0 00000001 2/z 3/a'")
-	wiretest.JSON(t, ballot{"t", "r", "p"}, `{"topic":"t","record":"r","proposal":"p"}`)
-	wiretest.JSON(t, opinion{"r", true, "v", 3, 4, 5}, `{"record":"r","known":true,"vote":"v","safety":3,"messages":4,"room":5}`)
+	wiretest.JSON(t, voteRequest{"t", "r", "p"}, `{"topic":"t","record":"r","proposal":"p"}`)
+	wiretest.JSON(t, voteReply{"r", true, "v", 3, 4, 5}, `{"record":"r","known":true,"vote":"v","safety":3,"messages":4,"room":5}`)
 	readsStored(t, "step", stepCall.Question, step{
 		Do: doComplete, Topic: "t", Record: "r", Now: 1, Stream: "t:c", Messages: []message.Message{{ID: 1, Timestamp: 2, Due: 3, Attempts: 4, Body: "body"}},
 		Outlines: map[string]journal.Outline{"t": {

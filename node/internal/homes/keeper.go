@@ -36,7 +36,7 @@ func (h *Homes) Run(ctx context.Context, policies *dirty.Topics) {
 	for reviewAll := true; ; {
 		changes := h.o.Registry.Since(revision)
 		revision = changes.View.Revision()
-		topics, askedForAll := h.agenda.take()
+		topics, askedForAll := h.workQueue.take()
 		topics = append(topics, policies.Take()...)
 		if reviewAll || askedForAll || changes.All || changes.Nodes {
 			topics, due = h.homedTopics(), time.Time{}
@@ -46,11 +46,11 @@ func (h *Homes) Run(ctx context.Context, policies *dirty.Topics) {
 		changed := changes.View.Changed()
 		if topics = append(topics, h.o.Journals.HiddenTopics()...); len(topics) > 0 {
 			slower := time.Duration(1 + len(topics)/reviewTopics)
-			inDoubt := h.review(ctx, topics, &reconcilers)
+			unconfirmed := h.review(ctx, topics, &reconcilers)
 			if due.IsZero() {
 				due = time.Now().Add(slower * reviewInterval)
 			}
-			if inDoubt && time.Until(due) > goneAfter {
+			if unconfirmed && time.Until(due) > goneAfter {
 				due = time.Now().Add(goneAfter)
 			}
 			sleep.For(ctx, slower*reviewPause)
@@ -69,7 +69,7 @@ func (h *Homes) Run(ctx context.Context, policies *dirty.Topics) {
 		case <-again:
 		case <-policies.C():
 			reviewAll = false
-		case <-h.agenda.wake:
+		case <-h.workQueue.wake:
 			reviewAll = false
 		case <-changed:
 			reviewAll = false
@@ -87,7 +87,7 @@ func (h *Homes) homedAmong(view *registry.View, topics []string) []string {
 
 // review starts a goroutine for each topic whose home needs electing, moving or cleaning up, unless one is running.
 // It reports whether a home may be gone or on a full disk, which only a later review can confirm.
-func (h *Homes) review(ctx context.Context, topics []string, reconcilers *sync.WaitGroup) (inDoubt bool) {
+func (h *Homes) review(ctx context.Context, topics []string, reconcilers *sync.WaitGroup) (unconfirmed bool) {
 	members := h.o.Peers.Members()
 	for _, topic := range topics {
 		s := h.stateOf(topic)
@@ -97,9 +97,9 @@ func (h *Homes) review(ctx context.Context, topics []string, reconcilers *sync.W
 				h.reconcile(ctx, topic)
 			})
 		}
-		inDoubt = inDoubt || s.missed.isNew() || s.diskFull.isNew()
+		unconfirmed = unconfirmed || s.missing.isNew() || s.diskFull.isNew()
 	}
-	return inDoubt
+	return unconfirmed
 }
 
 // task is a step towards the home that a topic should have.
@@ -120,7 +120,7 @@ func (h *Homes) taskOf(topic string, members peers.Members) task {
 			return func(ctx context.Context, topic string) error { return h.electInTurn(ctx, topic, r) }
 		}
 	case !h.leads(r.at): // only the leader of a home moves it
-	case !h.suits(r.at, limits, members):
+	case !h.isWellPlaced(r.at, limits, members):
 		return h.handOver
 	case h.stateOf(topic).diskFull.observe(h.lacksSpace(topic, r.at, members)) >= fullDiskTime:
 		return h.moveToFreeSpace
@@ -156,7 +156,7 @@ func (h *Homes) reconcile(ctx context.Context, topic string) {
 // for goneAfter, since gossip may name a home before it brings news of its node or journal.
 func (h *Homes) isGone(topic string, at location, members peers.Members) bool {
 	hasNode := slices.ContainsFunc(members, func(m peers.Member) bool { return h.isNodeOf(at, m) }) // each review asks for every home
-	return h.stateOf(topic).missed.observe(!hasNode) >= goneAfter
+	return h.stateOf(topic).missing.observe(!hasNode) >= goneAfter
 }
 
 // condition measures for how long something has been true.

@@ -61,8 +61,8 @@ func (p *placer) choose(topic string, candidates peers.Members, owners map[strin
 	return chosen, true
 }
 
-// isPatient reports whether a topic still waits for the node that choose has returned, if that has no journal yet.
-func (p *placer) isPatient(topic string) bool {
+// stillWaits reports whether a topic still waits for the node that choose has returned, if that has no journal yet.
+func (p *placer) stillWaits(topic string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Since(p.recent[topic].at) <= placePatience

@@ -22,9 +22,9 @@ func TestPlacerCountsElectionsThatAreUnderWay(t *testing.T) {
 			t.Errorf("the nodes got %v further homes", added)
 		}
 		first, _ := p.choose("t0", nodes, owners)
-		wasPatient := p.isPatient("t0")
+		wasPatient := p.stillWaits("t0")
 		time.Sleep(placePatience + time.Millisecond)
-		if node, _ := p.choose("t0", nodes, owners); node.ID != first.ID || !wasPatient || p.isPatient("t0") {
+		if node, _ := p.choose("t0", nodes, owners); node.ID != first.ID || !wasPatient || p.stillWaits("t0") {
 			t.Errorf("the topic went from node %s to %s, or does not wait for just placePatience", first.ID, node.ID)
 		}
 	})

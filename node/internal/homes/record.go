@@ -33,15 +33,15 @@ func parseLocation(text string) location {
 	return location{policy.Safety(n), id}
 }
 
-// line is a sequence of homes of which each was handed to the next.
-type line struct {
+// lineage is a sequence of homes of which each was handed to the next.
+type lineage struct {
 	generation uint64 // rises when a home is given up
 	seniority  uint64 // of two lines that were begun apart, the earlier one has more
 }
 
 // record says where the home of a topic is. Only the leader of that journal writes the next one of its line. The zero value is none.
 type record struct {
-	line
+	lineage
 	step uint64
 	at   location
 	to   location // of the handover that is under way
@@ -66,7 +66,7 @@ func parseRecord(text string) record {
 		n, _ := strconv.ParseUint(word, 16, 64) // the result is compared with the text
 		return n
 	}
-	r := record{line{number(words[0]), number(words[1])}, number(words[2]), parseLocation(words[3]), parseLocation(words[4])}
+	r := record{lineage{number(words[0]), number(words[1])}, number(words[2]), parseLocation(words[3]), parseLocation(words[4])}
 	if r.String() != strings.Join(words[:length], " ") {
 		return record{}
 	}
@@ -74,15 +74,15 @@ func parseRecord(text string) record {
 }
 
 // towards returns the record that begins a handover or, with no location, calls one off.
-func (r record) towards(to location) record { return record{r.line, r.step + 1, r.at, to} }
+func (r record) towards(to location) record { return record{r.lineage, r.step + 1, r.at, to} }
 
 // arrived returns the record that completes the handover.
-func (r record) arrived() record { return record{line: r.line, step: r.step + 1, at: r.to} }
+func (r record) arrived() record { return record{lineage: r.lineage, step: r.step + 1, at: r.to} }
 
 // replaced returns the record of a home that is chosen without a handover, which supersedes r. The time is inverted, so
 // that the earlier choice wins if both sides of a split make one.
 func (r record) replaced(at location, now int64) record {
-	return record{line: line{r.generation + 1, uint64(math.MaxInt64 - now)}, at: at}
+	return record{lineage: lineage{r.generation + 1, uint64(math.MaxInt64 - now)}, at: at}
 }
 
 // role says what a journal's messages of a topic are to a handover. All but active ones are hidden.
@@ -123,6 +123,6 @@ func (n note) write(p durable.Part) error {
 // they are the copy of a cancelled handover, or the original of a completed one. The original stays if the new home has
 // since been given up as lost, because the copy may never have been used.
 func (n note) isObsolete(later record) bool {
-	cancelled, givenUp := later != n.arrived(), later.line != n.line
+	cancelled, givenUp := later != n.arrived(), later.lineage != n.lineage
 	return (n.role == arriving && cancelled) || (n.role == leaving && !givenUp)
 }

@@ -33,7 +33,7 @@ const (
 // spreader holds the state of Spread.
 type spreader struct {
 	h         *Homes
-	able      map[string]uint64 // the process of each node that could take a home at the last look
+	eligible  map[string]uint64 // the process of each node that could take a home at the last look
 	notBefore time.Time
 	backoff   time.Duration
 	activity  map[string]activity // of the topics whose homes this node leads, at the last look
@@ -66,34 +66,34 @@ func (h *Homes) Spread(ctx context.Context, policies <-chan struct{}) {
 // step moves some homes off the node with the most, if this node leads them. It returns when to check again.
 func (sp *spreader) step(ctx context.Context) (pause time.Duration) {
 	h, members := sp.h, sp.h.o.Peers.Members()
-	able := members.Where(h.canTake)
-	sp.noteMembers(able)
+	eligible := members.Where(h.canTake)
+	sp.noteMembers(eligible)
 	sp.noteActivity()
 	if time.Now().Before(sp.notBefore) {
 		return censusPause
 	}
 	c := h.count(members)
-	topics, most, takers := c.nextMove(able)
-	if len(takers) == 0 {
+	topics, most, targets := c.nextMove(eligible)
+	if len(targets) == 0 {
 		return censusPause
 	}
 	topics = slices.DeleteFunc(topics, func(topic string) bool { return !h.Leads(topic) })
 	if !c.moving && len(topics) > 0 {
-		sp.give(ctx, pick(topics, most, sp.isBusy), takers)
+		sp.moveAll(ctx, pick(topics, most, sp.isBusy), targets)
 	}
 	return spreadPause
 }
 
 // noteMembers postpones rebalancing whenever a node that can take homes comes, goes or restarts.
-func (sp *spreader) noteMembers(able peers.Members) {
+func (sp *spreader) noteMembers(eligible peers.Members) {
 	now := map[string]uint64{}
-	for _, m := range able {
+	for _, m := range eligible {
 		if m.Gossip != nil {
 			now[m.ID] = m.Gossip.Instance
 		}
 	}
-	if !maps.Equal(now, sp.able) {
-		sp.able, sp.notBefore, sp.backoff = now, time.Now().Add(calmTime), 0
+	if !maps.Equal(now, sp.eligible) {
+		sp.eligible, sp.notBefore, sp.backoff = now, time.Now().Add(calmTime), 0
 	}
 }
 
@@ -132,13 +132,13 @@ func pick(topics []string, most int, isBusy func(topic string) bool) (picked []s
 	return picked
 }
 
-// give moves the homes of topics to takers, all at once, so that a backup finds the same pauses as
+// moveAll moves the homes of topics to targets, all at once, so that a backup finds the same pauses as
 // between single homes. It backs off if all fail.
-func (sp *spreader) give(ctx context.Context, topics []string, takers peers.Members) {
+func (sp *spreader) moveAll(ctx context.Context, topics []string, targets peers.Members) {
 	errs := make([]error, len(topics))
 	var handovers sync.WaitGroup
 	for i, topic := range topics {
-		handovers.Go(func() { errs[i] = sp.giveOne(ctx, topic, takers) })
+		handovers.Go(func() { errs[i] = sp.moveOne(ctx, topic, targets) })
 	}
 	handovers.Wait()
 	if slices.Contains(errs, nil) {
@@ -152,17 +152,17 @@ func (sp *spreader) give(ctx context.Context, topics []string, takers peers.Memb
 	sp.backoff = min(2*sp.backoff+spreadPause, maxBackoff)
 }
 
-// giveOne moves a topic's home to one of takers, unless other work on it is running.
-func (sp *spreader) giveOne(ctx context.Context, topic string, takers peers.Members) error {
+// moveOne moves a topic's home to one of targets, unless other work on it is running.
+func (sp *spreader) moveOne(ctx context.Context, topic string, targets peers.Members) error {
 	h, s := sp.h, sp.h.stateOf(topic)
 	if s.busy.Swap(true) {
 		return nil
 	}
 	s.setBegan(time.Now())
-	err := h.moveToAny(ctx, topic, takers, "that node has fewer homes")
+	err := h.moveToAny(ctx, topic, targets, "that node has fewer homes")
 	s.setBegan(time.Time{})
 	s.busy.Store(false)
-	h.agenda.add(topic) // Run cancels a failed handover, and cleans up after any
+	h.workQueue.add(topic) // Run cancels a failed handover, and cleans up after any
 	return err
 }
 
@@ -199,7 +199,7 @@ func (h *Homes) count(members peers.Members) census {
 		for _, topic := range topics {
 			c.moving = c.moving || (h.policyOf(topic).Homed() && !h.recordOf(topic).to.isZero())
 			ownerUnavailable := owned && !h.canTake(owner) // it is down, leaving or a sidecar
-			worthMoving := !owned || h.movesForFree(topic, at)
+			worthMoving := !owned || h.isCheapToMove(topic, at)
 			if !ownerUnavailable && worthMoving && h.isMovable(topic, at, members) {
 				c.movable[owner.ID] = append(c.movable[owner.ID], topic)
 			}
@@ -222,9 +222,9 @@ func (h *Homes) ownerOf(home location, members peers.Members) (owner peers.Membe
 	return owner, owned
 }
 
-// movesForFree reports whether a home may move although nobody has asked for it. An only copy would make its topic depend
+// isCheapToMove reports whether a home may move although nobody has asked for it. An only copy would make its topic depend
 // on another node, which may just be passing. With dedupe or replace, publishes would wait while the new home reads all ids.
-func (h *Homes) movesForFree(topic string, at location) bool {
+func (h *Homes) isCheapToMove(topic string, at location) bool {
 	p := h.policyOf(topic)
 	return at.safety.Replicated() && p.Dedupe.IsZero() && p.Replace.IsZero()
 }
@@ -239,21 +239,21 @@ func (h *Homes) isMovable(topic string, at location, members peers.Members) bool
 
 // nextMove returns the movable topics of the node with the most homes, how many of them may move at
 // once, and the nodes with clearly fewer, fewest first.
-func (c census) nextMove(able peers.Members) (topics []string, most int, takers peers.Members) {
+func (c census) nextMove(eligible peers.Members) (topics []string, most int, targets peers.Members) {
 	if len(c.movable) == 0 {
 		return nil, 0, nil
 	}
 	compare := func(a, b string) int { return cmp.Or(cmp.Compare(c.load[a], c.load[b]), cmp.Compare(a, b)) }
-	giver := slices.MaxFunc(slices.Collect(maps.Keys(c.movable)), compare)
-	takers = able.Where(func(m peers.Member) bool { // a small difference is not worth a copy
-		return c.load[giver] > c.load[m.ID]+c.load[m.ID]/5+1
+	source := slices.MaxFunc(slices.Collect(maps.Keys(c.movable)), compare)
+	targets = eligible.Where(func(m peers.Member) bool { // a small difference is not worth a copy
+		return c.load[source] > c.load[m.ID]+c.load[m.ID]/5+1
 	})
-	if len(takers) == 0 {
+	if len(targets) == 0 {
 		return nil, 0, nil
 	}
-	slices.SortFunc(takers, func(a, b peers.Member) int { return compare(a.ID, b.ID) })
-	topics = c.movable[giver]
-	surplus := min(c.load[giver]-c.load[takers[len(takers)-1].ID], len(topics))
-	share := surplus / len(able) // more could overshoot, and homes would move twice
-	return topics, min(max(share, 1), maxHandovers), takers
+	slices.SortFunc(targets, func(a, b peers.Member) int { return compare(a.ID, b.ID) })
+	topics = c.movable[source]
+	surplus := min(c.load[source]-c.load[targets[len(targets)-1].ID], len(topics))
+	share := surplus / len(eligible) // more could overshoot, and homes would move twice
+	return topics, min(max(share, 1), maxHandovers), targets
 }

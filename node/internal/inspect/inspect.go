@@ -78,7 +78,7 @@ func New(o Options) *Inspector {
 
 // meshName returns a name for a journal that is unique in the mesh. localName reverses it.
 func (in *Inspector) meshName(name string) string {
-	if durable.OnlyHere(name) {
+	if durable.IsLocal(name) {
 		return name + "@" + in.o.Registry.ID()
 	}
 	return name

@@ -17,8 +17,8 @@ const PageBytes = 2 << 20
 
 // Route says what a Copy reads, and where that goes.
 type Route struct {
-	Topic string
-	Taker peers.Member // leads the other journal
+	Topic  string
+	Target peers.Member // leads the other journal
 
 	// Logs returns the logs. It may return more at a later call.
 	Logs func() []*journal.Topic
@@ -49,9 +49,9 @@ func (c *Copy) Reserve(ctx context.Context, journalName string) error {
 	if bytes <= PageBytes { // the journal judges it like a publish
 		return nil
 	}
-	c.reservedOn = c.mover.nodesOf(Location{c.Taker.ID, journalName})
+	c.reservedOn = c.mover.nodesOf(Location{c.Target.ID, journalName})
 	answers, _ := reserveCall.AskAll(ctx, c.mover.o.Peers, c.reservedOn, request{c.id, bytes})
-	return checkGrants(answers, c.Taker, bytes)
+	return checkGrants(answers, c.Target, bytes)
 }
 
 // Ahead copies while the logs are in use, until it has caught up or the publishers prove faster.
@@ -82,7 +82,7 @@ func (c *Copy) Rest(ctx context.Context) (map[string]journal.Outline, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	return all, c.mover.o.ShareDeletes(ctx, c.Taker.ID, c.Topic, channelsOf(all))
+	return all, c.mover.o.ShareDeletes(ctx, c.Target.ID, c.Topic, channelsOf(all))
 }
 
 // Close cancels the reservations of disk space, and clears the progress that the copy has reported.
@@ -129,7 +129,7 @@ func (c *Copy) copyPage(ctx context.Context, log *journal.Topic) (more bool, _ e
 	if err != nil || len(page) == 0 {
 		return false, err
 	}
-	if err := c.mover.o.PassOrigins(ctx, c.Taker, c.Topic, page); err != nil {
+	if err := c.mover.o.PassOrigins(ctx, c.Target, c.Topic, page); err != nil {
 		return false, err
 	}
 	c.Copied += int64(len(page))

@@ -79,9 +79,9 @@ type Mover struct {
 
 // state is what this node is doing about the logs of a topic.
 type state struct {
-	giving sleep.Mutex // held while a log leaves
+	sourceMu sleep.Mutex // held while a log leaves
 
-	taking   sleep.Mutex          // held during a step of a log that arrives; guards lastStep
+	targetMu sleep.Mutex          // held during a step of a log that arrives; guards lastStep
 	lastStep map[string]time.Time // of the last step, by the id of each move
 
 	busy     atomic.Bool // a goroutine runs reconcile for the topic
@@ -129,7 +129,7 @@ func Obstacle(err error) *api.Move {
 // nodesOf returns the members that may have a replica of a journal, whether they are up or not.
 func (m *Mover) nodesOf(p Location) peers.Members {
 	return m.o.Peers.Members().Where(func(n peers.Member) bool {
-		return n.ID == p.Node || (!durable.OnlyHere(p.Journal) && !n.NoReplicas && m.o.MayHaveCopy(n.ID, p.Journal))
+		return n.ID == p.Node || (!durable.IsLocal(p.Journal) && !n.NoReplicas && m.o.MayHaveCopy(n.ID, p.Journal))
 	})
 }
 

@@ -60,8 +60,8 @@ func (p *reservations) answer(_ context.Context, r request) (grant, error) {
 	return grant{Free: max(free-reserve, 0), Granted: left >= 0}, nil
 }
 
-// checkGrants returns an error if the taker, or at least half of the nodes, have refused to reserve the space.
-func checkGrants(answers []peers.Answer[grant], taker peers.Member, bytes int64) error {
+// checkGrants returns an error if the target, or at least half of the nodes, have refused to reserve the space.
+func checkGrants(answers []peers.Answer[grant], target peers.Member, bytes int64) error {
 	refusals := 0
 	for _, a := range answers {
 		if a.Value.Granted {
@@ -69,7 +69,7 @@ func checkGrants(answers []peers.Answer[grant], taker peers.Member, bytes int64)
 		}
 		refusals++
 		switch {
-		case a.From.ID != taker.ID && 2*refusals < len(answers): // a majority may still have the space
+		case a.From.ID != target.ID && 2*refusals < len(answers): // a majority may still have the space
 		case a.Value.Free >= bytes:
 			return fmt.Errorf("other moves use the free space of node %s", a.From.Name)
 		default:

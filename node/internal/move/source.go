@@ -34,8 +34,8 @@ func (m *Mover) Drain(ctx context.Context, t *queue.Topic, report func(Moved)) e
 // that they keep their order.
 func (m *Mover) moveAll(ctx context.Context, t *queue.Topic, which func(durable.Log) bool, to Location, report func(Moved)) error {
 	s := m.stateOf(t.Name())
-	s.giving.Lock()
-	defer s.giving.Unlock()
+	s.sourceMu.Lock()
+	defer s.sourceMu.Unlock()
 	for _, log := range durable.Of(t).Logs() {
 		if err := m.resolve(ctx, log); err != nil {
 			return err
@@ -78,16 +78,16 @@ func (d *departure) run(ctx context.Context, to Location) error {
 		return ctx.Err()
 	}
 	var nodes peers.Members
-	terms := step{Journal: to.Journal}
+	template := step{Journal: to.Journal}
 	if to.Journal == "" {
 		nodes = d.mover.o.Targets(d.topic.Name())
-		terms = step{Safety: max(d.topic.Safety(), policy.Safety(policy.OnDisk)), Retains: d.log.Retains()}
+		template = step{Safety: max(d.topic.Safety(), policy.Safety(policy.OnDisk)), Retains: d.log.Retains()}
 	} else {
 		nodes = d.mover.nodesOf(to)
 	}
 	failed := transfer.ErrNoTarget
 	for _, n := range nodes {
-		d.step = terms
+		d.step = template
 		err := d.try(ctx, n)
 		if err == nil || d.log.Stage() == journal.Leaving {
 			return err
@@ -100,9 +100,9 @@ func (d *departure) run(ctx context.Context, to Location) error {
 }
 
 // try moves the log to one node: it offers it, reserves space, copies while the log is in use, and switches over.
-func (d *departure) try(ctx context.Context, taker peers.Member) error {
+func (d *departure) try(ctx context.Context, target peers.Member) error {
 	d.copy = d.mover.NewCopy(Route{
-		Topic: d.topic.Name(), Taker: taker, Logs: func() []*journal.Topic { return []*journal.Topic{d.log.Topic} },
+		Topic: d.topic.Name(), Target: target, Logs: func() []*journal.Topic { return []*journal.Topic{d.log.Topic} },
 		Append: func(ctx context.Context, _ journal.Name, page []message.Message) error {
 			_, err := d.ask(ctx, doAppend, page, nil)
 			return err
@@ -131,7 +131,7 @@ func (d *departure) try(ctx context.Context, taker peers.Member) error {
 func (d *departure) ask(ctx context.Context, do string, page []message.Message, outlines map[string]journal.Outline) (reply, error) {
 	s := d.step
 	s.Do, s.Messages, s.Outlines = do, page, outlines
-	_, r, err := d.mover.ask(ctx, s, d.copy.Taker)
+	_, r, err := d.mover.ask(ctx, s, d.copy.Target)
 	return r, err
 }
 
@@ -139,7 +139,7 @@ func (d *departure) ask(ctx context.Context, do string, page []message.Message, 
 // original once the target confirms. Without an answer the original stays out of use until resolve gets one.
 func (d *departure) switchOver(ctx context.Context) error {
 	defer func(began time.Time) { d.stopped = time.Since(began) }(time.Now())
-	if err := d.log.Hide(fmt.Sprint(d.copy.Taker.ID, " ", d.step.Journal, " ", d.step.Log)); err != nil {
+	if err := d.log.Hide(fmt.Sprint(d.copy.Target.ID, " ", d.step.Journal, " ", d.step.Log)); err != nil {
 		return err
 	}
 	defer d.mover.schedule(d.topic.Name())
@@ -151,7 +151,7 @@ func (d *departure) switchOver(ctx context.Context) error {
 	if err != nil {
 		return errors.Join(err, d.log.Show(journal.AtRest))
 	}
-	d.moved = Moved{To: d.copy.Taker.Name, Unfinished: d.log.Unfinished()}
+	d.moved = Moved{To: d.copy.Target.Name, Unfinished: d.log.Unfinished()}
 	if d.log.Retains() {
 		d.moved.History = d.copy.Copied
 	}
@@ -162,7 +162,7 @@ func (d *departure) switchOver(ctx context.Context) error {
 		}
 		return err
 	}
-	d.mover.dropOriginal(ctx, d.log, d.step, d.copy.Taker)
+	d.mover.dropOriginal(ctx, d.log, d.step, d.copy.Target)
 	return nil
 }
 
@@ -175,11 +175,11 @@ func (m *Mover) resolve(ctx context.Context, log durable.Log) error {
 	var node string
 	s := step{Do: doResolve}
 	_, _ = fmt.Sscan(log.Destination(), &node, &s.Journal, &s.Log) // switchOver has written it
-	if !durable.OnlyHere(s.Journal) && !m.o.Journals.Leads(s.Journal) {
+	if !durable.IsLocal(s.Journal) && !m.o.Journals.Leads(s.Journal) {
 		node = "" // that node may no longer have a replica, so ask the journal's current members
 	}
 	nodes := m.nodesOf(Location{node, s.Journal})
-	taker, r, err := m.ask(ctx, s, nodes...)
+	target, r, err := m.ask(ctx, s, nodes...)
 	switch {
 	case len(nodes) == 0:
 		m.o.Log.Warn("target of a move has left the mesh, so its messages are delivered here, perhaps again", "topic", log.Name().Topic)
@@ -189,17 +189,17 @@ func (m *Mover) resolve(ctx context.Context, log durable.Log) error {
 	if !r.Arrived {
 		return log.Show(journal.AtRest)
 	}
-	m.dropOriginal(ctx, log, s, taker)
+	m.dropOriginal(ctx, log, s, target)
 	return nil
 }
 
 // dropOriginal removes a log whose copy has arrived, and tells the target that nobody will ask about the move again.
-func (m *Mover) dropOriginal(ctx context.Context, log durable.Log, s step, taker peers.Member) {
-	if !taker.Self {
+func (m *Mover) dropOriginal(ctx context.Context, log durable.Log, s step, target peers.Member) {
+	if !target.Self {
 		log.NoteDeparture()
 	}
 	if log.Drop() == nil { // otherwise this node or the next leader asks again
 		s.Do = doForget
-		_, _, _ = m.ask(ctx, s, taker) // the target also forgets by itself
+		_, _, _ = m.ask(ctx, s, target) // the target also forgets by itself
 	}
 }

@@ -30,8 +30,8 @@ func (m *Mover) answerStep(ctx context.Context, s step) (reply, error) {
 		return reply{Refusal: err.Error()}, nil
 	}
 	topic := m.stateOf(name.Topic)
-	topic.taking.Lock()
-	defer topic.taking.Unlock()
+	topic.targetMu.Lock()
+	defer topic.targetMu.Unlock()
 	r, err := m.executeStep(s, name)
 	if err != nil {
 		return reply{Refusal: err.Error()}, nil
@@ -155,8 +155,8 @@ const (
 // until forgottenAfter has passed, because its source may still ask whether it has arrived.
 func (m *Mover) sweep(t *queue.Topic) {
 	s := m.stateOf(t.Name())
-	s.taking.Lock()
-	defer s.taking.Unlock()
+	s.targetMu.Lock()
+	defer s.targetMu.Unlock()
 	maps.DeleteFunc(s.lastStep, func(_ string, at time.Time) bool { return time.Since(at) > abandonedAfter })
 	oldestRememberedID := idAt(t.Clock().Now() - int64(forgottenAfter)) // the ids of moves sort by time
 	for _, log := range durable.Of(t).Logs() {

@@ -24,8 +24,8 @@ const (
 	forecastTopics  = 1000                   // in one question
 )
 
-// Way says which nodes may take a publish.
-type Way struct {
+// Destination says which nodes may take a publish.
+type Destination struct {
 	Safety policy.Safety
 	Home   policy.Home // zero if the topic has none
 }
@@ -56,19 +56,19 @@ func (s *Sender) AnswerForecasts(obstacle func(Batch) error) {
 
 // Forecast predicts which publishes would fail even after forwarding. localErrs has the errors of the topics that this
 // node cannot store, grouped by the nodes that could. It returns the error that a publisher would get, by topic.
-func (s *Sender) Forecast(ctx context.Context, localErrs map[Way]map[string]error) map[string]error {
-	ways := slices.Collect(maps.Keys(localErrs))
-	results, _ := peers.Each(ctx, forecastTimeout, ways, func(ctx context.Context, w Way) (map[string]Result, error) {
+func (s *Sender) Forecast(ctx context.Context, localErrs map[Destination]map[string]error) map[string]error {
+	destinations := slices.Collect(maps.Keys(localErrs))
+	results, _ := peers.Each(ctx, forecastTimeout, destinations, func(ctx context.Context, d Destination) (map[string]Result, error) {
 		declined := map[string]Result{}
-		for topics := range slices.Chunk(slices.Sorted(maps.Keys(localErrs[w])), forecastTopics) {
-			maps.Copy(declined, s.declinedByAll(ctx, w, topics))
+		for topics := range slices.Chunk(slices.Sorted(maps.Keys(localErrs[d])), forecastTopics) {
+			maps.Copy(declined, s.declinedByAll(ctx, d, topics))
 		}
 		return declined, nil
 	})
 	refused := map[string]error{}
-	for i, w := range ways {
+	for i, d := range destinations {
 		for topic, remote := range results[i] {
-			refused[topic] = s.forecastError(w, localErrs[w][topic], remote)
+			refused[topic] = s.forecastError(d, localErrs[d][topic], remote)
 		}
 	}
 	return refused
@@ -76,19 +76,19 @@ func (s *Sender) Forecast(ctx context.Context, localErrs map[Way]map[string]erro
 
 // declinedByAll asks the nodes to which a publish would be forwarded, and returns the topics that all would decline. It
 // reports only certain refusals, so it returns nil if a node does not answer or there are too many to ask.
-func (s *Sender) declinedByAll(ctx context.Context, w Way, topics []string) map[string]Result {
-	if s.awaitsFirstJournal(w) {
+func (s *Sender) declinedByAll(ctx context.Context, d Destination, topics []string) map[string]Result {
+	if s.awaitsFirstJournal(d) {
 		return nil
 	}
 	declined := map[string]Result{}
 	for _, topic := range topics {
 		declined[topic] = Decline(ErrNoTarget)
 	}
-	for asked, m := range s.candidates(w, topics[0]) { // any topic will do: it affects only the order of the nodes
+	for asked, m := range s.candidates(d, topics[0]) { // any topic will do: it affects only the order of the nodes
 		if len(declined) == 0 || asked == forecastNodes {
 			return nil
 		}
-		answers, err := forecastCall.Ask(ctx, s.o.Peers, m.ID, forecastQuestion{w.Safety, slices.Sorted(maps.Keys(declined))})
+		answers, err := forecastCall.Ask(ctx, s.o.Peers, m.ID, forecastQuestion{d.Safety, slices.Sorted(maps.Keys(declined))})
 		if err != nil {
 			return nil
 		}
@@ -102,33 +102,33 @@ func (s *Sender) declinedByAll(ctx context.Context, w Way, topics []string) map[
 
 // awaitsFirstJournal reports whether the mesh has no replicated journal yet, but enough nodes for one. A publish would
 // then create it and succeed, so no refusal must be predicted.
-func (s *Sender) awaitsFirstJournal(w Way) bool {
-	if !w.Safety.Replicated() || !w.Home.IsZero() {
+func (s *Sender) awaitsFirstJournal(d Destination) bool {
+	if !d.Safety.Replicated() || !d.Home.IsZero() {
 		return false
 	}
 	all := s.o.Peers.Members()
 	up := all.Permanent().Where(func(m peers.Member) bool { return m.Alive })
-	return len(up) >= int(w.Safety) && !slices.ContainsFunc(all, s.o.Peers.HasReplicas)
+	return len(up) >= int(d.Safety) && !slices.ContainsFunc(all, s.o.Peers.HasReplicas)
 }
 
 // candidates returns the nodes to which a publish could be forwarded. With a home, only its possible leaders count.
-func (s *Sender) candidates(w Way, topic string) peers.Members {
-	if w.Home.IsZero() {
-		return s.targets(Batch{Topic: topic, Safety: w.Safety})
+func (s *Sender) candidates(d Destination, topic string) peers.Members {
+	if d.Home.IsZero() {
+		return s.targets(Batch{Topic: topic, Safety: d.Safety})
 	}
-	unreplicated := w.Home.Replicas == 1 // such a home is one node, and MayLead returns no other
-	return s.MayLead(w.Home, topic).Where(func(m peers.Member) bool { return unreplicated || s.o.MayHaveCopy(m.ID, w.Home.ID) })
+	unreplicated := d.Home.Replicas == 1 // such a home is one node, and MayLead returns no other
+	return s.MayLead(d.Home, topic).Where(func(m peers.Member) bool { return unreplicated || s.o.MayHaveCopy(m.ID, d.Home.ID) })
 }
 
 // forecastError returns the error that a publisher would get if both this node and the others declined. It must choose
 // as Forward and PublishAtHome do.
-func (s *Sender) forecastError(w Way, here error, others Result) error {
-	homed := !w.Home.IsZero()
+func (s *Sender) forecastError(d Destination, here error, others Result) error {
+	homed := !d.Home.IsZero()
 	switch {
 	case queue.Refused(others.Err) && (homed || errors.Is(here, queue.ErrNoQuorum)):
 		return others.Err // the topic's leader is elsewhere, and has refused because of a limit
-	case !homed || s.failsAtOwnHome(w.Home, here):
+	case !homed || s.failsAtOwnHome(d.Home, here):
 		return here // the topic has no home on another node
 	}
-	return s.HomeError(w.Home, others.Err)
+	return s.HomeError(d.Home, others.Err)
 }

@@ -116,8 +116,8 @@ func (o *outbox) flush() {
 // frameHandler begins to execute a frame as a part of a group, without blocking. It has called reply when the group's Wait returns.
 type frameHandler func(g *queue.PutGroup, frame []byte, reply func(answer []byte))
 
-// apart returns a handler that gives each frame a goroutine.
-func apart(answer func(frame []byte) []byte) frameHandler {
+// inOwnGoroutine returns a handler that gives each frame a goroutine.
+func inOwnGoroutine(answer func(frame []byte) []byte) frameHandler {
 	return func(g *queue.PutGroup, frame []byte, reply func([]byte)) {
 		g.Go(func() { reply(answer(frame)) })
 	}

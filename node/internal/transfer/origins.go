@@ -44,7 +44,7 @@ var originsCall = peers.Call[[]message.ID, string]{
 // newOrigins registers the handlers by which nodes tell and ask each other which channel a dead letter came from.
 func newOrigins(o Options, s *streams) *Origins {
 	or := &Origins{o, s}
-	s.receive(TellOriginsPurpose, apart(func(lines []byte) []byte {
+	s.receive(TellOriginsPurpose, inOwnGoroutine(func(lines []byte) []byte {
 		or.record(queue.ParseLetters(lines))
 		return nil
 	}))
@@ -98,7 +98,7 @@ func (or *Origins) send(ctx context.Context, to peers.Member, letters []queue.Le
 		return nil
 	}
 	const repeatable = true
-	_, _, err := or.streams.send(ctx, route{to.ID, TellOriginsPurpose}, repeatable, queue.FormatLetters(letters))
+	_, _, err := or.streams.send(ctx, streamKey{to.ID, TellOriginsPurpose}, repeatable, queue.FormatLetters(letters))
 	return err
 }
 

@@ -7,7 +7,7 @@ import (
 
 // Receive registers store as the handler for batches of one kind that other nodes send here.
 func (s *Sender) Receive(kind Kind, store func(Batch) Result) {
-	s.streams.receive(string(kind), apart(func(frame []byte) []byte {
+	s.streams.receive(string(kind), inOwnGoroutine(func(frame []byte) []byte {
 		b, letters, err := decodeEnvelope(frame, s.o.Broker.Clock())
 		if err != nil {
 			return Decline(err).encode()

@@ -66,7 +66,7 @@ type Sender struct {
 
 // New returns a Sender.
 func New(o Options) *Sender {
-	s := &Sender{o: o, streams: &streams{mesh: o.Peers, maxMsgSize: o.MaxMsgSize, open: map[route][]*stream{}}}
+	s := &Sender{o: o, streams: &streams{mesh: o.Peers, maxMsgSize: o.MaxMsgSize, open: map[streamKey][]*stream{}}}
 	s.Origins = newOrigins(o, s.streams)
 	return s
 }
@@ -200,7 +200,7 @@ func (s *Sender) sendTogether(ctx context.Context, to string, all ...*shipment) 
 		frames[i] = (*buffer)[begin:]
 	}
 	began := time.Now()
-	answers, lost, err := s.streams.send(ctx, route{to, string(all[0].kind)}, all[0].repeatable, frames...)
+	answers, lost, err := s.streams.send(ctx, streamKey{to, string(all[0].kind)}, all[0].repeatable, frames...)
 	if err != nil {
 		s.o.Peers.Unanswered(to, began)
 	}

@@ -23,14 +23,14 @@ type streams struct {
 	maxMsgSize int64
 
 	mu     sync.Mutex
-	open   map[route][]*stream // those that take more frames, the oldest first
+	open   map[streamKey][]*stream // those that take more frames, the oldest first
 	closed bool
 }
 
-type route struct{ node, purpose string }
+type streamKey struct{ node, purpose string }
 
 type stream struct {
-	to     route
+	to     streamKey
 	life   context.Context
 	end    context.CancelCauseFunc
 	dialed chan struct{} // closed when out has its connection
@@ -63,7 +63,7 @@ type request struct {
 // send sends frames to a node and returns their answers. After an error some of those are nil. If a reused connection
 // turns out to be broken, it tries another, unless that could duplicate frames that are not repeatable. lost reports
 // that some attempt was sent and not fully answered, so the node may have executed it.
-func (s *streams) send(ctx context.Context, to route, repeatable bool, frames ...[]byte) (answers [][]byte, lost bool, err error) {
+func (s *streams) send(ctx context.Context, to streamKey, repeatable bool, frames ...[]byte) (answers [][]byte, lost bool, err error) {
 	var size int64
 	for _, frame := range frames {
 		size += cost(frame)
@@ -111,7 +111,7 @@ func (s *streams) ping(ctx context.Context, st *stream, reused bool) error {
 
 // acquire returns a connection to a node with room for size more unanswered bytes, and reserves them. It opens another
 // if all are full, so that a large batch holds up no others. lastAnswer is zero if it has had no answer yet.
-func (s *streams) acquire(to route, size int64) (st *stream, lastAnswer time.Time) {
+func (s *streams) acquire(to streamKey, size int64) (st *stream, lastAnswer time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, st := range s.open[to] {

@@ -52,8 +52,8 @@ func (c droppable) Write(b []byte) (int, error) {
 func withEchoNode(t *testing.T, test func(n *echoNode, send func(body string, timeout time.Duration) error)) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &echoNode{}
-		s := &streams{mesh: n, open: map[route][]*stream{}}
-		s.receive("", apart(func(frame []byte) []byte {
+		s := &streams{mesh: n, open: map[streamKey][]*stream{}}
+		s.receive("", inOwnGoroutine(func(frame []byte) []byte {
 			n.began.Add(1)
 			if time.Sleep(time.Millisecond); bytes.HasPrefix(frame, []byte("slow")) {
 				time.Sleep(time.Minute / 2)
@@ -63,7 +63,7 @@ func withEchoNode(t *testing.T, test func(n *echoNode, send func(body string, ti
 		test(n, func(body string, timeout time.Duration) error {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
-			answers, lost, err := s.send(ctx, route{}, false, []byte(body))
+			answers, lost, err := s.send(ctx, streamKey{}, false, []byte(body))
 			answer := answers[0]
 			if lost != (err != nil) || (err == nil && string(answer) != body) {
 				t.Errorf("%.10q got the answer %.10q (%v), and is lost: %t", body, answer, err, lost)
@@ -134,12 +134,12 @@ func TestReceiverStopsReadingBeyondTheWindow(t *testing.T) {
 func TestQuietStreamThatWasDroppedFailsNoFrame(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &echoNode{}
-		s := &streams{mesh: n, open: map[route][]*stream{}}
+		s := &streams{mesh: n, open: map[streamKey][]*stream{}}
 		defer s.close()
-		s.receive("", apart(func(frame []byte) []byte { return frame }))
+		s.receive("", inOwnGoroutine(func(frame []byte) []byte { return frame }))
 		for _, repeatable := range []bool{false, false, true} {
 			ctx, cancel := context.WithTimeout(t.Context(), targetTimeout)
-			if _, lost, err := s.send(ctx, route{}, repeatable, []byte("x")); lost || err != nil {
+			if _, lost, err := s.send(ctx, streamKey{}, repeatable, []byte("x")); lost || err != nil {
 				t.Errorf("repeatable %t: lost %t, %v", repeatable, lost, err)
 			}
 			cancel()
@@ -151,10 +151,10 @@ func TestQuietStreamThatWasDroppedFailsNoFrame(t *testing.T) {
 
 func TestTimeoutKeepsTheAnswersThatHaveCome(t *testing.T) {
 	withEchoNode(t, func(n *echoNode, _ func(string, time.Duration) error) {
-		s := &streams{mesh: n, open: map[route][]*stream{}}
+		s := &streams{mesh: n, open: map[streamKey][]*stream{}}
 		ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 		defer cancel()
-		answers, lost, err := s.send(ctx, route{}, false, []byte("a"), []byte("slow"), []byte("b"))
+		answers, lost, err := s.send(ctx, streamKey{}, false, []byte("a"), []byte("slow"), []byte("b"))
 		if got := fmt.Sprintf("%q", answers); got != `["a" "" "b"]` || answers[1] != nil || !lost || err == nil {
 			t.Errorf("got %s (%v), and lost is %t; want the two quick answers", got, err, lost)
 		}
