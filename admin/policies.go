@@ -61,27 +61,42 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 // effectivePolicy returns the settings in force for a topic or channel, each with the policy that sets it. Where nodes
 // disagree, each value is listed with its nodes. A channel gets only the settings that channels can have.
 func (s *Safeties) effectivePolicy(topic, channel string) []HeldSetting {
-	replies, covered, inherited := s.policies, s.policies.coverage(""), s.rules.Inherited()
-	nodesWith := map[policy.Effective][]string{}
-	var all []policy.Effective
-	for m, answer := range replies.answered() {
-		for _, effective := range policy.NewRules(answer.Rules).EffectiveForChannel(topic, channel) {
-			if nodesWith[effective] == nil {
-				all = append(all, effective)
-			}
-			nodesWith[effective] = append(nodesWith[effective], m.Name)
-		}
-	}
+	reported, nodesWith := s.reportedSettings(topic, channel)
+	covered := s.policies.coverage("")
+	inherited := s.rules.Inherited()
 	list := []HeldSetting{}
-	for _, setting := range policy.Settings() { // in whose order they are shown
-		for _, effective := range all {
-			if effective.Setting == setting.Name && (channel == "" || setting.ForChannels()) {
-				inherits := slices.Contains(inherited, policy.Inherited{Topic: topic, Setting: effective.Setting, Value: effective.Value, From: effective.Pattern})
-				list = append(list, HeldSetting{effective.Setting, effective.Value, effective.Pattern, effective.Source, unlessAll(nodesWith[effective], covered), inherits})
+	for _, setting := range policy.Settings() { // this is the order in which they are shown
+		if channel != "" && !setting.ForChannels() {
+			continue
+		}
+		for _, e := range reported {
+			if e.Setting != setting.Name {
+				continue
 			}
+			asInherited := policy.Inherited{Topic: topic, Setting: e.Setting, Value: e.Value, From: e.Pattern}
+			list = append(list, HeldSetting{
+				Setting: e.Setting, Value: e.Value, Pattern: e.Pattern, Source: e.Source,
+				Nodes:     unlessAll(nodesWith[e], covered),
+				Inherited: slices.Contains(inherited, asInherited),
+			})
 		}
 	}
 	return list
+}
+
+// reportedSettings returns the distinct settings that the nodes' policies give a topic or channel, in
+// the order of their first report, and the names of the nodes that have each.
+func (s *Safeties) reportedSettings(topic, channel string) (all []policy.Effective, nodesWith map[policy.Effective][]string) {
+	nodesWith = map[policy.Effective][]string{}
+	for m, answer := range s.policies.answered() {
+		for _, e := range policy.NewRules(answer.Rules).EffectiveForChannel(topic, channel) {
+			if nodesWith[e] == nil {
+				all = append(all, e)
+			}
+			nodesWith[e] = append(nodesWith[e], m.Name)
+		}
+	}
+	return all, nodesWith
 }
 
 // unlessAll returns nodes, or an empty list if they are all the nodes that answered.
