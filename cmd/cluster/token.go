@@ -33,15 +33,20 @@ func (c *Client) LogIn(config *nsq.Config) {
 	}
 }
 
-// setTrust creates the guard of the token for c.tls. hasCAs says that the user has named CAs, and hasOtherTLS that she has
-// given other TLS options. Without CAs of her own, only a certificate's name can show whose it is.
+// setTrust decides how a node's certificate is checked before it gets the token, where the node offers
+// TLS without requiring it. hasCAs says that the user has named the CAs in c.tls, and hasOtherTLS that
+// she has given other TLS options, such as a client certificate.
 func (c *Client) setTrust(hasCAs, hasOtherTLS bool) {
-	config := c.tls
-	if c.hasCAs = hasCAs; hasCAs {
-		config = nodehttp.AnyName(config)
+	c.hasCAs = hasCAs
+	if hasCAs {
+		// Her own CAs show that a certificate belongs to the mesh, whatever name it has.
+		c.guard = nodehttp.NewTokenGuard(c.connectTimeout, nodehttp.AnyName(c.tls))
+		return
 	}
-	c.guard = nodehttp.NewTokenGuard(c.connectTimeout, config)
-	c.guard.Verifies = hasOtherTLS && !hasCAs
+	// Otherwise only its name can show that. A user who has set up TLS gets the usual check, as c.tls
+	// configures it. For any other, the token is encrypted but the certificate is not checked.
+	c.guard = nodehttp.NewTokenGuard(c.connectTimeout, c.tls)
+	c.guard.Verifies = hasOtherTLS
 }
 
 // shareTrust copies the CAs and client certificates from HTTP to TCP, or back, if only one of them is configured.
