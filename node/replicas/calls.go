@@ -19,27 +19,55 @@ import (
 const CallKind = "journal"
 
 const (
+	// inviteTimeout limits a call that may create a replica. A new replica also gives its leader this
+	// long to add it to the group.
 	inviteTimeout = 5 * time.Second
-	askTimeout    = time.Second
+
+	// askTimeout limits a call that asks other members for their state, or tells them to remove a replica.
+	askTimeout = time.Second
 )
 
 // request asks another node about one journal. A field that this release does not know is ignored.
 type request struct {
-	Do       string `json:"do"`
-	ID       string `json:"id"`
-	Owner    string `json:"owner,omitempty"`
-	Replicas int    `json:"replicas,omitempty"`
-	Server   string `json:"server,omitempty"` // the member that is meant
-	Bytes    int64  `json:"bytes,omitempty"`  // that a new replica may take
-	Most     int    `json:"most,omitempty"`   // replicas that the node should have with a new one; 0 is any number
+	// Do is the kind of the request, such as doInvite. It decides which other fields count.
+	Do string `json:"do"`
 
-	From       string `json:"from,omitempty"`      // the member that asks, if it compares marks
-	Remembered mark   `json:"remembered,omitzero"` // the latest mark of Server that From knows
+	// ID is the id of the journal.
+	ID string `json:"id"`
 
-	Overruled journal.Dispute `json:"overruled,omitzero"` // an entry that a majority has just rejected
+	// Owner is, for doInvite, the raft server that created the group.
+	Owner string `json:"owner,omitempty"`
 
-	Gap    wal.Gap `json:"gap,omitzero"`     // for doSupply
-	Offset uint    `json:"offset,omitempty"` // bytes of the entries that it has got already
+	// Replicas is, for doInvite and doOwn, the number of replicas that the journal should have.
+	Replicas int `json:"replicas,omitempty"`
+
+	// Server is the receiver's raft server that doLeave or a comparison of marks is meant for. A node
+	// that has joined again since has another one, which is not affected.
+	Server string `json:"server,omitempty"`
+
+	// Bytes is, for doInvite, the disk space that the new replica may need.
+	Bytes int64 `json:"bytes,omitempty"`
+
+	// Most is, for doInvite, how many replicas the node should have with the new one. If it would have
+	// more, the leader has chosen it by outdated gossip, and it declines. 0 allows any number.
+	Most int `json:"most,omitempty"`
+
+	// From is the asker's raft server. It is set only to compare marks (marks.go).
+	From string `json:"from,omitempty"`
+
+	// Remembered is the latest mark of Server that From knows. If Server lacks it, it was restored
+	// from a backup.
+	Remembered mark `json:"remembered,omitzero"`
+
+	// Overruled is an entry that a majority has just rejected. This release never sends it; see
+	// checkOverruled.
+	Overruled journal.Dispute `json:"overruled,omitzero"`
+
+	// Gap names, for doSupply, the log entries that the asker cannot read.
+	Gap wal.Gap `json:"gap,omitzero"`
+
+	// Offset is, for doSupply, how many bytes of those entries the asker has got in earlier pages.
+	Offset uint `json:"offset,omitempty"`
 }
 
 // The kinds of requests.
@@ -54,22 +82,48 @@ const (
 
 // answer describes the member of the node that was asked.
 type answer struct {
-	Server  string   `json:"server,omitempty"` // empty: it has none
-	Leads   bool     `json:"leads,omitempty"`
-	Follows bool     `json:"follows,omitempty"` // it has a leader that it believes to be alive
-	Last    uint64   `json:"last,omitempty"`    // index of its last entry
-	Members []string `json:"members,omitempty"` // of its group, if it leads and they are committed
-	Ended   bool     `json:"ended,omitempty"`
-	Owned   string   `json:"owned,omitempty"`   // the journal, for doOwn
-	Forming bool     `json:"forming,omitempty"` // see ErrForming
-	Busy    bool     `json:"busy,omitempty"`    // it declines an invitation, because it would have more than Most
-	Entries []byte   `json:"entries,omitempty"` // for doSupply
+	// Server is the node's raft server in the group, or empty if it has no replica of the journal.
+	Server string `json:"server,omitempty"`
 
-	Applied   *uint64           `json:"applied,omitempty"` // the newest entry that fitted its state; nil if it does not say
+	Leads bool `json:"leads,omitempty"`
+
+	// Follows is set if the member has a leader that it believes to be alive.
+	Follows bool `json:"follows,omitempty"`
+
+	// Last is the index of the member's last log entry, or 0 if its replica is closed.
+	Last uint64 `json:"last,omitempty"`
+
+	// Members lists the raft servers of the group. Only a leader sends it, and only while no change of
+	// members is pending.
+	Members []string `json:"members,omitempty"`
+
+	// Ended is set if the journal has been dropped for good.
+	Ended bool `json:"ended,omitempty"`
+
+	// Owned is, for doOwn, the id of the node's own journal.
+	Owned string `json:"owned,omitempty"`
+
+	// Forming is set, for doOwn, while that journal still waits for its voters; see ErrForming.
+	Forming bool `json:"forming,omitempty"`
+
+	// Busy declines an invitation, because the node would have more replicas than request.Most.
+	Busy bool `json:"busy,omitempty"`
+
+	// Entries is, for doSupply, one page of the log's frames. A page shorter than entriesPage is the last.
+	Entries []byte `json:"entries,omitempty"`
+
+	// Applied is the index of the newest entry that the member has applied without a contradiction. It
+	// is nil if the replica is closed.
+	Applied *uint64 `json:"applied,omitempty"`
+
+	// Overruled repeats membership.Overruled.
 	Overruled []journal.Dispute `json:"overruled,omitempty"`
 
-	Mark       mark `json:"mark,omitzero"`       // its latest mark
-	Remembered mark `json:"remembered,omitzero"` // the latest mark that it knows of the member that asked
+	// Mark is the member's latest mark, for the asker to remember.
+	Mark mark `json:"mark,omitzero"`
+
+	// Remembered is the latest mark of the asker that the member knows.
+	Remembered mark `json:"remembered,omitzero"`
 }
 
 // ask sends a request to another node.
@@ -114,6 +168,8 @@ func (r *Replicas) Answer(_ context.Context, _ string, body []byte) ([]byte, err
 	return json.Marshal(a)
 }
 
+// handle executes another node's request. Without a replica of the journal, a question about it gets
+// an empty answer.
 func (r *Replicas) handle(q request) (answer, error) {
 	switch q.Do {
 	case doInvite:

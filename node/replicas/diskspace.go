@@ -42,7 +42,8 @@ func (g *group) mayStore(bytes int64) bool {
 // OtherDisks describes the disks of the other replicas of a journal.
 type OtherDisks struct{ g *group }
 
-// Cramped reports whether a journal that this node leads has no majority of replicas with enough free disk space.
+// Cramped reports whether a journal that this node leads is low on disk: no majority of its replicas
+// has enough free space.
 func (d OtherDisks) Cramped() bool { return d.g.lowOnDisk.Load() }
 
 // Lacking returns how many bytes each replica must free so that a majority regains its minimum of free disk space. That

@@ -23,7 +23,7 @@ func (s state) hasOpenDispute() bool { return s.Disputed > 0 && !s.outvoted }
 func (g *group) checkOutvoted(ctx context.Context) {
 	own, applied := g.membership(), 0
 	for _, a := range g.r.answersOf(ctx, askTimeout, g.otherReplicaNodes(), request{Do: doAsk, ID: g.id}) {
-		if a.Applied != nil && *a.Applied >= own.Disputed { // the index of that entry
+		if a.Applied != nil && *a.Applied >= own.Disputed {
 			applied++
 		}
 	}

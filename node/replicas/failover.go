@@ -9,29 +9,54 @@ import (
 )
 
 const (
-	electionTime     = 500 * time.Millisecond // how long a member waits for the one before it to be elected
-	progressTimeout  = 50 * time.Millisecond  // for other members to report their progress, at first
-	pollPause        = 2 * time.Millisecond   // before they are asked again, at first
-	electionInterval = time.Minute            // between elections over the same process, which may be wrongly thought dead
+	// electionTime is how long a member waits for each better candidate, before it holds an election
+	// itself.
+	electionTime = 500 * time.Millisecond
+
+	// progressTimeout is how long the first poll waits for other members. Later polls wait longer.
+	progressTimeout = 50 * time.Millisecond
+
+	// pollPause is the shortest pause between two polls.
+	pollPause = 2 * time.Millisecond
+
+	// electionInterval is the least time between two elections to replace the same process, which may
+	// be wrongly thought dead.
+	electionInterval = time.Minute
 )
 
 // failover replaces a leader whose process is dead. Raft would do that too, but only after seconds of silence, while a refused
 // connection proves the death within milliseconds. Such an election skips raft's pre-vote, and its new term would depose a leader that
 // only this member cannot reach. So a majority has to agree first.
 type failover struct {
-	g            *group
-	leader       string // the last known leader; "" if no failover is needed
-	term         uint64
-	instance     uint64    // the process of the leader's node; 0 until that node was seen alive
-	deadAt       time.Time // when it was found to be dead; zero is alive
-	agreedAt     time.Time // since when a majority agrees
-	lastElection election  // that this member has held
+	g *group
+
+	// leader is the raft server of the last known leader, or empty if no failover is needed.
+	leader string
+
+	// term is the raft term of that leader. Another leader or term resets the failover.
+	term uint64
+
+	// instance identifies the leader's process (Node.Instance), so that a quick restart counts as a
+	// death. It is 0 until that node has been seen alive.
+	instance uint64
+
+	// deadAt is when the leader was found to be dead. It is zero while the leader lives.
+	deadAt time.Time
+
+	// agreedAt is since when a majority has had no live leader, or zero. The candidates' turns count
+	// from then.
+	agreedAt time.Time
+
+	// lastElection is the latest election that this member has started.
+	lastElection election
 }
 
 // election is an attempt to replace a leader.
 type election struct {
-	instance uint64 // the leader's process
-	at       time.Time
+	// instance identifies the process of the leader that was to be replaced.
+	instance uint64
+
+	at time.Time
 }
 
 // check holds an election if the leader's process is dead, a majority agrees, and the better candidates have had their
@@ -95,9 +120,16 @@ func (f *failover) forgetLeader() {
 
 // pollResult sums up what the live voters say.
 type pollResult struct {
-	led    bool // one of them leads, which may be the last leader: the death of its earlier process can be reported late
-	agreed bool // a majority, with this member, has no live leader
-	ahead  int  // how many come before this member: those with more of the log, and among equals the earlier ones of the group
+	// led is set if one of the voters leads. That may be the last leader, because the death of its
+	// earlier process can be reported late.
+	led bool
+
+	// agreed is set if a majority, including this member, has no live leader.
+	agreed bool
+
+	// ahead counts the better candidates: voters with a longer log and, among equals, those that come
+	// earlier in the group.
+	ahead int
 }
 
 // poll asks the other voters whether they have a leader, and how long their logs are. Its timeout grows with the time

@@ -18,25 +18,48 @@ import (
 
 // Member is this node's member of a raft group.
 type Member interface {
+	// Found bootstraps a new group, with only this member in it.
 	Found() error
+
+	// HasState reports whether the member has a log entry or a snapshot.
 	HasState() bool
+
 	Leads() bool
 	Status() raftstore.MemberStatus
 	Change(what raftstore.Change, server string) error
+
+	// Transfer makes another member the leader.
 	Transfer(ctx context.Context, server string) error
+
+	// Elect starts an election now, without waiting for raft's timeout.
 	Elect()
+
+	// Fail stops the member for good, because its data is damaged.
 	Fail(err error)
+
+	// Failure returns why the member cannot continue, or nil.
 	Failure() error
+
 	supplier
 }
 
 // Replica is the journal on a member. Closing it closes the member.
 type Replica interface {
+	// Lead returns the journal for use, after this member was elected.
 	Lead(ctx context.Context) (*journal.Journal, error)
+
+	// Lost returns a channel that is closed when that journal cannot write any more.
 	Lost() <-chan struct{}
+
+	// Follow closes the journal that Lead has returned.
 	Follow()
+
+	// Idle reports whether no topic has a message left, not even a retained one.
 	Idle() bool
+
+	// Unfinished counts the unfinished messages by topic.
 	Unfinished() map[string]int64
+
 	Usage() map[string]journal.Usage
 	Has(topic string) bool
 	Close() error
@@ -44,45 +67,102 @@ type Replica interface {
 
 // group is the raft group of one journal that this node is a member of.
 type group struct {
-	id          string
-	r           *Replicas
-	o           *Options
-	log         *slog.Logger
-	wakeServe   chan struct{} // for serve
-	wakeManager chan struct{} // for manage
+	// id is the id of the journal.
+	id string
 
-	catchingUp atomic.Bool // it was on disk at the start, and has not caught up since
-	leaderDead atomic.Bool // this member believes that the process of its leader has ended
-	lowOnDisk  atomic.Bool // see OtherDisks.Cramped
+	r   *Replicas
+	o   *Options
+	log *slog.Logger
 
-	suspects files.Suspects // failing sectors of its files, remembered from one opening to the next
+	// wakeServe tells the goroutine of serve, and wakeManager that of manage, that the member's role
+	// or the mesh may have changed. Each holds one signal.
+	wakeServe chan struct{}
 
-	comparisons sync.Map // the last comparison of marks, by server
-	supplying   sync.Map // the frames that another replica is fetching page by page, by wal.Gap
+	wakeManager chan struct{}
 
-	saving  sleep.Mutex // held while the membership is written; above mu; guards removed
-	removed bool        // its files are gone
+	// catchingUp is set for a replica that was on disk at the node's start, until it has first caught
+	// up. It is never set again.
+	catchingUp atomic.Bool
 
-	mu    sync.Mutex // guards what follows
+	// leaderDead is set while this member believes that its leader's process has ended. It then tells
+	// other members that it follows nobody, which is its consent to a failover.
+	leaderDead atomic.Bool
+
+	// lowOnDisk is set while this node leads the journal and at least half of the voters are on nearly
+	// full disks. routePublishes keeps it current.
+	lowOnDisk atomic.Bool
+
+	// suspects remembers the failing sectors of the replica's files from one opening to the next.
+	suspects files.Suspects
+
+	// comparisons maps each other raft server to the latest comparison of marks with it.
+	comparisons sync.Map
+
+	// supplying maps a wal.Gap to its frames, while another replica fetches them page by page.
+	supplying sync.Map
+
+	// saving is held while the membership file is written, and guards removed. It is taken before mu.
+	saving sleep.Mutex
+
+	// removed is set before the replica's files are deleted, so that no later save creates one again.
+	removed bool
+
+	// mu guards state.
+	mu sync.Mutex
+
 	state state
 }
 
-// state holds this node's part of a group.
+// state holds this node's part of a group. Readers work on a copy from currentState.
 type state struct {
 	membership
-	member       Member // nil while it is closed
-	replica      Replica
-	closedLog    *wal.Store              // for supply while the member is closed; nil until a repair has needed it
-	end          context.CancelCauseFunc // closes it for good, with one of the reasons below
-	attached     bool                    // this node's queues may hold some of the journal's messages
-	delivering   bool                    // the broker has the whole journal, and is not removing it
-	transferring bool                    // another member is about to lead
-	invitedAt    time.Time               // when a leader last asked for this replica
-	leaving      bool                    // it is no member any more, and is being removed
-	move         rune                    // the note's letter for a move of a replica, or noMove
-	outvoted     bool                    // a quorum has applied the entry that it disputes
-	fault        string                  // why the member is closed
-	dispensable  bool                    // the others have had a leader since it was closed
+
+	// member and replica are nil while the replica is closed.
+	member Member
+
+	replica Replica
+
+	// closedLog lets a closed replica supply entries to others. It is nil until a repair has needed
+	// it, and again once the replica is open.
+	closedLog *wal.Store
+
+	// end stops the open replica so that it gets removed, with errRemoved or errUnused as the cause.
+	// It is nil before the first opening.
+	end context.CancelCauseFunc
+
+	// attached is set while this node's queues may hold messages of the journal: from before
+	// Broker.AddJournal until after RemoveJournal.
+	attached bool
+
+	// delivering is set while this node leads and the broker has the whole journal: from after
+	// Broker.AddJournal until before RemoveJournal.
+	delivering bool
+
+	// transferring is set while the leadership passes to another member. The journal takes no
+	// publishes then.
+	transferring bool
+
+	// invitedAt is when a leader last invited this replica. For inviteTimeout after that, the replica
+	// stays although the group does not list it yet.
+	invitedAt time.Time
+
+	// leaving is set once the replica is to be removed from this node. It then accepts no invitation.
+	leaving bool
+
+	// move is the letter by which this leader gossips that it moves a replica or waits to (note.go),
+	// or noMove.
+	move rune
+
+	// outvoted is set once a majority is known to have applied the entry that this replica disputes.
+	// This replica is then the faulty one, and may be replaced.
+	outvoted bool
+
+	// fault is the text of the error that has closed the replica. A successful opening clears it.
+	fault string
+
+	// dispensable is set if the group had a leader at the last check, although this replica is closed.
+	// A drain then need not wait for it.
+	dispensable bool
 }
 
 // isUsable reports whether the replica is open or being opened.
@@ -94,6 +174,7 @@ func (s state) isRepairing() bool {
 	return ok && r.Repairing()
 }
 
+// retryOpen is the time between two tries to open or repair a replica.
 const retryOpen = 5 * time.Second
 
 // Reasons for this node to remove its replica.
@@ -120,11 +201,12 @@ func (g *group) currentState() state {
 
 func (g *group) membership() membership { return g.currentState().membership }
 
+// update changes the state in memory, and has it gossiped. Use saveMembership for the stored part.
 func (g *group) update(change func(*state)) {
 	g.mu.Lock()
 	change(&g.state)
 	g.mu.Unlock()
-	sleep.Signal(g.r.wake) // so that the node gossips the new state
+	sleep.Signal(g.r.wake)
 }
 
 // saveMembership changes the membership, first on disk and then in memory.
@@ -318,7 +400,7 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 	g.update(func(st *state) { st.delivering = true })
 	defer func() {
 		g.update(func(st *state) { st.delivering, st.transferring = false, false })
-		g.o.Broker.RemoveJournal(g.id) // so that nothing more is published to it
+		g.o.Broker.RemoveJournal(g.id) // nothing more is published to it
 		g.r.routePublishes()
 	}()
 	for lost := false; !lost && member.Leads() && member.Status().Term == term; { // a new term means that another node may have led meanwhile

@@ -67,6 +67,7 @@ func (r *Replicas) ownJournal(replicas int) (id string) {
 	return ""
 }
 
+// isHome reports whether a journal is the home of some topic.
 func (r *Replicas) isHome(id string) bool {
 	return r.o.Homes != nil && slices.Contains(r.o.Homes(), id)
 }

@@ -27,8 +27,11 @@ const (
 
 // mark is a generation number in a replica's files, which reveals a restore from a backup.
 type mark struct {
-	Number uint64 `json:"number"` // counts from 1
-	Random uint32 `json:"random"` // differs if a restored replica reaches the same number again
+	// Number counts a replica's marks, from 1.
+	Number uint64 `json:"number"`
+
+	// Random tells two marks apart if a restored replica reaches the same Number again.
+	Random uint32 `json:"random"`
 }
 
 var errSetBack = errors.New("the replica was set back in time, as by restoring a backup")
@@ -74,8 +77,10 @@ func (g *group) checkMark(remembered mark) error {
 
 // comparison records when this member last compared marks with another one.
 type comparison struct {
-	instance uint64 // of its node
-	at       time.Time
+	// instance identifies the other member's process. After its restart, the marks must be compared again.
+	instance uint64
+
+	at time.Time
 }
 
 // admit returns nil if this member may exchange Raft messages with a server. Once after each start of that server's
@@ -129,11 +134,19 @@ func (s *membership) remember(server string, m mark) {
 
 // marker adds marks to a replica and fetches those of the other members, which followers would otherwise never hear of.
 type marker struct {
-	g      *group
-	busy   atomic.Bool // with a round, which may wait for an unreachable node
+	g *group
+
+	// busy is set while a round runs, which may wait for an unreachable node. Only that round changes
+	// last and at.
+	busy atomic.Bool
+
 	rounds sync.WaitGroup
-	last   uint64    // end of the log at the last mark
-	at     time.Time // of the last mark
+
+	// last is the index of the log's last entry at the latest mark. No mark is added until the log grows.
+	last uint64
+
+	// at is when the latest mark was added or, at first, when the replica was opened.
+	at time.Time
 }
 
 // start refreshes the markers that reveal a replica restored from a backup, in the background and once per

@@ -18,32 +18,65 @@ import (
 const inviteDelay = time.Second
 
 const (
-	gossipDelay  = 5 * time.Second       // how long a condition must hold before it counts, because gossip takes a moment
-	drainGrace   = 15 * time.Second      // a node that drains for longer is not just restarting
-	catchUpCheck = 50 * time.Millisecond // between checks of a new member
-	learnerGrace = time.Minute           // a learner that is dead for longer is replaced by another one
-	pauseTimeout = 2 * time.Second       // for consumers to answer messages in flight before a leadership transfer
-	homePause    = 40 * time.Millisecond // the same for a home, all of whose keys wait meanwhile
+	// gossipDelay is how long a condition must hold before it counts, because gossip takes a moment.
+	gossipDelay = 5 * time.Second
+
+	// drainGrace is how long a node drains before its replicas are replaced. It is then not just
+	// restarting.
+	drainGrace = 15 * time.Second
+
+	// catchUpCheck is the time between two checks of a member that is catching up.
+	catchUpCheck = 50 * time.Millisecond
+
+	// learnerGrace is how long a learner may be dead before another one replaces it.
+	learnerGrace = time.Minute
+
+	// pauseTimeout is how long consumers get to answer their messages before a leadership transfer.
+	pauseTimeout = 2 * time.Second
+
+	// homePause replaces pauseTimeout for a home, all of whose keys wait meanwhile.
+	homePause = 40 * time.Millisecond
 )
 
 // manager manages a group's membership and leadership. One goroutine uses it.
 type manager struct {
-	g            *group
-	end          context.CancelCauseFunc // removes this node's replica
-	member       Member
-	replica      Replica
-	failover     failover
-	since        raftstore.Times
-	term         uint64        // in which it last led
-	nextTransfer time.Time     // the earliest time to retry a failed leadership transfer
-	movedAt      time.Time     // when the last move of a replica ended
-	nextMove     time.Time     // the earliest time to retry a failed move
-	moveBackoff  time.Duration // the pause that ends at nextMove
-	logLimit     loglimit.Limiter
-	warned       bool // that there is no majority
+	g *group
+
+	// end closes this node's replica so that it gets removed; see state.end.
+	end context.CancelCauseFunc
+
+	member   Member
+	replica  Replica
+	failover failover
+
+	// since records since when each named condition has held, such as "dead SERVER", so that only
+	// lasting ones have an effect.
+	since raftstore.Times
+
+	// term is the raft term in which this member last led. A new one clears since.
+	term uint64
+
+	// nextTransfer is the earliest time to retry a failed leadership transfer.
+	nextTransfer time.Time
+
+	// movedAt is when the last move of a replica ended. The journal keeps its turn for afterMove from then.
+	movedAt time.Time
+
+	// nextMove is the earliest time to retry a failed move of a replica.
+	nextMove time.Time
+
+	// moveBackoff is the length of the pause that ends at nextMove. It doubles with each failure.
+	moveBackoff time.Duration
+
+	logLimit loglimit.Limiter
+
+	// warned is set once the lack of a majority has been logged, until there is a leader again.
+	warned bool
 }
 
-// manage runs a manager for the group until ctx is done.
+// manage looks after the group until ctx is done, after each signal and each tick. As the leader it
+// adjusts the members, and as a follower it watches for the leader's death and for its own removal. In
+// both roles it exchanges marks.
 func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Member, r Replica) {
 	mg := &manager{g: g, end: end, member: m, replica: r, failover: failover{g: g}, since: raftstore.Times{}}
 	marks := &marker{g: g, at: time.Now()}
@@ -182,7 +215,8 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 		if !m.Voter {
 			grace = min(grace, learnerGrace)
 		}
-		replaced := !node.Alive && liveNames[node.Name] // by a node with the same name and a new disk
+		// A node is replaced if another with its name, and a new disk, is alive.
+		replaced := !node.Alive && liveNames[node.Name]
 		state := raftstore.ServerState{Server: m.Server, Voter: m.Voter, Alive: node.Alive && m.Silent == 0, Ready: m.InStep}
 		if !self { // Lasts must see every condition in every round, to know since when it holds
 			unknown := mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay

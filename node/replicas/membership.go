@@ -14,22 +14,51 @@ import (
 
 // membership holds the stored facts about this node's member of a group.
 type membership struct {
-	Format   int    `json:"format"`
-	ID       string `json:"id"`
-	Owner    string `json:"owner"` // the server that created the group
-	Replicas int    `json:"replicas"`
-	Server   string `json:"server"`             // of this node
-	Since    int64  `json:"since"`              // in Unix seconds
-	Joined   bool   `json:"joined,omitempty"`   // the member has a log, and must never start with an empty one
-	Damaged  bool   `json:"damaged,omitempty"`  // waits to be removed from the group
-	SetBack  bool   `json:"set_back,omitempty"` // it is damaged because it was restored from a backup
-	Disputed uint64 `json:"disputed,omitempty"` // it is damaged because this entry contradicts its state
-	Ended    int64  `json:"ended,omitempty"`    // when the journal was dropped everywhere
+	Format int `json:"format"`
 
-	// These are replaced, never modified.
-	Marks      []mark            `json:"marks,omitempty"`      // the latest of this replica, the oldest first
-	Remembered map[string]mark   `json:"remembered,omitempty"` // the latest of each other member
-	Overruled  []journal.Dispute `json:"overruled,omitempty"`  // only read; see checkOverruled
+	// ID is the id of the journal, and the name of its directory.
+	ID string `json:"id"`
+
+	// Owner is the raft server that created the group, and is its preferred leader.
+	Owner string `json:"owner"`
+
+	// Replicas is the number of voters that the group should have.
+	Replicas int `json:"replicas"`
+
+	// Server is this node's name in the raft group, as NODE/RANDOM.
+	Server string `json:"server"`
+
+	// Since is when this replica was created, in Unix seconds.
+	Since int64 `json:"since"`
+
+	// Joined is set once the member has had a log. If it finds none later, it is damaged, and must not
+	// start empty.
+	Joined bool `json:"joined,omitempty"`
+
+	// Damaged is set if the replica must not be opened. It waits to be repaired, or removed from the group.
+	Damaged bool `json:"damaged,omitempty"`
+
+	// SetBack is set with Damaged if the replica was restored from a backup, which no repair can mend.
+	SetBack bool `json:"set_back,omitempty"`
+
+	// Disputed is the index of a committed entry that contradicts the replica's state, if that is why
+	// it is Damaged. Otherwise it is 0.
+	Disputed uint64 `json:"disputed,omitempty"`
+
+	// Ended is when the journal was dropped on all members, in Unix seconds, or 0. The file then stays
+	// for rememberEnded, to tell members that were away.
+	Ended int64 `json:"ended,omitempty"`
+
+	// Marks holds this replica's latest marks, the oldest first (marks.go). Like Remembered it is
+	// replaced and never modified, because copies of the membership share it.
+	Marks []mark `json:"marks,omitempty"`
+
+	// Remembered holds the latest known mark of each other member, by its raft server.
+	Remembered map[string]mark `json:"remembered,omitempty"`
+
+	// Overruled lists the entries that a majority rejected under release 0.4. This release adds none;
+	// see checkOverruled.
+	Overruled []journal.Dispute `json:"overruled,omitempty"`
 }
 
 const membershipFormat = 1
@@ -72,6 +101,7 @@ func (c replicaDir) members() (names []string, err error) {
 	return names, err
 }
 
+// file returns the membership file, which has a checksum and a second copy.
 func (c replicaDir) file() files.StateFile[membership] {
 	return files.StateFile[membership]{
 		Disk: c.disk, Path: filepath.Join(c.dir, "group"), CopyPath: filepath.Join(c.dir, "group.copy"),
@@ -118,7 +148,8 @@ func (c replicaDir) create(s membership) error {
 	}
 	err := c.write(s)
 	if err != nil {
-		_ = c.disk.Remove(c.dir) // only if it is empty; each try on a full disk would leave one more
+		// Each try on a full disk would leave a directory. Remove spares one that is not empty.
+		_ = c.disk.Remove(c.dir)
 	}
 	return err
 }
@@ -136,7 +167,8 @@ func (c replicaDir) remove(s membership) error {
 	if err := c.disk.RemoveAll(c.memberDir(s)); err != nil {
 		return err
 	}
-	second := c.file().CopyPath // goes first, because a copy without its original would look like damage
+	// The copy goes first, because without its original it would look like damage.
+	second := c.file().CopyPath
 	if err := c.disk.RemoveAll(second); err != nil || s.Ended != 0 {
 		return err
 	}

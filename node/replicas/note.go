@@ -11,16 +11,33 @@ import (
 // node, and letters. Unknown letters are ignored. It fits into 4 KB with 100 replicas; more are not announced.
 const (
 	noteVersion = "1"
-	noteFull    = 'f' // after the version: the node's disk has reached its reserve
-	noteSmall   = 's' // after that: it has over half of the reserve, and so takes small topics
-	noteLacks   = '-' // after those, with a number: the bytes that it lacks of the reserve
 
-	noteDamaged      = 'x' // the replica is damaged and is to be removed from the group
-	noteRepairing    = 'r' // it cannot read some messages, and tries to fetch them
-	noteWantsZone    = 'z' // it leads, and waits for its turn to move another replica to a better zone
-	noteWantsBalance = 'w' // the same, to a node with fewer replicas
-	noteMoving       = 'm' // it leads, and moves another replica
-	noMove           = 0
+	// noteFull follows the version if the node's disk has reached its reserve.
+	noteFull = 'f'
+
+	// noteSmall follows noteFull if over half of the reserve is left, so that the node still takes
+	// small topics.
+	noteSmall = 's'
+
+	// noteLacks comes after those, with the number of bytes that the disk lacks of its reserve.
+	noteLacks = '-'
+
+	// noteDamaged marks a replica that is damaged, and is to be removed from the group.
+	noteDamaged = 'x'
+
+	// noteRepairing marks a replica that cannot read some messages, and tries to fetch them.
+	noteRepairing = 'r'
+
+	// noteWantsZone marks a leader that waits for its turn to move another replica to a better zone.
+	noteWantsZone = 'z'
+
+	// noteWantsBalance is like noteWantsZone, for a move that gains no zone.
+	noteWantsBalance = 'w'
+
+	// noteMoving marks a leader that is moving another replica.
+	noteMoving = 'm'
+
+	noMove = 0
 
 	maxAnnounced = 100
 )

@@ -18,7 +18,9 @@ import (
 // zone go first, and then the lowest id.
 
 const (
-	afterMove = 500 * time.Millisecond // until the next journal's turn, so that its leader knows the new numbers of replicas
+	// afterMove is how long a journal keeps its turn after a move, so that the next leader knows the
+	// new numbers of replicas.
+	afterMove = 500 * time.Millisecond
 
 	// After a failed move a journal gives up its turn, for twice as long each time. The first pause is short, because a
 	// returning node refuses only until it has discarded its old replica.
@@ -28,9 +30,14 @@ const (
 
 // placement rates the nodes of a journal's replicas. Less is better.
 type placement struct {
-	crowding   int // pairs of replicas that share a zone
-	bystanders int // nodes that use no replicated topic
-	load       int // replicas of other journals on those nodes
+	// crowding counts the pairs of replicas that share a zone.
+	crowding int
+
+	// bystanders counts the nodes that use no replicated topic.
+	bystanders int
+
+	// load counts the replicas of other journals on the nodes.
+	load int
 }
 
 // compare orders placements, best first: by replicas sharing a zone, then by nodes that use no replicated topic,

@@ -14,11 +14,11 @@ import (
 type preference int
 
 const (
-	ineligible  preference = iota
-	lowOnDisk              // most replicas have free space only for small topics
-	ownerless              // it is to become empty and end
-	otherOwners            // it is to return to its owner
-	own
+	ineligible  preference = iota // the journal can take no publishes
+	lowOnDisk                     // most replicas have free space only for small topics
+	ownerless                     // the journal has lost its owner, and is to become empty and end
+	otherOwners                   // the journal belongs to another node, and is to return to it
+	own                           // this node owns the journal
 )
 
 // preference ranks a journal that this node leads as the target of its publishes. Its own journal is best, and one that

@@ -16,7 +16,9 @@ import (
 // Opening a log reads all of it, so neither side does that for each try or each page.
 
 const (
-	entriesPage    = 512 << 10 // bytes in one answer, which a call has room for as JSON
+	// entriesPage is the most bytes of entries in one answer. A call has room for that as JSON.
+	entriesPage = 512 << 10
+
 	entriesTimeout = 10 * time.Second
 )
 
@@ -50,7 +52,9 @@ const unreadableTime = 30 * time.Second
 // failures tracks an unbroken series of failures of a replica.
 type failures struct {
 	first, last time.Time
-	lastOther   time.Time // of the last failure that was no I/O error; first if there was none
+
+	// lastOther is the time of the last failure that was no I/O error. It equals first if there was none.
+	lastOther time.Time
 }
 
 // add records a replica's failure, to track for how long it has kept failing, and for how long with I/O errors alone. A
@@ -75,10 +79,12 @@ func (f *failures) arePersistent(grace time.Duration) bool {
 // logRepair repairs the log of a closed replica, and keeps it open from one try to the next.
 type logRepair struct {
 	*group
-	files *wal.Store // nil until a try has opened it
+
+	// files is the replica's log. It is nil until a try has opened it.
+	files *wal.Store
 }
 
-// try replaces the damaged entries.
+// try replaces the log's damaged entries by those of the first other node that can supply each gap.
 func (r *logRepair) try(ctx context.Context) (err error) {
 	if r.files == nil {
 		if r.files, err = wal.Open(r.memberDir(), wal.Options{Member: true, Disk: r.o.Disk, Suspects: &r.suspects}); err != nil {

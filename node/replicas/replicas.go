@@ -8,24 +8,26 @@
 // A member is named NODE/RANDOM, its server, and is lost or kept as a whole: a node that lost one joins as another server. The
 // owner is the server that created the group, so a group whose owner was removed never has an owner again.
 //
-//	replicas.go   creates and loads the groups of this node
-//	membership.go the directory of a replica, and what it says about the group
-//	group.go      the life cycle of one group: follow, lead, close, reopen
-//	forming.go    a group that loses a member before it can do without one
-//	publish.go    which of the journals that this node leads take its publishes
-//	home.go       journals that are the home of a topic
-//	failover.go   the election after a leader has died
-//	members.go    the leader's tasks: invite and remove members, return the leadership to the owner
-//	placement.go  where replicas belong, and how they move there
-//	bystanders.go which nodes keep none
-//	sizes.go      how much history the replicas on this node have together
-//	marks.go      how a replica that was set back in time is found
-//	repair.go     how a replica gets the entries that are damaged on its disk
-//	dispute.go    what happens if an entry contradicts a replica
-//	diskspace.go  what a replica does when its disk fills
-//	status.go     whether the next loss would be survived
-//	note.go       what a node announces about its replicas
-//	calls.go      requests between nodes
+//	replicas.go    creates and loads the groups of this node
+//	membership.go  the directory of a replica, and what it says about the group
+//	group.go       the life cycle of one group: follow, lead, close, reopen
+//	forming.go     a group that loses a member before it can do without one
+//	publish.go     which of the journals that this node leads take its publishes
+//	home.go        journals that are the home of a topic
+//	failover.go    the election after a leader has died
+//	members.go     the leader's tasks: invite and remove members, return the leadership to the owner
+//	placement.go   where replicas belong, and how they move there
+//	bystanders.go  which nodes keep none
+//	sizes.go       how much history the replicas on this node have together
+//	marks.go       how a replica that was set back in time is found
+//	repair.go      how a replica gets the entries that are damaged on its disk
+//	dispute.go     what happens if an entry contradicts a replica
+//	recover.go     checks and recovers a stopped node's replicas
+//	diskspace.go   what a replica does when its disk fills
+//	status.go      whether the next loss would be survived
+//	stats.go       sizes and counters
+//	note.go        what a node announces about its replicas
+//	calls.go       requests between nodes
 //
 // Every loop compares the actual with the intended state, after each signal and once a second. Replicas.mu and group.mu are never held
 // while something waits.
@@ -58,14 +60,27 @@ import (
 type Node struct {
 	ID, Name string
 	Zone     string
-	Instance uint64 // changes with each start
-	Alive    bool
-	Draining bool   // or stopping
-	Stopping bool   // it is expected back, and keeps its replicas
-	Sidecar  bool   // its replicas are to move to other nodes
-	Note     string // the note that it announced
 
-	onlyNamed bool // it has announced nothing, and only Status lists it
+	// Instance identifies the node's process, and changes with each start.
+	Instance uint64
+
+	Alive bool
+
+	// Draining is set while the node is being drained, and also while it merely stops.
+	Draining bool
+
+	// Stopping is set with Draining if the node is expected back, and so keeps its replicas.
+	Stopping bool
+
+	// Sidecar is set for a node that accepts no replica. Any that it still has move to other nodes.
+	Sidecar bool
+
+	// Note is what the node gossips about its disk and its replicas, in the format of note.go.
+	Note string
+
+	// onlyNamed is set for a member that has announced nothing, so that only ID and Name are known
+	// (namedNodes).
+	onlyNamed bool
 }
 
 // stays reports whether a node is up, and will keep its replicas.
@@ -77,8 +92,15 @@ func (n Node) leavesForGood() bool { return n.Draining && !n.Stopping }
 // Broker delivers the messages of journals that this node leads.
 type Broker interface {
 	AddJournal(id string, j *journal.Journal, replicas int, own bool) error
+
+	// PublishTo sets the journal that takes this node's publishes, for each number of replicas.
+	// eligible lists all that can take those of a topic whose home they are.
 	PublishTo(journals map[int]string, eligible ...string)
+
+	// PauseJournal stops deliveries before a leadership transfer, and waits for consumers' answers
+	// until ctx is done.
 	PauseJournal(ctx context.Context, id string) error
+
 	ResumeJournal(id string)
 	RemoveJournal(id string)
 }
@@ -91,13 +113,23 @@ type Mesh interface {
 // Options configure Replicas.
 type Options struct {
 	DataPath string
-	Disk     files.System // nil is the real one
-	Node     string       // id of this node
-	Sidecar  bool         // this node creates no journal and accepts no replica
 
-	Mesh     Mesh
-	Nodes    func() []Node     // that have announced something and are not forgotten, this one among them
-	Announce func(note string) // publishes what other nodes get as Node.Note
+	// Disk is the file system. Nil means the real one.
+	Disk files.System
+
+	// Node is the id of this node.
+	Node string
+
+	// Sidecar is set if this node creates no journal and accepts no replica.
+	Sidecar bool
+
+	Mesh Mesh
+
+	// Nodes returns the nodes that have announced a note and are not forgotten, including this one.
+	Nodes func() []Node
+
+	// Announce gossips the note that other nodes get as Node.Note.
+	Announce func(note string)
 
 	// Forgotten reports whether a node was drained or is gone for good. One that is only missing from Nodes may not be known yet.
 	Forgotten func(node string) bool
@@ -127,55 +159,105 @@ type Options struct {
 	// Open opens this node's member of a group, in a directory of its own, and the journal on it.
 	Open func(Opening) (Member, Replica, error)
 
-	Space func() (free, reserve int64) // of the disk, in bytes
+	// Space returns the free bytes of the disk, and how many of them are its reserve.
+	Space func() (free, reserve int64)
 
 	Broker Broker
-	Grace  time.Duration // a member that is dead or silent for longer is replaced
-	Log    *slog.Logger
+
+	// Grace is how long a member may be dead or silent before it is replaced.
+	Grace time.Duration
+
+	Log *slog.Logger
 }
 
 // Opening describes a member for Options.Open.
 type Opening struct {
-	Server    string
-	Dir       string
-	Disk      files.System
-	Counters  *journal.Counters
-	Suspects  *files.Suspects
-	Recovered bool                                           // the journal was made of one replica by Recover
-	Overruled []journal.Dispute                              // for the options of the journal
-	Shortage  func() int64                                   // the bytes that each replica must free; see OtherDisks.Lacking
-	Changed   func()                                         // to be called when the member's role, leader or group may have changed
-	Admit     func(ctx context.Context, server string) error // to be asked before each connection to another member
-	Room      func(bytes int64) bool                         // to be asked before bytes of the leader are stored
-	Others    OtherDisks                                     // for the keeper of this node's disk space
+	// Server is the member's name in its raft group, as NODE/RANDOM.
+	Server string
+
+	Dir      string
+	Disk     files.System
+	Counters *journal.Counters
+
+	// Suspects remembers failing sectors from earlier openings of the same replica.
+	Suspects *files.Suspects
+
+	// Recovered is set if Recover has rebuilt the journal from one replica.
+	Recovered bool
+
+	// Overruled is the value for journal.Options.Overruled.
+	Overruled []journal.Dispute
+
+	// Shortage returns the bytes that each replica must free, as Others.Lacking does.
+	Shortage func() int64
+
+	// Changed must be called when the member's role, leader or group may have changed.
+	Changed func()
+
+	// Admit must be asked before each connection to another member. It fails unless both have checked
+	// that neither was restored from a backup.
+	Admit func(ctx context.Context, server string) error
+
+	// Room must be asked before bytes from the leader are stored. It reports whether the disk should
+	// take them.
+	Room func(bytes int64) bool
+
+	// Others describes the disks of the other replicas, for the manager of this node's disk space.
+	Others OtherDisks
 }
 
 // Replicas manages the replicas that one node has.
 type Replicas struct {
-	o        Options
-	wake     chan struct{}
-	yielding atomic.Bool               // this node is stopping, so others should lead
-	loadedAt atomic.Pointer[time.Time] // when Run had started the groups that were on disk
+	o Options
 
-	counters journal.Counters // of all replicas
+	// wake makes Run create missing journals and gossip the replicas' state.
+	wake chan struct{}
 
-	joining sleep.Mutex // held while a group begins; above mu
+	// yielding is set for good when this node begins to stop. It then passes its leaderships on, and
+	// takes no new replica.
+	yielding atomic.Bool
 
-	routing  sleep.Mutex    // held while the broker is told where to publish; above mu
-	targets  map[int]string // the last arguments of Broker.PublishTo
+	// loadedAt is when Run had started the groups that were on disk. It is nil before that.
+	loadedAt atomic.Pointer[time.Time]
+
+	// counters counts damage and failures for all replicas together.
+	counters journal.Counters
+
+	// joining is held while a replica is created, so that none is created twice. It is taken before mu.
+	joining sleep.Mutex
+
+	// routing is held while the broker is told where to publish, and guards targets and eligible. It
+	// is taken before mu.
+	routing sleep.Mutex
+
+	// targets holds the id of the journal that takes this node's publishes, for each number of
+	// replicas, as last passed to Broker.PublishTo.
+	targets map[int]string
+
+	// eligible lists all journals that this node leads and that can take publishes, from the same call.
 	eligible []string
 
-	mu     sync.Mutex // guards what follows
-	groups map[string]*group
-	ctx    context.Context // ends the groups; nil before Run
-	runs   sync.WaitGroup
+	// mu guards groups and ctx.
+	mu sync.Mutex
 
-	note string // the last note that was announced; only Run uses it
+	// groups holds this node's groups by journal id, including those of journals that have ended.
+	groups map[string]*group
+
+	// ctx ends the groups. It is nil before Run.
+	ctx context.Context
+
+	// runs counts the goroutines that Run waits for.
+	runs sync.WaitGroup
+
+	// note is the last note that was announced. Only Run uses it.
+	note string
 }
 
 const (
-	tick          = time.Second
-	rememberEnded = 30 * 24 * time.Hour // how long a node remembers that a journal has ended, for members that were away
+	tick = time.Second
+
+	// rememberEnded is how long a node remembers that a journal has ended, for members that were away.
+	rememberEnded = 30 * 24 * time.Hour
 )
 
 // New returns Replicas that do nothing before Run.
@@ -275,7 +357,8 @@ func (r *Replicas) withNewMark(s membership) membership {
 // createWanted creates a journal for each number of replicas that policies ask for, if this node should own one.
 func (r *Replicas) createWanted() error {
 	for _, replicas := range r.o.Wanted() {
-		if r.ownJournal(replicas) != "" || !r.shouldOwn(replicas) { // in this order, because shouldOwn visits all topics
+		// shouldOwn comes second, because it visits all topics.
+		if r.ownJournal(replicas) != "" || !r.shouldOwn(replicas) {
 			continue
 		}
 		if _, err := r.ensureOwnJournal(replicas); err != nil && !errors.Is(err, errCannotAccept) {
@@ -293,7 +376,8 @@ func (r *Replicas) join(s membership) error {
 		return err
 	}
 	r.start(s)
-	sleep.Signal(r.wake) // to announce it
+	// Run announces the new replica.
+	sleep.Signal(r.wake)
 	return nil
 }
 

@@ -14,22 +14,48 @@ import (
 // Journal describes this node's replica of a replicated journal and, if known, its group. Without warnings from its leader, it survives the
 // next loss.
 type Journal struct {
-	ID       string
-	Owner    string // node; empty if it is gone for good
-	OwnerID  string // of that node
-	Replicas int    // wanted
-	Role     string
-	Leader   string // node; empty if none is known
-	Members  []Copy
-	Majority bool             // it can be published to and delivered
-	Waiting  map[string]int64 // without a majority: the messages that this replica knows of, by topic
-	Unread   bool             // the replica waits for a leader to apply its log, so Holds may not know all topics
+	ID string
+
+	// Owner is the name of the node that the journal belongs to, or empty if that is gone for good.
+	Owner string
+
+	// OwnerID is the id of that node.
+	OwnerID string
+
+	// Replicas is the number of replicas that the journal should have.
+	Replicas int
+
+	// Role is that of this node's replica: RoleLeader, RoleFollower or RoleClosed.
+	Role string
+
+	// Leader is the name of the leader's node, or empty if none is known.
+	Leader string
+
+	Members []Copy
+
+	// Majority is set if the journal has a quorum, so that it takes publishes and delivers.
+	Majority bool
+
+	// Waiting counts, by topic, the unfinished messages that this replica knows of. It is filled only
+	// if the journal has no leader, or no majority of usable replicas.
+	Waiting map[string]int64
+
+	// Unread is set while the replica waits for a leader to apply its log, so that Holds may not know
+	// all topics.
+	Unread bool
+
 	Warnings []string
 
-	// Only the leader knows the rest.
-	Missing int           // replicas that are not there or do not count
-	AtRisk  bool          // the loss of one more node would stop it, or that of a zone, if the mesh has zones enough to avoid that
-	Lag     time.Duration // of the slowest replica that answers
+	// Missing is how many of the wanted replicas are absent or not in step. Only the leader knows it,
+	// and the fields below.
+	Missing int
+
+	// AtRisk is set if the loss of one more node would stop the journal. The loss of one zone counts
+	// too, if the mesh has enough zones to avoid it.
+	AtRisk bool
+
+	// Lag is how far the slowest replica that answers is behind the leader.
+	Lag time.Duration
 }
 
 // Roles of a replica.
@@ -39,13 +65,23 @@ const (
 	RoleClosed   = "closed" // it cannot be opened, or waits to be replaced
 )
 
-// Copy is one member of a group.
+// Copy describes one replica of a journal.
 type Copy struct {
-	Node   string
-	Voter  bool  // a learner gets a vote when it has caught up
-	Alive  bool  // its node answers, and has not given the replica up as damaged
-	Behind int64 // entries that it lacks; -1 if this node does not lead
-	InStep bool  // it counts: it votes, answers, can write and has all but the latest entries; false if this node does not lead
+	// Node is the name of the replica's node.
+	Node string
+
+	// Voter is false for a learner, which gets its vote when it has caught up.
+	Voter bool
+
+	// Alive is set if the node answers, and has not given the replica up as damaged.
+	Alive bool
+
+	// Behind counts the log entries that the replica lacks. It is -1 if this node does not lead.
+	Behind int64
+
+	// InStep is set if the replica helps to survive a loss: it votes, answers, can write and has all
+	// but the latest entries. It is false if this node does not lead.
+	InStep bool
 }
 
 // Status describes all replicas on this node.
@@ -223,8 +259,10 @@ func nameOf(server string, nodes map[string]Node) string {
 
 // How long a node that has started waits to hear of a journal's leader before it counts as ready.
 const (
-	leaderDelay   = 2 * time.Second
-	electionDelay = 2 * gossipDelay // if a majority is up
+	leaderDelay = 2 * time.Second
+
+	// electionDelay replaces leaderDelay if a majority is up, and so can elect a leader.
+	electionDelay = 2 * gossipDelay
 )
 
 // CatchingUp reports whether a replica still lags after this node's start, in which case no other node should be

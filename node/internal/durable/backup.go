@@ -92,7 +92,8 @@ type readable interface {
 // fillPage adds the messages from first up to page.Next, and lowers page.Next if they exceed bytes. In a stream for all
 // channels, the messages that are not yet released to the channels count as waiting in the topic.
 func fillPage(page *backup.Page, t readable, forAllChannels bool, first uint64, bytes int) error {
-	positions := t.CompactPlaces() // before the messages are read: what channels need only shrinks, so nothing is missed
+	// The positions are read before the messages. What channels need only shrinks, so nothing is missed.
+	positions := t.CompactPlaces()
 	if positions.InDoubt {
 		return queue.ErrNoQuorum
 	}

@@ -34,6 +34,7 @@ type browser struct {
 	scope  *search.Scope
 	period search.Period
 
+	// positions says how far each channel had come when browse began.
 	positions journal.Places
 }
 

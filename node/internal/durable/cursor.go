@@ -14,7 +14,10 @@ type cursor struct {
 	*journal.Cursor
 	stream  *stream
 	channel *queue.Channel
-	paused  atomic.Bool // see PauseJournal
+
+	// paused is set from PauseJournal to ResumeJournal, while the journal's leadership is about to
+	// move. It makes InDoubt true.
+	paused atomic.Bool
 }
 
 // cursorsOf returns the stores of a channel that are in journals.
@@ -33,8 +36,9 @@ func (c *cursor) Scan() queue.Scanner      { return c.Cursor.Scan() }
 
 func (c *cursor) ScanDeferred(n int) queue.Scanner { return c.Cursor.ScanDeferred(n) }
 
-// InDoubt also holds while the leadership is about to move. A requeued message then returns to the journal instead of
-// being delivered from memory, because the next leader might never learn of that delivery.
+// InDoubt reports whether another node may lead the journal by now, or is about to. A requeued message
+// then returns to the journal instead of being delivered from memory, because the next leader might
+// never learn of that delivery.
 func (c *cursor) InDoubt() bool { return c.paused.Load() || c.Cursor.InDoubt() }
 
 func (c *cursor) Count() queue.Counts {

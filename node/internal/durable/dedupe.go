@@ -12,7 +12,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// PublishOnce implements queue.Stream.
+// PublishOnce stores a client's batch under dedupe and replace: it leaves out messages whose ids are
+// in the window, and revokes those that the rest replace. It implements queue.Stream.
 func (s *stream) PublishOnce(batch []message.Message) (once queue.Once, err error) {
 	store := func(batch []message.Message) error { return s.publishReplacing(batch, &once) }
 	result := dedupe.Result{Stored: batch}

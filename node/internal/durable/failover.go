@@ -21,7 +21,8 @@ import (
 // it. Others that only the journal has are created, whatever the node's limits are. The journal takes publishes once
 // PublishTo names it.
 func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own bool) (err error) {
-	js.broker.AwaitSync()        // for the deletes and policies that this node has missed
+	// Wait for the deletes and policies that this node has missed.
+	js.broker.AwaitSync()
 	defer js.broker.KeepIdle()() // no topic may be deleted as idle while its messages arrive
 	if err := js.removeAllDeleted(j); err != nil {
 		return err
@@ -40,7 +41,8 @@ func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own 
 	}
 	js.broker.Enforce()
 	sleep.Signal(js.added)
-	return js.removeAllDeleted(j) // again, for deletes that came before the topics were connected to the journal
+	// Further deletes may have come before the topics were connected to the journal.
+	return js.removeAllDeleted(j)
 }
 
 // PublishTo sets the replicated journal that takes publishes for each number of replicas. eligible lists all journals that

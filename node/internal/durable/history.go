@@ -14,22 +14,36 @@ import (
 
 // Reading asks for a part of a topic's history.
 type Reading struct {
-	From, Until journal.Point     // Until is exclusive
-	Places      map[string]uint64 // next sequence number by journal; other journals begin at From
-	Most        int               // messages
+	// From and Until limit the part to read. Until itself is excluded.
+	From, Until journal.Point
+
+	// Places holds the sequence number at which to continue, by Page.Journal. Other journals begin at From.
+	Places map[string]uint64
+
+	// Most limits the messages in a page.
+	Most int
 }
 
 // Page holds a part of a topic's history from one journal.
 type Page struct {
-	Journal  string
+	// Journal labels the stream: it is the journal's name, with a suffix for an archive or a moved log.
+	Journal string
+
 	Messages []message.Message
-	Numbers  []uint64 // of the messages
-	Next     uint64   // number of the next message
-	More     bool     // there are later messages
+
+	// Numbers holds the sequence number of each of Messages.
+	Numbers []uint64
+
+	// Next is the sequence number at which the next page begins.
+	Next uint64
+
+	// More is set if the page was full before the end of the wanted part.
+	More bool
 }
 
 const (
-	pageBytes = 4 << 20 // of bodies, after which a page ends
+	// pageBytes is the size of the bodies after which a page ends.
+	pageBytes = 4 << 20
 
 	// Disorder is by how much timestamps may differ from the order in which messages are stored.
 	Disorder = time.Second

@@ -13,17 +13,25 @@ import (
 
 // Holds keeps the states of journals that backups are reading. Its zero value has none.
 type Holds struct {
-	mu      sync.Mutex
-	backups map[string]*heldBackup // by id
+	mu sync.Mutex
+
+	// backups holds what each running backup has pinned, by the backup's id.
+	backups map[string]*heldBackup
 }
 
 type heldBackup struct {
-	surveys []heldSurvey // the oldest first
-	expiry  *time.Timer
+	// surveys holds up to backup.HeldSurveys sets of snapshots, the oldest first.
+	surveys []heldSurvey
+
+	// expiry releases them all, unless the backup renews them in time.
+	expiry *time.Timer
 }
 
+// heldSurvey holds the snapshots that one call of Journals.Hold has pinned, by journal name.
 type heldSurvey struct {
-	name     string // BACKUP.SURVEY
+	// name is the backup's id, a dot and the id of the listing.
+	name string
+
 	journals map[string]*journal.Hold
 }
 

@@ -1,8 +1,30 @@
-// Package durable joins queues and journals: it makes a journal the Stream that a topic writes to, and the Store that a channel reads.
+// Package durable joins queues and journals: it makes a journal the Stream that a topic writes to, and
+// the Store that a channel reads.
 //
-// A node has a local journal for each durability, and leads some replicated ones. A topic has a stream in the journal that its policy asks
-// for, and in each other one that still has messages of it. Each lasting channel has a cursor in each stream. Beside that, this package
-// attaches and detaches replicated journals (failover.go), and keeps, reads, replays and moves a topic's history.
+// A node has a local journal for each durability, and leads some replicated ones. A topic has a stream
+// in the journal that its policy asks for, which is its sink, and in each other one that still has
+// messages of it. Each channel that is not ephemeral has a cursor in each stream.
+//
+//	journals.go   the journals of a node, and which one a policy asks for
+//	topic.go      opens and closes the streams and cursors of a topic
+//	stream.go     a topic's messages in one journal, as a queue.Stream
+//	cursor.go     a channel's position in a stream, as a queue.JournalStore
+//	failover.go   attaches and detaches replicated journals
+//	takenover.go  max-depth in a journal of another node
+//	deletes.go    applies the deletes that a journal has missed
+//	log.go        a stream with its cursors, for package move
+//	part.go       all that a journal has of a topic, for package homes
+//	dedupe.go     the window of recent ids
+//	replace.go    replaces, reschedules and cancels jobs
+//	ticks.go      how far a schedule has come
+//	retain.go     how long finished messages stay
+//	history.go    reads them
+//	replay.go     moves a channel back to them
+//	archive.go    the history that a drain brings from another node
+//	browse.go     reads streams for a search
+//	backup.go     reads them for a backup; hold.go keeps them readable meanwhile
+//	load.go       restores a backup
+//	migrate.go    what earlier releases have left in journals
 //
 // It knows neither raft nor other nodes. docs/design.md has the order of the locks.
 package durable
@@ -29,9 +51,11 @@ import (
 
 // Options configures Journals.
 type Options struct {
-	Mesh Mesh // nil knows no stamps, deletes or versions
+	// Mesh may be nil. There are then no creation stamps, missed deletes or policy versions.
+	Mesh Mesh
 
-	// Space returns the keeper of the disk for a journal. If it is nil, journals get Room; see journal.Options.
+	// Space returns what a new local journal asks about free disk space. If it is nil, journals get
+	// Room; see journal.Options.
 	Space func() journal.Space
 	Room  func() bool
 }
@@ -62,40 +86,75 @@ type Journals struct {
 	disk   files.System
 	log    *slog.Logger
 
-	opening sleep.Mutex // held while a local journal is opened; guards closed
-	closed  bool
+	// opening is held while a local journal is opened. It guards closed.
+	opening sleep.Mutex
 
-	mu    sync.Mutex // held while state is replaced; guards the users of each journal
+	// closed is set by Close, after which no local journal is opened.
+	closed bool
+
+	// mu is held while state is replaced, and guards the users of each journal.
+	mu sync.Mutex
+
+	// state may be read without a lock.
 	state atomic.Pointer[journalSet]
 
-	added    chan struct{} // see Added
+	// added gets a signal after AddJournal; see Added.
+	added chan struct{}
+
+	// readNote gets what a journal has stored about each topic's home, when this node takes the
+	// journal over; see ReadNotes.
 	readNote func(topic, note string)
 
-	moves   atomic.Uint64 // see Moves
-	showing sync.Map      // has the names of the topics whose Part is no longer hidden, and not yet attached
-	Holds   Holds
+	// moves rises whenever messages move between logs, so that a running backup notices; see Moves.
+	moves atomic.Uint64
+
+	// showing has as its keys the topics whose Part is no longer hidden, but not yet attached.
+	// CheckShown still fails for them.
+	showing sync.Map
+
+	Holds Holds
 
 	// OnMovePending is called for a topic with a log whose move is pending. It must not block, and is set before policies are applied.
 	OnMovePending func(*queue.Topic)
 }
 
-// journalSet is replaced, never changed.
+// journalSet says which journals this node leads, and which take publishes. It is replaced, never changed.
 type journalSet struct {
-	open     map[string]*openJournal
-	targets  map[int]string // the replicated journals that take publishes, by their number of replicas
-	eligible []string       // the replicated journals that can take publishes as the home of a topic
+	// open holds the open local journals, and the replicated ones that this node leads, by name.
+	open map[string]*openJournal
+
+	// targets names the replicated journal that takes publishes, for each number of replicas.
+	targets map[int]string
+
+	// eligible lists the replicated journals that can take publishes as the home of a topic.
+	eligible []string
 }
 
+// openJournal is a local journal, or a replicated one for the time of one leadership of this node.
 type openJournal struct {
 	*journal.Journal
-	name          string
-	safety        policy.Safety
-	own           bool                      // this node owns it
-	inheritedEnds map[*journal.Topic]uint64 // in another node's journal: each stream's next sequence number at the failover
-	users         map[string]*Topic         // that may have a stream or a cursor in it
-	hidden        sync.Map                  // has the names of the topics whose Part is hidden
 
-	vacated atomic.Bool // see Vacate
+	// name is diskJournal, fsyncJournal or the id of a replicated journal.
+	name string
+
+	safety policy.Safety
+
+	// own is false for a replicated journal that this node has taken over from its owner.
+	own bool
+
+	// inheritedEnds holds each stream's next sequence number at the takeover, and is nil if own is
+	// set. max-depth counts only the messages from there on.
+	inheritedEnds map[*journal.Topic]uint64
+
+	// users holds, by name, the topics that may have a stream or a cursor in the journal. Only their
+	// deletes reach it. Journals.mu guards it.
+	users map[string]*Topic
+
+	// hidden has as its keys the topics that a handover has taken out of use in this journal.
+	hidden sync.Map
+
+	// vacated is set for good once Vacate has asked to move all messages to other journals.
+	vacated atomic.Bool
 }
 
 func (j *openJournal) replicated() bool { return j.safety.Replicated() }
@@ -144,7 +203,8 @@ func Inspect(dataPath string, log *slog.Logger, use func(durability string, j *j
 	})
 }
 
-// Load implements queue.Journals.
+// Load opens the local journals that exist on disk, and returns the topics and channels that they
+// have. It implements queue.Journals.
 func (js *Journals) Load() (all []queue.Names, err error) {
 	err = forEachLocal(js.disk, js.dir, func(name, _ string) error {
 		j, err := js.get(name)
@@ -169,6 +229,7 @@ func namesIn(j *journal.Journal) (all []queue.Names) {
 
 func (js *Journals) opened() map[string]*openJournal { return js.state.Load().open }
 
+// change replaces the set of journals by a changed copy.
 func (js *Journals) change(change func(*journalSet)) {
 	js.mu.Lock()
 	defer js.mu.Unlock()
@@ -351,6 +412,7 @@ func (j *openJournal) hidesLog(name journal.Name) bool {
 	return stored != nil && stored.Stage().Hidden()
 }
 
+// local yields the open journals that are not replicated.
 func (js *Journals) local(yield func(*openJournal) bool) {
 	for _, j := range js.opened() {
 		if !j.replicated() && !yield(j) {

@@ -33,8 +33,12 @@ func (t *Topic) Load(batch []message.Message, records []backup.Record) error {
 // loader is a stream for the publish of one batch of a backup.
 type loader struct {
 	*stream
+
+	// byAll lists the messages that still waited in the topic, which every channel must get.
 	byAll []journal.Owed
-	owed  map[string][]journal.Owed // by channel
+
+	// owed lists, by channel, the messages that the channel had not finished.
+	owed map[string][]journal.Owed
 }
 
 func (l *loader) Publish(batch []message.Message, _ queue.Replaced) error {

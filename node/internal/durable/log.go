@@ -15,7 +15,9 @@ import (
 type Log struct {
 	*journal.Topic
 	topic *Topic
-	host  *openJournal
+
+	// host is the journal that stores the log.
+	host *openJournal
 }
 
 // ErrMoving means that messages are hidden on their way to another journal.

@@ -11,8 +11,11 @@ import (
 // Part is all that one journal has of a topic, for package homes, which moves it to another journal. A hidden part takes and delivers
 // nothing. The Part of a replicated journal fails once this node's leadership has ended, even if it leads again.
 type Part struct {
-	js    *Journals
-	host  *openJournal
+	js *Journals
+
+	// host is the journal, as this node led it when the Part was made.
+	host *openJournal
+
 	topic string
 }
 
@@ -21,9 +24,9 @@ type Mark string
 
 // The marks of a part.
 const (
-	Shown  Mark = "="
-	Hidden Mark = "-"
-	Copy   Mark = "+" // hidden, and left out of backups
+	Shown  Mark = "=" // the part is in use
+	Hidden Mark = "-" // the part takes and delivers nothing
+	Copy   Mark = "+" // the part is hidden, and left out of backups
 )
 
 // noteIn splits what a journal has stored about a topic's handover into its first byte, which says whether the topic is

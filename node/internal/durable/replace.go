@@ -20,14 +20,16 @@ func (t *Topic) setIndexes() {
 			s.setIndex(field.Field{}, false)
 		}
 	}
-	if home != nil { // last, because all indexes of the topic use one account of the budget
+	// The home's index comes last, because all indexes of the topic use one account of the budget.
+	if home != nil {
 		home.setIndex(state.policy.Replace, state.policy.RequireFields)
 	}
 }
 
 func (s *topicState) replaces() bool { return s.policy != nil && !s.policy.Replace.IsZero() }
 
-// setIndex indexes the stream by a field, or by none. Topic.opening is held.
+// setIndex gives the stream an index of job ids by a field, or removes it for the zero field. An index
+// of the same field stays. required is the policy's require-fields. Topic.opening is held.
 func (s *stream) setIndex(f field.Field, required bool) {
 	old := s.index.Load()
 	if old != nil && old.Field == f {
@@ -132,6 +134,8 @@ func (t *Topic) tellChannels(revoked []journal.Revocation) (messages int, outcom
 	return messages, outcome
 }
 
+// dropCopies makes a channel count its replaced or cancelled messages, and drop those that it has in
+// memory. It reports whether a consumer is running one of them, or may have.
 func dropCopies(c *queue.Channel, copies []*journal.RevokedCopy, why message.Revoked) (running bool) {
 	var lent []message.ID
 	for _, one := range copies {

@@ -62,6 +62,7 @@ func (t *Topic) Retained() (all, lessSafe int64) {
 	return all + leaving, lessSafe + leaving
 }
 
+// lessSafe reports whether a stream's journal is less safe than the policy asks.
 func (state *topicState) lessSafe(s *stream) bool {
 	return state.durable() && s.journal.safety < state.policy.Safety()
 }

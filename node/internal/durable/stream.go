@@ -15,21 +15,39 @@ type stream struct {
 	topic   *Topic
 	journal *openJournal
 	kind    kind
-	move    string // see journal.Name; a log that has moved gets no new messages
-	stored  *journal.Topic
-	window  atomic.Pointer[dedupe.Window] // nil unless it takes publishes with dedupe
-	index   atomic.Pointer[replace.Index] // nil unless it takes publishes with replace
 
-	forOthers atomic.Bool // it takes publishes of nodes whose policies ask for more replicas
+	// move is the id of the move that has brought the log here, or empty. Such a log gets no new messages.
+	move string
+
+	// stored is the log in the journal.
+	stored *journal.Topic
+
+	// window holds the recent ids for dedupe. It is nil unless the stream takes the publishes of a
+	// topic with that setting.
+	window atomic.Pointer[dedupe.Window]
+
+	// index finds unfinished messages by their job ids. It is nil unless the stream is the home of a
+	// topic with replace.
+	index atomic.Pointer[replace.Index]
+
+	// forOthers is set once the stream has taken publishes of nodes whose policies ask for more
+	// replicas. Settle then keeps it even if it is empty.
+	forOthers atomic.Bool
 }
 
 // kind says which messages a stream holds.
 type kind int
 
 const (
-	shared     kind = iota // published for all channels
-	archive                // the history of other journals, whose messages count as finished from the start
-	oneChannel             // for one channel alone: dead letters that were sent back, and those that were in memory
+	// shared streams hold the messages that were published for all channels.
+	shared kind = iota
+
+	// archive streams hold the history of other journals, whose messages count as finished from the start.
+	archive
+
+	// oneChannel streams hold messages for one channel alone: dead letters that were sent back, and
+	// messages that were in its memory.
+	oneChannel
 )
 
 func kindOf(n journal.Name) kind {
@@ -142,7 +160,7 @@ func (s *stream) Pick(wants func(*message.Message) bool) func(int) (queue.Front,
 // The ranks of a channel's cursors, around that of its disk queue, which is 0. The lowest is read first.
 const (
 	oneChannelRank = -6 // a backlog that is made safer goes there from the front
-	movedRank      = -4 // they are older than those that were published here
+	movedRank      = -4 // moved messages are older than those that were published here
 	formerRank     = -2 // the topic was durable before it had the messages in its disk queue
 	sharedRank     = 1
 )

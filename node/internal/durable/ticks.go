@@ -34,7 +34,9 @@ func (p Part) PutTick(t *queue.Topic, body, before, after string) error {
 // tickWriter is a topic's sink for one PutTick.
 type tickWriter struct {
 	*stream
-	part          Part
+	part Part
+
+	// before is the TickNote that the journal must still have, and after is the one to store with the tick.
 	before, after string
 }
 

@@ -21,21 +21,40 @@ type Topic struct {
 	queue *queue.Topic
 	name  string
 
-	leaving  atomic.Int64 // messages in logs that are Leaving
-	departed atomic.Int64 // logs that have gone to other nodes
+	// leaving counts the messages in logs that are out of use until the target of their move confirms it.
+	leaving atomic.Int64
 
-	opening       sleep.Mutex      // held while streams and cursors come or go; guards what follows
-	channels      []*queue.Channel // the lasting ones, also those that are being added or removed
-	removed       bool
-	takenOverLeft int                        // calls of LeaveTakenOver that have not reopened yet
-	state         atomic.Pointer[topicState] // may be read without the lock
+	// departed counts the logs that have moved to other nodes, so that OnAll notices one that leaves
+	// during its call.
+	departed atomic.Int64
+
+	// opening is held while streams and cursors come or go. It guards the fields below.
+	opening sleep.Mutex
+
+	// channels holds the channels that are not ephemeral, including those that are being added or removed.
+	channels []*queue.Channel
+
+	// removed is set by Remove, after which no stream is opened.
+	removed bool
+
+	// takenOverLeft counts the calls of LeaveTakenOver that have not reopened yet. While it is above
+	// 0, the topic does not connect to journals of other nodes.
+	takenOverLeft int
+
+	// state is replaced under opening, and may be read without it.
+	state atomic.Pointer[topicState]
 }
 
-// topicState is replaced, never changed.
+// topicState holds a topic's policy and open streams. It is replaced, never changed.
 type topicState struct {
-	policy      *policy.Limits // nil is none
-	sinkJournal *openJournal   // takes new messages; nil is none
-	streams     []*stream      // without those of single channels
+	// policy is the policy of the last Open, or nil.
+	policy *policy.Limits
+
+	// sinkJournal is the journal that takes the topic's new messages, or nil if none here does.
+	sinkJournal *openJournal
+
+	// streams holds the open streams, except those of single channels.
+	streams []*stream
 }
 
 func (s *topicState) durable() bool { return s.policy != nil && s.policy.Durable() }

@@ -15,8 +15,12 @@ import (
 type arrival struct {
 	h *Homes
 	step
+
+	// record is step.Record, parsed.
 	record record
-	part   durable.Part
+
+	// part is what the new home's journal has of the topic.
+	part durable.Part
 }
 
 // answerStep serves one step of a handover at the new home. A step that fails is answered with a refusal.

@@ -59,6 +59,7 @@ func (h *Homes) nodesOf(home location, members peers.Members) peers.Members {
 	return members.Where(func(m peers.Member) bool { return h.isNodeOf(home, m) })
 }
 
+// isNodeOf reports whether a member is the node of a location, or may have a replica of its journal.
 func (h *Homes) isNodeOf(home location, m peers.Member) bool {
 	return m.ID == home.id || (home.safety.Replicated() && !m.NoReplicas && h.o.MayHaveCopy(m.ID, home.id))
 }
@@ -147,6 +148,7 @@ func (h *Homes) locationOn(ctx context.Context, nodes peers.Members, l policy.Li
 	return location{l.Safety(), id}, nil
 }
 
+// describe names a location for logs and errors.
 func (h *Homes) describe(p location) string {
 	if p.safety.Replicated() {
 		return "journal " + p.id

@@ -15,7 +15,7 @@ import (
 // fullDiskTime is how long a disk refuses a topic before its home looks for another one, and again after each try.
 const fullDiskTime = 5 * time.Second
 
-// Disk is the keeper of this node's disk.
+// Disk describes the space on this node's disk.
 type Disk interface {
 	// Space returns the free bytes, and how many of them are the reserve.
 	Space() (free, reserve int64)

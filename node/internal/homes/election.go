@@ -21,12 +21,24 @@ import (
 // none.
 
 const (
-	maxVoters       = 5
-	maxElections    = 32 // at once, besides those of publishers; thousands would keep a node too busy to answer probes
-	askedHolders    = 16 // further nodes that are asked how many messages of the topic they have
-	voteTimeout     = time.Second
-	voteLife        = 20 * time.Second // after which a vote that was split, or whose proposer has died, can begin again
-	electionTimeout = 5 * time.Second  // for a publisher
+	maxVoters = 5
+
+	// maxElections limits the elections that run at once, besides those of publishers. Thousands would
+	// keep a node too busy to answer probes.
+	maxElections = 32
+
+	// askedHolders is how many nodes that have a topic, besides its voters, are asked how many
+	// messages they hold.
+	askedHolders = 16
+
+	voteTimeout = time.Second
+
+	// voteLife is how long a voter keeps to its vote. After that, an election that was split or whose
+	// proposer has died can begin again.
+	voteLife = 20 * time.Second
+
+	// electionTimeout is how long a publisher waits for its topic to get a home.
+	electionTimeout = 5 * time.Second
 )
 
 var errNoMajority = errors.New("too few nodes answer; start them, forget those that are gone for good, or set home=NODE in the policy")
@@ -38,18 +50,37 @@ var voteCall = peers.Call[voteRequest, voteReply]{
 
 // voteRequest tells a node the asker's record of a topic, and may ask it to vote for the next one.
 type voteRequest struct {
-	Topic    string `json:"topic"`
-	Record   string `json:"record"`
+	Topic string `json:"topic"`
+
+	// Record is the asker's record of the home, which the receiver adopts if it is newer. It may be empty.
+	Record string `json:"record"`
+
+	// Proposal is the record to vote for. It is empty in a mere poll.
 	Proposal string `json:"proposal"`
 }
 
+// voteReply holds a node's vote on the home of a topic, and the facts by which a home is chosen.
 type voteReply struct {
-	Record   string        `json:"record"`
-	Known    bool          `json:"known"` // some member may have the home of that record
-	Vote     string        `json:"vote"`
-	Safety   policy.Safety `json:"safety"` // that its policy asks of a home; 0 if it asks for none, or is a sidecar
-	Messages int64         `json:"messages"`
-	Room     int64         `json:"room"` // see Homes.freeSpace
+	// Record is the node's record of the home, or empty if it knows none.
+	Record string `json:"record"`
+
+	// Known is set if the node knows a member, up or down, that may have the home of Record. No
+	// election then replaces that home.
+	Known bool `json:"known"`
+
+	// Vote is the proposed record that the node has voted for, which may be another proposer's. It is
+	// empty without a vote.
+	Vote string `json:"vote"`
+
+	// Safety is what the node's policy asks of the home. It is 0 if the policy asks for no home, or
+	// the node is a sidecar.
+	Safety policy.Safety `json:"safety"`
+
+	// Messages counts the topic's messages on the node.
+	Messages int64 `json:"messages"`
+
+	// Room is the node's free disk space beyond its reserve, in bytes. It may be negative.
+	Room int64 `json:"room"`
 }
 
 // answerVote answers a poll or vote on a topic's home. It saves the home that the asker knows, if that is newer, and
@@ -94,8 +125,11 @@ func (s *state) voteFor(proposal, present record) record {
 
 // electorate holds the members that vote on the home of a topic.
 type electorate struct {
-	all    peers.Members // ranked
-	voters peers.Members // the first of them that are up
+	// all holds all permanent members, up or down, in the topic's order (ranked).
+	all peers.Members
+
+	// voters holds the first maxVoters of them that are up.
+	voters peers.Members
 }
 
 // electorateOf picks the voters on a topic's home: the first few live members, in an order that all nodes share.

@@ -17,20 +17,28 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-const maxHandovers = 16 // at once, from one node
+// maxHandovers limits the handovers that one node runs at once.
+const maxHandovers = 16
 
 var errCalledOff = errors.New("the handover was called off")
 
 // handover is one try to move a home that this node leads.
 type handover struct {
-	h      *Homes
-	topic  string
-	record record // that announces it
-	from   durable.Part
-	copy   *move.Copy
+	h     *Homes
+	topic string
+
+	// record is the record that announces this handover. Once the topic has another, the handover is
+	// called off.
+	record record
+
+	// from is what the old home's journal has of the topic.
+	from durable.Part
+
+	copy *move.Copy
 }
 
-// handOver moves a topic to the home that it should have.
+// handOver moves a home that this node leads to where it should be, after a change of policy or for a
+// drain. It waits for a free slot, and does nothing if the home is well placed by then.
 func (h *Homes) handOver(ctx context.Context, topic string) error {
 	select {
 	case h.handoverSlots <- struct{}{}: // limits how many handovers run at once

@@ -1,14 +1,16 @@
 // Package homes chooses the one journal that stores all publishes of a topic with key or dedupe, and hands the topic over to another one.
 //
-//	record.go    where a home is: gossip carries it, and journals keep it as a note
-//	keeper.go    compares each record with the policy and the members; agenda.go has those that are due
-//	choose.go    where a home should be
-//	diskspace.go a home leaves a full disk
-//	spread.go    homes leave the node with the most, and journals without an owner
-//	election.go  the vote on a first home
-//	handover.go  the side that gives
-//	arrival.go   the side that takes
-//	step.go      what they say to each other
+//	record.go     where a home is: gossip carries it, and journals keep it as a note
+//	reconcile.go  compares each record with the policy and the members
+//	workqueue.go  the topics for which that is due
+//	choose.go     where a home should be
+//	diskspace.go  a home leaves a full disk
+//	spread.go     homes leave the node with the most, and journals without an owner
+//	election.go   the vote on a first home
+//	placer.go     spreads the first homes of replicated topics
+//	handover.go   the side that gives
+//	arrival.go    the side that takes
+//	step.go       what they say to each other
 //
 // A handover copies the topic, with its history and cursors, to a journal that hides the copy. One write to the old journal then hides the
 // original and names the new home. The copy is shown only when that record arrives, so two homes never deliver at once.
@@ -65,10 +67,17 @@ type Options struct {
 	Peers    *peers.Peers
 	Mover    *move.Mover
 	Disk     Disk
-	Sidecar  bool // this node takes no home, and hands over those that it has
+
+	// Sidecar is set if this node takes no home, and hands over those that it has.
+	Sidecar bool
+
 	Policies func() policy.Rules
-	PolicyOf func(topic string) policy.Limits // like Policies().For, and quick among many rules
-	Homed    func() bool                      // like Policies().Homed, and as quick
+
+	// PolicyOf is like Policies().For, but quick among many rules.
+	PolicyOf func(topic string) policy.Limits
+
+	// Homed reports whether any policy asks for a home. It is like Policies().Homed, but quick.
+	Homed func() bool
 
 	// OwnJournal returns the journal with a number of replicas that a node owns, created if necessary.
 	// It fails until the journal has its voters.
@@ -88,36 +97,77 @@ type Options struct {
 
 // Homes knows the home of each topic, and moves those that this node leads.
 type Homes struct {
-	o             Options
-	workQueue     workQueue
-	handoverSlots chan struct{} // has an element for each handover that runs
-	electionSlots chan struct{} // has an element for each electInTurn that runs
-	leaving       atomic.Bool   // this node drains
-	topics        sync.Map      // maps each name to its *state
-	placer        placer
+	o         Options
+	workQueue workQueue
 
-	leavingFullDisk sleep.Mutex // held while a home leaves a full disk, so that no two count on the same space
+	// handoverSlots is a semaphore for the calls of handOver that run at once.
+	handoverSlots chan struct{}
+
+	// electionSlots is a semaphore for the calls of electInTurn that run at once.
+	electionSlots chan struct{}
+
+	// leaving is set while this node drains, and so gives its homes away. A mere stop does not set it.
+	leaving atomic.Bool
+
+	// topics maps the name of each topic to its *state.
+	topics sync.Map
+
+	placer placer
+
+	// leavingFullDisk is held while a home leaves a full disk, so that no two count on the same free
+	// space of another node.
+	leavingFullDisk sleep.Mutex
 }
 
 // state is what this node is doing about the home of a topic.
 type state struct {
-	busy       atomic.Bool // a goroutine reconciles it
-	stopped    atomic.Bool // a handover has hidden the home, and is not complete
-	electionMu sleep.Mutex // held during a vote
-	noteMu     sleep.Mutex // held while a hidden part or its note changes
-	missing    condition   // the home is nowhere
-	diskFull   condition   // its disk refuses it
+	// busy is set while a goroutine reconciles or spreads the home, so that only one does.
+	busy atomic.Bool
 
-	parsed atomic.Pointer[parsedRecord] // by the last recordOf
+	// stopped is set during the last step of a handover, in which the old home is hidden although its
+	// note still says active. It keeps resolveHandover from showing that again.
+	stopped atomic.Bool
 
-	mu       sync.Mutex // guards what follows
-	vote     record
-	voted    time.Time
-	needed   policy.Safety // see Need
+	// electionMu is held while this node runs an election for the topic.
+	electionMu sleep.Mutex
+
+	// noteMu is held while a hidden part of the topic, or its note, changes.
+	noteMu sleep.Mutex
+
+	// missing measures for how long no member, up or down, has had the home. After goneAfter it counts
+	// as lost.
+	missing condition
+
+	// diskFull measures for how long this node's disk has refused the topic. After fullDiskTime the
+	// home moves.
+	diskFull condition
+
+	// parsed caches the result of the last recordOf.
+	parsed atomic.Pointer[parsedRecord]
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// vote is the proposal that this node has voted for, or zero.
+	vote record
+
+	// voted is when vote was set. It binds this node for voteLife.
+	voted time.Time
+
+	// needed is the safety that a forwarding node has asked for at neededAt. For needTime it raises
+	// that of this node's policy; see Need.
+	needed policy.Safety
+
 	neededAt time.Time
-	began    time.Time // of the work that is not done yet
+
+	// began is when the present work on the home began, or zero if there is none.
+	began time.Time
+
+	// obstacle is the error of that work's last failed try, or nil.
 	obstacle error
-	warned   bool
+
+	// warned is set once the work has failed for longer than warnAfter, which is logged only once.
+	warned bool
 }
 
 // unknown is the home of a topic before the mesh has chosen one. No node leads it.

@@ -11,24 +11,37 @@ import (
 )
 
 const (
-	countPause    = 100 * time.Millisecond // between two counts of the homes, for each countTopics of them
-	countTopics   = 256
-	placePatience = electionTimeout / 2 // for the journal of the chosen node, which may still be forming
+	// countPause is how long a count of the homes is reused, for each countTopics topics in it.
+	countPause = 100 * time.Millisecond
+
+	countTopics = 256
+
+	// placePatience is how long an election waits for the journal of the chosen node, which may still
+	// be forming.
+	placePatience = electionTimeout / 2
 )
 
 // placer spreads the first homes of replicated topics. It remembers its recent choices, because the registry shows a
 // home only after its election, and many topics may begin at once.
 type placer struct {
-	mu     sync.Mutex
-	recent map[string]placement // by topic
+	mu sync.Mutex
 
-	owners  map[string]string // the last result of Homes.owners
+	// recent holds the choices of the last voteLife, by topic.
+	recent map[string]placement
+
+	// owners caches the result of Homes.owners: the id of the node for which each topic's home counts.
+	owners map[string]string
+
+	// counted is when owners was computed.
 	counted time.Time
 }
 
+// placement records which node was chosen for a topic's first home, and when.
 type placement struct {
-	node       string
-	at         time.Time
+	node string
+	at   time.Time
+
+	// candidates is how many nodes there were to choose from. With more, the choice is made again.
 	candidates int
 }
 

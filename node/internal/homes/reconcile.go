@@ -14,13 +14,29 @@ import (
 )
 
 const (
-	reviewInterval = time.Second           // for changes without a signal, such as the end of a journal
-	reviewPause    = 10 * time.Millisecond // between two reviews, at least
-	reviewTopics   = 100                   // both grow with each such number of topics, which bounds the cost
-	firstRetry     = 50 * time.Millisecond
-	lastRetry      = 2 * time.Second
-	warnAfter      = 5 * time.Second // a new journal takes a moment to get its members
-	goneAfter      = 3 * time.Second // a record may arrive before the news of its node or journal
+	// reviewInterval is the time between two reviews of all topics. They find changes that give no
+	// signal, such as the end of a journal.
+	reviewInterval = time.Second
+
+	// reviewPause is the least time between two reviews.
+	reviewPause = 10 * time.Millisecond
+
+	// reviewTopics bounds the cost of reviews: both times above grow by their value for each such
+	// number of topics.
+	reviewTopics = 100
+
+	// firstRetry and lastRetry are the shortest and the longest pause after a failed task.
+	firstRetry = 50 * time.Millisecond
+
+	lastRetry = 2 * time.Second
+
+	// warnAfter is how long a task may fail before that is logged. A new journal takes a moment to get
+	// its members.
+	warnAfter = 5 * time.Second
+
+	// goneAfter is how long a home must be missing to count as lost. Gossip may bring a record before
+	// its node or journal.
+	goneAfter = 3 * time.Second
 )
 
 // Run elects and moves homes until ctx is done. It begins after the first sync, and sleeps while no policy asks for a home.
@@ -32,7 +48,8 @@ func (h *Homes) Run(ctx context.Context, policies *dirty.Topics) {
 		return
 	}
 	var revision uint64
-	var due time.Time // of the next review of all topics; zero if there are none
+	// due is the time of the next review of all topics, or zero if there are none.
+	var due time.Time
 	for reviewAll := true; ; {
 		changes := h.o.Registry.Since(revision)
 		revision = changes.View.Revision()
@@ -161,8 +178,10 @@ func (h *Homes) isGone(topic string, at location, members peers.Members) bool {
 
 // condition measures for how long something has been true.
 type condition struct {
-	mu    sync.Mutex
-	since time.Time // zero while it is false
+	mu sync.Mutex
+
+	// since is when the condition became true. It is zero while the condition is false.
+	since time.Time
 }
 
 // observe records whether the condition holds now, and returns for how long it has.

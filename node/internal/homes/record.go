@@ -12,8 +12,11 @@ import (
 
 // location is one journal: a replicated one, or one of the two of a node. The zero value is none.
 type location struct {
+	// safety is the journal's number of replicas or, for a node's own, its durability.
 	safety policy.Safety
-	id     string // of the replicated journal, or of the node
+
+	// id is the id of the replicated journal, or else of the node.
+	id string
 }
 
 func (p location) isZero() bool    { return p.id == "" }
@@ -33,18 +36,30 @@ func parseLocation(text string) location {
 	return location{policy.Safety(n), id}
 }
 
-// lineage is a sequence of homes of which each was handed to the next.
+// lineage identifies a sequence of homes of which each was handed over to the next. An election begins
+// a new one.
 type lineage struct {
-	generation uint64 // rises when a home is given up
-	seniority  uint64 // of two lines that were begun apart, the earlier one has more
+	// generation is 1 for a topic's first home, and rises whenever a lost home is given up.
+	generation uint64
+
+	// seniority decides between two lineages of one generation, as from both sides of a split. It is
+	// the inverted time of the election, so the earlier one wins.
+	seniority uint64
 }
 
-// record says where the home of a topic is. Only the leader of that journal writes the next one of its line. The zero value is none.
+// record says where the home of a topic is. Only the leader of that journal writes the next one of its
+// lineage. The zero value is none.
 type record struct {
 	lineage
+
+	// step orders the records of a lineage. It rises when a handover begins, is called off or completes.
 	step uint64
-	at   location
-	to   location // of the handover that is under way
+
+	// at is the present home.
+	at location
+
+	// to is the target of the handover that is under way, or zero.
+	to location
 }
 
 // String encodes where a home is. Fixed-width numbers make newer records sort later, so gossip keeps the greatest.
@@ -89,7 +104,7 @@ func (r record) replaced(at location, now int64) record {
 type role string
 
 const (
-	active   role = "settled"
+	active   role = "settled"  // the messages are in use; the text is stored in journals
 	clearing role = "clearing" // they are in the way of the copy, and go to the home first
 	arriving role = "arriving" // they are the copy, which may be incomplete
 	leaving  role = "leaving"  // they are the original, and the copy counts
@@ -108,6 +123,7 @@ func parseNote(text string) note {
 	return note{role(name), parseRecord(rest)}
 }
 
+// marks says, for each role, what a later leader of the journal does with the messages.
 var marks = map[role]durable.Mark{active: durable.Shown, clearing: durable.Hidden, arriving: durable.Copy, leaving: durable.Hidden}
 
 // set records a handover's phase in the topic's journal, ahead of all later writes. It does not wait for the disk.

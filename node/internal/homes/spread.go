@@ -20,23 +20,47 @@ import (
 // topics, whose handovers nobody notices, but only one that is busy.
 
 const (
-	calmTime     = 30 * time.Second // without a change of members, so that nodes which come together count together
-	spreadPause  = time.Second      // between two moves; a backup needs a moment without one
-	censusPause  = 5 * time.Second  // while there is nothing to move
-	censusTopics = 1000             // both pauses grow with each such number of topics, which bounds the cost
-	maxBackoff   = 10 * time.Minute // after many failures, each of which may have copied a topic for nothing
+	// calmTime is how long the members must stay the same before homes are spread, so that nodes which
+	// come together count together.
+	calmTime = 30 * time.Second
 
-	idleTime  = 10 * time.Second // without a publish or a finished message, for a topic to be idle
-	idleBytes = 1 << 20          // the most that an idle topic has stored
+	// spreadPause is the time between two moves. A backup needs a moment without one.
+	spreadPause = time.Second
+
+	// censusPause is the time between two counts while there is nothing to move.
+	censusPause = 5 * time.Second
+
+	// censusTopics bounds the cost of counting: both pauses grow by their value for each such number
+	// of topics.
+	censusTopics = 1000
+
+	// maxBackoff is the longest pause after failed moves, each of which may have copied a topic for
+	// nothing.
+	maxBackoff = 10 * time.Minute
+
+	// idleTime is how long a topic must go without a publish or a finished message to count as idle.
+	idleTime = 10 * time.Second
+
+	// idleBytes is the most that an idle topic may have stored.
+	idleBytes = 1 << 20
 )
 
 // spreader holds the state of Spread.
 type spreader struct {
-	h         *Homes
-	eligible  map[string]uint64 // the process of each node that could take a home at the last look
+	h *Homes
+
+	// eligible maps the id of each node that could take a home at the last step to its process, so
+	// that a join, a leave or a restart shows.
+	eligible map[string]uint64
+
+	// notBefore is the earliest time for the next move, after a change of members or a failure.
 	notBefore time.Time
-	backoff   time.Duration
-	activity  map[string]activity // of the topics whose homes this node leads, at the last look
+
+	// backoff is the pause that the next failure causes.
+	backoff time.Duration
+
+	// activity holds, by topic, the counts of the last step for the homes that this node leads.
+	activity map[string]activity
 }
 
 // activity holds a topic's counts of messages, and since when they have not changed.
@@ -168,9 +192,14 @@ func (sp *spreader) moveOne(ctx context.Context, topic string, targets peers.Mem
 
 // census holds the homes of the mesh by owner: a node or, if that has left for good, the journal itself.
 type census struct {
-	load    map[string]int
-	movable map[string][]string // topics
-	moving  bool                // a handover is under way
+	// load counts the homes of each owner, by its id. A journal without an owner has the value ownerless.
+	load map[string]int
+
+	// movable lists, by owner, the topics whose homes may move.
+	movable map[string][]string
+
+	// moving is set if a handover is under way anywhere in the mesh. Spreading waits for it.
+	moving bool
 }
 
 // ownerless is the load of a journal without an owner, which is to become empty and end.

@@ -27,21 +27,45 @@ var stepCall = peers.Call[step, reply]{
 	CallOptions: peers.CallOptions{Timeout: stepTimeout},
 }
 
+// step asks the new home's leader to take one step of a handover. It travels by gob, like reply, so
+// the names of their fields are part of the protocol.
 type step struct {
-	Do, Topic, Record string
-	Now               int64 // on the clock of the due times
+	// Do names the step, such as doOffer.
+	Do string
 
-	Stream   string
+	Topic string
+
+	// Record is the record that announces the handover or, for doOpen, the one that commits it.
+	Record string
+
+	// Now is the sender's clock in Unix nanoseconds, by which the receiver converts due times to its own.
+	Now int64
+
+	// Stream names the log to which doAppend adds Messages.
+	Stream string
+
 	Messages []message.Message
-	Outlines map[string]journal.Outline // by stream
+
+	// Outlines holds, for doComplete, the cursors and settings of each log, by its name.
+	Outlines map[string]journal.Outline
+
+	// TickNote says, for doComplete, how far the topic's schedule has come.
 	TickNote string
 }
 
+// reply is the answer to a step.
 type reply struct {
-	Refusal   string
-	Elsewhere bool // another node leads that journal, or none
-	Now       int64
+	// Refusal says why the step has failed. It is empty after a success.
+	Refusal string
 
+	// Elsewhere is set with Refusal if the node does not lead the new home's journal, so that another
+	// should be asked.
+	Elsewhere bool
+
+	// Now is the clock of the node that answers, in Unix nanoseconds. This release does not read it.
+	Now int64
+
+	// Streams names, for doHide, the topic's logs that still have messages in the new home's journal.
 	Streams []string
 }
 

@@ -8,11 +8,16 @@ import (
 
 // workQueue holds the topics that Run has been asked to review.
 type workQueue struct {
-	wake chan struct{} // receives after each addition
+	// wake gets a signal after each addition.
+	wake chan struct{}
 
-	mu     sync.Mutex // guards what follows
+	// mu guards the fields below.
+	mu sync.Mutex
+
 	topics []string
-	all    bool
+
+	// all is set if every topic is to be reviewed.
+	all bool
 }
 
 func (q *workQueue) add(topics ...string) {

@@ -17,8 +17,10 @@ const PageBytes = 2 << 20
 
 // Route says what a Copy reads, and where that goes.
 type Route struct {
-	Topic  string
-	Target peers.Member // leads the other journal
+	Topic string
+
+	// Target is the node that leads the journal which gets the copy.
+	Target peers.Member
 
 	// Logs returns the logs. It may return more at a later call.
 	Logs func() []*journal.Topic
@@ -30,11 +32,19 @@ type Route struct {
 // Copy is one try to copy logs. Its methods are called in their order here.
 type Copy struct {
 	Route
-	Copied int64 // messages
 
-	mover      *Mover
-	id         string
-	exports    map[*journal.Topic]*journal.Export
+	// Copied counts the messages that have been sent so far.
+	Copied int64
+
+	mover *Mover
+
+	// id names the move in reservations of disk space and, outside a handover, in the name of the new log.
+	id string
+
+	// exports remembers how far each log has been copied.
+	exports map[*journal.Topic]*journal.Export
+
+	// reservedOn lists the nodes that were asked to reserve space, so that Close can cancel that.
 	reservedOn peers.Members
 }
 
@@ -141,7 +151,8 @@ func Shift(batch []message.Message, outlines map[string]journal.Outline, sent, n
 	ahead := now - sent
 	for i := range batch {
 		m := &batch[i]
-		earlierSkew := m.DueAhead(sent) // of the clock that stamped the message; the sender would have subtracted it
+		// The sender would have subtracted the skew of the clock that stamped the message.
+		earlierSkew := m.DueAhead(sent)
 		m.Due = message.ShiftDue(m.Due, ahead-earlierSkew)
 	}
 	message.AlignDelays(batch, now)

@@ -42,7 +42,9 @@ type Options struct {
 	Broker   *queue.Broker
 	Journals *durable.Journals
 	Peers    *peers.Peers
-	Sidecar  bool // this node never gets a replicated journal
+
+	// Sidecar is set if this node never gets a replicated journal.
+	Sidecar bool
 
 	// Space returns the free bytes of the disk, and how many of them are its reserve.
 	Space func() (free, reserve int64)
@@ -72,28 +74,48 @@ type Options struct {
 type Mover struct {
 	o            Options
 	reservations reservations
-	wake         chan struct{}
-	slots        chan struct{} // has an element for each move that runs
-	topics       sync.Map      // maps each name to its *state
+
+	// wake makes Run look for topics that have changed.
+	wake chan struct{}
+
+	// slots is a semaphore for the moves from this node that run at once.
+	slots chan struct{}
+
+	// topics maps the name of each topic to its *state.
+	topics sync.Map
 }
 
 // state is what this node is doing about the logs of a topic.
 type state struct {
-	sourceMu sleep.Mutex // held while a log leaves
+	// sourceMu is held while logs of the topic leave, so that they go one at a time and in order.
+	sourceMu sleep.Mutex
 
-	targetMu sleep.Mutex          // held during a step of a log that arrives; guards lastStep
-	lastStep map[string]time.Time // of the last step, by the id of each move
+	// targetMu is held during each step of a log that arrives. It guards lastStep.
+	targetMu sleep.Mutex
 
-	busy     atomic.Bool // a goroutine runs reconcile for the topic
-	changed  atomic.Bool // the topic has changed since that goroutine last checked it
+	// lastStep holds the time of the latest step of each incoming move, by its id. sweep drops a copy
+	// whose source has gone silent.
+	lastStep map[string]time.Time
+
+	// busy is set while a goroutine runs reconcile for the topic.
+	busy atomic.Bool
+
+	// changed is set if the topic has changed since reconcile last checked it.
+	changed atomic.Bool
+
+	// eviction is the pending request of Evict, or nil. reconcile takes it for a single attempt.
 	eviction atomic.Pointer[Eviction]
-	progress atomic.Pointer[api.Move] // nil while nothing moves
+
+	// progress tells operators what remains to be copied, or why the move waits. It is nil while
+	// nothing moves.
+	progress atomic.Pointer[api.Move]
 }
 
 // Location names a journal, and for a local one also its node. Without a journal, the target node chooses one.
 type Location struct{ Node, Journal string }
 
-const maxMoves = 16 // at once, from one node
+// maxMoves limits the moves that one node runs at once.
+const maxMoves = 16
 
 // New returns the Mover of a node, which answers other nodes from now on.
 func New(o Options) *Mover {

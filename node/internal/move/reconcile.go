@@ -13,7 +13,10 @@ import (
 
 const (
 	reconcilePause = time.Second
-	warnAfter      = 5 // failures in a row; a new journal takes a moment to get its members
+
+	// warnAfter is the number of failures in a row at which a warning is logged. A new journal takes a
+	// moment to get its members.
+	warnAfter = 5
 )
 
 // schedule makes Run reconcile a topic. It does not block.
@@ -100,8 +103,10 @@ func (m *Mover) taskOf(t *queue.Topic, s *state) (which func(durable.Log) bool, 
 
 // Eviction asks to move a topic's messages out of a journal that this node leads.
 type Eviction struct {
+	// Journal names the journal that the messages must leave.
 	Journal string
-	To      Location
+
+	To Location
 
 	// Needed reports whether the reason for the request still holds. It is asked before each log
 	// moves, because the request may have waited behind other moves.

@@ -27,16 +27,22 @@ type request struct {
 	Bytes int64  `json:"bytes"`
 }
 
+// grant is a node's answer to a request for disk space.
 type grant struct {
-	Free    int64 `json:"free"` // bytes beyond the reserve
-	Granted bool  `json:"granted"`
+	// Free is the node's free bytes beyond its reserve, without regard to reservations.
+	Free int64 `json:"free"`
+
+	Granted bool `json:"granted"`
 }
 
 type reservation struct {
 	bytes int64
-	until time.Time // in case its node dies
+
+	// until is when the reservation lapses, in case the source has died without cancelling it.
+	until time.Time
 }
 
+// reservations holds the disk space that this node has promised to incoming copies.
 type reservations struct {
 	space  func() (free, reserve int64)
 	mu     sync.Mutex

@@ -19,9 +19,14 @@ import (
 
 // Moved describes a log that has arrived.
 type Moved struct {
-	To         string // the name of the node
-	Unfinished int64  // messages, once for each channel
-	History    int64  // messages that can be replayed
+	// To is the name of the node that has the log now.
+	To string
+
+	// Unfinished counts the unfinished messages, once for each channel.
+	Unfinished int64
+
+	// History counts the messages that can be replayed. It is 0 if the log retains none.
+	History int64
 }
 
 // Drain moves all logs of a topic to other nodes, and reports each.
@@ -61,10 +66,14 @@ type departure struct {
 	topic *queue.Topic
 	log   durable.Log
 
-	// Of the latest try.
-	step    step // what all steps have in common
-	copy    *Copy
-	moved   Moved
+	// step holds the fields that all steps of the latest try have in common. The fields below also
+	// belong to that try.
+	step step
+
+	copy  *Copy
+	moved Moved
+
+	// stopped is for how long the log was out of use during the switch.
 	stopped time.Duration
 }
 

@@ -28,23 +28,45 @@ var stepCall = peers.Call[step, reply]{
 	CallOptions: peers.CallOptions{Timeout: stepTimeout},
 }
 
+// step asks the target to take one step of a move. It travels by gob, like reply, so the names of
+// their fields are part of the protocol.
 type step struct {
-	Do      string
-	Journal string
-	Log     string // the name of the copy
-	Now     int64  // on the clock of the due times
+	// Do names the step, such as doOffer.
+	Do string
 
-	Safety  policy.Safety // that the target's policy must give; 0 if the source has chosen the journal
-	Retains bool          // that policy must keep a history
+	// Journal names the journal that gets the copy. An offer without one lets the target choose.
+	Journal string
+
+	// Log is the name of the copy, which includes the id of the move.
+	Log string
+
+	// Now is the sender's clock in Unix nanoseconds, by which the target converts due times to its own.
+	Now int64
+
+	// Safety is the least that the target's journal must give. It is 0 if the source has chosen the
+	// journal.
+	Safety policy.Safety
+
+	// Retains is set with Safety if the target's policy must keep a history too.
+	Retains bool
 
 	Messages []message.Message
-	Outlines map[string]journal.Outline // has one element
+
+	// Outlines holds, for doComplete, the log's cursors and settings as its only element.
+	Outlines map[string]journal.Outline
 }
 
+// reply is the answer to a step.
 type reply struct {
+	// Refusal says why the step has failed. It is empty after a success.
 	Refusal string
-	Journal string // for an offer
-	Arrived bool   // for doResolve
+
+	// Journal names, for doOffer, the journal in which the target has created the copy.
+	Journal string
+
+	// Arrived is set, for doResolve, if the target has the complete copy, so that the source may drop
+	// the original.
+	Arrived bool
 }
 
 // ask sends a step to each node in turn, possibly to this one, until one executes it. It returns that node.

@@ -45,7 +45,8 @@ func (m *Mover) admit(s step, topic string) error {
 	if s.Do == doResolve || s.Do == doForget {
 		return nil
 	}
-	if s.targetChoosesJournal() { // at each step, as this node may begin to drain
+	// Each step is checked, because this node may have begun to drain.
+	if s.targetChoosesJournal() {
 		if err := m.o.Admit(topic, s.Safety, s.Messages); err != nil {
 			return err
 		}
@@ -147,8 +148,12 @@ func complete(log durable.Log, outlines map[string]journal.Outline) error {
 }
 
 const (
-	abandonedAfter = stepTimeout + 10*time.Second // without a step
-	forgottenAfter = 72 * time.Hour               // like a node that is down
+	// abandonedAfter is how long an incomplete copy waits for its next step before it is dropped.
+	abandonedAfter = stepTimeout + 10*time.Second
+
+	// forgottenAfter is how long an empty copy stays for a source that may still ask about it. A node
+	// that is down is remembered as long.
+	forgottenAfter = 72 * time.Hour
 )
 
 // sweep drops the copies that their sources have abandoned, and the moved logs that are empty. An Arrived log stays

@@ -19,16 +19,28 @@ import (
 // Deferred messages carry the remaining time, because clocks differ. The second version has two more bytes after the
 // version: the safety, and whether the messages are history or come from a drain.
 type Batch struct {
-	Topic, Channel string // without a channel the messages are of the topic itself
-	Messages       []message.Message
+	Topic string
 
-	Safety  policy.Safety // with which the other node must store them
-	History bool          // they are finished, and only to be retained
-	Drained bool          // they wait on a node that drains
+	// Channel is the only channel that gets the messages. If it is empty, they are for the topic itself.
+	Channel string
 
-	Epoch fence.Epoch // of the producer, if the topic has replace
+	Messages []message.Message
 
-	HasLetters bool // origins of dead letters came with it; the receiver sets this
+	// Safety is how safely the other node must store the messages. 0 allows memory.
+	Safety policy.Safety
+
+	// History is set if the messages are finished, and are only to be retained.
+	History bool
+
+	// Drained is set if a drain has taken the messages from a queue of the sending node.
+	Drained bool
+
+	// Epoch is the producer's epoch, by which the home rejects commands that the producer has given
+	// up. It is zero unless the topic has replace.
+	Epoch fence.Epoch
+
+	// HasLetters is set by the receiver if origins of dead letters came with the batch.
+	HasLetters bool
 }
 
 // The versions of a batch. The first is for messages that need no safety.
@@ -107,7 +119,8 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 		m.ID, m.Timestamp = message.ID(binary.BigEndian.Uint64(fixed)), int64(binary.BigEndian.Uint64(fixed[8:]))
 		m.Attempts = binary.BigEndian.Uint16(fixed[16:])
 		if delay := r.Uint(); delay > 0 {
-			m.SetTimeLeft(int64(min(delay, math.MaxInt64/2)), now) // so that now+delay cannot overflow
+			// The cap keeps now+delay from overflowing.
+			m.SetTimeLeft(int64(min(delay, math.MaxInt64/2)), now)
 		}
 		m.Body = r.Text()
 	}

@@ -19,15 +19,22 @@ import (
 // a full disk or is not the topic's home has one, and yet its publishers succeed as long as another node takes over.
 
 const (
-	forecastTimeout = 500 * time.Millisecond // a scrape or a page waits
-	forecastNodes   = 16                     // that are asked in turn, so that the cost does not grow with the mesh
-	forecastTopics  = 1000                   // in one question
+	// forecastTimeout is short, because a scrape or a page waits for the forecast.
+	forecastTimeout = 500 * time.Millisecond
+
+	// forecastNodes limits the nodes that are asked in turn, so that the cost does not grow with the mesh.
+	forecastNodes = 16
+
+	// forecastTopics limits the topics in one question.
+	forecastTopics = 1000
 )
 
 // Destination says which nodes may take a publish.
 type Destination struct {
 	Safety policy.Safety
-	Home   policy.Home // zero if the topic has none
+
+	// Home is the only place that may take the publish. It is zero if the topic has no home.
+	Home policy.Home
 }
 
 type forecastQuestion struct {

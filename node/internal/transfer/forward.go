@@ -17,11 +17,21 @@ import (
 )
 
 const (
-	publishTimeout = 5 * time.Second       // for other nodes to store what this one cannot take
-	targetTimeout  = 2 * time.Second       // for one of them
-	homeTimeout    = 20 * time.Second      // for a home: above the time after which a stalled leader steps down
-	drainTimeout   = 30 * time.Second      // for one batch of a drain
-	quorumPause    = 10 * time.Millisecond // between two tries to find a quorum, at first
+	// publishTimeout is how long all other nodes together get to store a publish that this one cannot take.
+	publishTimeout = 5 * time.Second
+
+	// targetTimeout is how long each of them gets.
+	targetTimeout = 2 * time.Second
+
+	// homeTimeout is how long a home gets. It exceeds the time after which a stalled leader steps down.
+	homeTimeout = 20 * time.Second
+
+	// drainTimeout is how long a node gets to store one batch of a drain.
+	drainTimeout = 30 * time.Second
+
+	// quorumPause is the first pause between two tries to find a leader. It grows up to maxQuorumPause.
+	quorumPause = 10 * time.Millisecond
+
 	maxQuorumPause = 200 * time.Millisecond
 )
 
@@ -41,7 +51,8 @@ func (s *Sender) Forward(topic string, batch []message.Message, reason error) er
 		sh.Safety = s.safetyOf(topic)
 		sh.maybeStored = sh.maybeStored || ResultOf(reason).Outcome == Unknown
 		r := s.forwardOnce(sh)
-		if deadline.IsZero() { // only now, because a leader that hangs may use up the first try
+		// The deadline begins after the first try, because a leader that hangs may use that up.
+		if deadline.IsZero() {
 			deadline = time.Now().Add(publishTimeout)
 		}
 		leaderless := errors.Is(reason, queue.ErrNoQuorum)
@@ -106,7 +117,8 @@ func (s *Sender) Mover(ctx context.Context, b Batch) func([]message.Message) Res
 	var targets peers.Members
 	isDeleted := s.watchDelete(b)
 	return func(messages []message.Message) Result {
-		if targets == nil { // only now, because most queues are empty
+		// The targets are chosen at the first batch, because most queues are empty.
+		if targets == nil {
 			b.Safety = s.safetyOf(b.Topic)
 			b.Drained = !b.History
 			targets = s.targets(b)

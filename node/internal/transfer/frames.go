@@ -22,8 +22,13 @@ const (
 	numberMark = 4
 	numberSize = 1 + 8
 
-	maxFrame   = 256 << 20 // in addition to its largest message: enough for the largest publish of a durable topic
-	window     = 1 << 20   // for the unanswered frames of a stream, unless there is only one
+	// maxFrame is enough bytes for the largest publish of a durable topic. A receiver adds the size of
+	// the largest message.
+	maxFrame = 256 << 20
+
+	// window limits the bytes of a stream's unanswered frames. A single request may exceed it.
+	window = 1 << 20
+
 	readBuffer = 32 << 10
 )
 
@@ -65,8 +70,12 @@ func readFrame(r io.Reader, limit int64) (number uint64, body []byte, err error)
 type outbox struct {
 	conn net.Conn
 
-	mu       sync.Mutex
-	frames   *[]byte // nil if none waits
+	mu sync.Mutex
+
+	// frames holds the encoded frames for the next write, or nil if none waits.
+	frames *[]byte
+
+	// flushing is set while a goroutine runs flush, so that only one writes.
 	flushing bool
 }
 

@@ -32,7 +32,9 @@ const (
 	// MaxLearntOrigins limits the origins that are worth asking for at once. Other nodes keep no more.
 	MaxLearntOrigins = 250_000
 
-	maxAskedOrigins = 1000 // in one question
+	// maxAskedOrigins limits the ids in one question.
+	maxAskedOrigins = 1000
+
 	maxOriginsBytes = 10_000 << 9
 )
 

@@ -34,7 +34,8 @@ func (s *Sender) ReceiveForwarded(start func(*queue.PutGroup, Batch, func(error)
 
 // storeReceived passes a batch of another node to store, and returns the answer for that node.
 func (s *Sender) storeReceived(kind Kind, b Batch, letters []queue.Letter, store func(Batch) Result) Result {
-	s.Origins.record(letters) // first, so that no dead letter is stored without a record of where it came from
+	// The origins come first, so that no dead letter is stored without one.
+	s.Origins.record(letters)
 	b.HasLetters = len(letters) > 0
 	if kind == Moved { // decoding has corrected the due times for clock skew, which must not happen twice
 		message.AlignDelays(b.Messages, s.o.Broker.Clock().Now())

@@ -6,13 +6,14 @@
 //	streams.go     the connections that all topics share; frames.go has what travels on them
 //	receive.go     the other end
 //	forward.go     chooses the nodes for forwarded publishes and drains
+//	uplink.go      chooses them for a sidecar
 //	home.go        finds the one node that takes a topic with a home
 //	batchgroup.go  sends the batches of many topics there together
 //	cancel.go      sends a cancel there
 //	forecast.go    asks the same nodes whether they would take a publish
 //	origins.go     where dead letters come from
 //
-// The relay is apart: it lends messages, and their owner keeps them.
+// The relay is apart: it lends messages, and their source node keeps them.
 package transfer
 
 import (
@@ -30,10 +31,17 @@ import (
 type Outcome byte
 
 const (
-	Unknown    Outcome = iota // it may have been stored, in whole or in part, or may still be
-	Stored                    // as safely as it has asked
-	Refused                   // not stored, because of the batch itself or a limit of its topic
-	TryAnother                // not stored, because that node cannot take it now
+	// Unknown means that the batch may have been stored, in whole or in part, or may still be.
+	Unknown Outcome = iota
+
+	// Stored means that the batch is stored as safely as it has asked.
+	Stored
+
+	// Refused means that nothing was stored, because of the batch itself or a limit of its topic.
+	Refused
+
+	// TryAnother means that nothing was stored, because that node cannot take the batch now.
+	TryAnother
 )
 
 // Result is an Outcome with its reason.
@@ -86,6 +94,7 @@ func ResultOf(err error) Result {
 	return Result{Outcome: Unknown, Err: err}
 }
 
+// indexOf returns the index of the first of kinds that err is or wraps, or -1.
 func indexOf(err error, kinds []error) int {
 	return slices.IndexFunc(kinds, func(kind error) bool { return errors.Is(err, kind) })
 }
@@ -130,8 +139,10 @@ var causes = []error{
 
 // remoteError is an error of another node.
 type remoteError struct {
-	text  string
-	cause error // one of causes, or nil
+	text string
+
+	// cause is the element of causes that the other node's error wrapped, or nil.
+	cause error
 }
 
 func (e remoteError) Error() string { return e.text }

@@ -23,11 +23,17 @@ import (
 type Kind string
 
 const (
-	Forwarded Kind = "publish"      // like a client's: the messages get new ids, and limits and dedupe apply
-	Deduped   Kind = "publish-once" // like Forwarded, and the answer says which messages were left out
-	Moved     Kind = "hand-over"    // the messages keep their ids, times and attempts, and no limit applies
+	// Forwarded batches are treated like a client's: the messages get new ids, and limits and dedupe apply.
+	Forwarded Kind = "publish"
 
-	cancelling Kind = "cancel" // see cancel.go
+	// Deduped is like Forwarded, and the answer says which messages were left out.
+	Deduped Kind = "publish-once"
+
+	// Moved messages keep their ids, times and attempts, and dedupe does not apply.
+	Moved Kind = "hand-over"
+
+	// cancelling carries the id of a job to cancel; see cancel.go.
+	cancelling Kind = "cancel"
 )
 
 // Options configures a Sender.
@@ -57,11 +63,15 @@ type Options struct {
 type Sender struct {
 	Origins *Origins
 
-	o        Options
-	streams  *streams
-	uplinks  uplinks
-	leaders  sync.Map         // maps each policy.Home to the Target that has last taken its publishes
-	logLimit loglimit.Limiter // publishers may retry thousands of times a second
+	o       Options
+	streams *streams
+	uplinks uplinks
+
+	// leaders maps each policy.Home to the Target that has last taken its publishes, which is tried first.
+	leaders sync.Map
+
+	// logLimit thins out warnings, because publishers may retry thousands of times a second.
+	logLimit loglimit.Limiter
 }
 
 // New returns a Sender.

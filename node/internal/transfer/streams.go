@@ -13,8 +13,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// streams carries frames to other nodes. All topics share one stream for each route. Another is opened only for a frame
-// that does not fit into the window, so neither a large batch nor a blocked topic holds up the rest.
+// streams carries frames to other nodes. All topics share one stream for each node and purpose.
+// Another is opened only for a frame that does not fit into the window, so neither a large batch nor a
+// blocked topic holds up the rest.
 type streams struct {
 	mesh interface {
 		Dial(ctx context.Context, node, purpose string) (net.Conn, error)
@@ -22,42 +23,76 @@ type streams struct {
 	}
 	maxMsgSize int64
 
-	mu     sync.Mutex
-	open   map[streamKey][]*stream // those that take more frames, the oldest first
+	// mu guards the fields below, and those of each stream and request that change.
+	mu sync.Mutex
+
+	// open holds the streams that take more frames, the oldest first.
+	open map[streamKey][]*stream
+
+	// closed is set by close. A stream that is opened later ends after its first use.
 	closed bool
 }
 
 type streamKey struct{ node, purpose string }
 
+// stream is one connection to another node, on which many senders wait for answers at once.
 type stream struct {
-	to     streamKey
-	life   context.Context
-	end    context.CancelCauseFunc
-	dialed chan struct{} // closed when out has its connection
-	out    outbox
+	to streamKey
 
-	// Guarded by streams.mu.
-	load       int64 // the cost of its senders' frames
+	// life ends when the stream has failed or is closed, with the reason as its cause. end cancels it.
+	life context.Context
+
+	end context.CancelCauseFunc
+
+	// dialed is closed when out has its connection.
+	dialed chan struct{}
+
+	out outbox
+
+	// load is the cost of the frames of the stream's present senders, and counts towards window.
+	// streams.mu guards it and the fields below.
+	load int64
+
+	// lastNumber is the number of the latest frame.
 	lastNumber uint64
-	waiting    map[uint64]*request // for an answer, by the number of the frame
+
+	// waiting holds the request of each unanswered frame, by the frame's number.
+	waiting map[uint64]*request
+
+	// lastAnswer is when the latest answer came, or zero before the first.
 	lastAnswer time.Time
-	retired    bool // it ends with its last sender
+
+	// retired is set once the stream takes no new senders. It ends with its last one.
+	retired bool
 }
 
 const (
-	trustFor = 50 * time.Millisecond // after a longer silence a stream is tried before a frame that must not be repeated
-	keepIdle = time.Minute           // at least, and at most twice that
+	// trustFor is the silence after which a stream is pinged before a frame that must not be repeated.
+	trustFor = 50 * time.Millisecond
 
-	quietAfter  = time.Second       // after a longer silence it is tried before any frame
-	pingTimeout = targetTimeout / 2 // leaves a publisher the time to use a new stream
+	// keepIdle is how long an unused stream stays open at least. It closes within twice that time.
+	keepIdle = time.Minute
+
+	// quietAfter is the silence after which a stream is pinged before any frame.
+	quietAfter = time.Second
+
+	// pingTimeout leaves a publisher the time to use a new stream.
+	pingTimeout = targetTimeout / 2
 )
 
 // request holds the answers to frames that were sent together. streams.mu guards it.
 type request struct {
-	first    uint64   // number of its first frame
-	answers  [][]byte // nil for a frame without one
-	missing  int
-	answered chan struct{} // closed when none is missing
+	// first is the number of the first frame. The others follow without gaps.
+	first uint64
+
+	// answers has an element for each frame, which is nil until that is answered.
+	answers [][]byte
+
+	// missing counts the frames that have no answer yet.
+	missing int
+
+	// answered is closed when missing reaches 0.
+	answered chan struct{}
 }
 
 // send sends frames to a node and returns their answers. After an error some of those are nil. If a reused connection
@@ -226,7 +261,8 @@ func (s *streams) exchange(ctx context.Context, st *stream, frames ...[]byte) ([
 	err := st.await(ctx, r.answered)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if r.missing == 0 { // also if the last one came just before the end, as from a node that stops
+	// The last answer counts even if it came just before the stream's end, as from a node that stops.
+	if r.missing == 0 {
 		return r.answers, nil
 	}
 	return slices.Clone(r.answers), fmt.Errorf("wait for messages to be stored: %w", err)

@@ -17,13 +17,19 @@ const uplinkLife = time.Second
 
 // uplink holds the nodes to which a sidecar offers the messages of a topic, in order.
 type uplink struct {
-	nodes    peers.Members
+	nodes peers.Members
+
+	// creating makes sure that the first node is asked to create a journal only once per uplinkLife.
 	creating sync.Once
 }
 
+// uplinks caches the uplink of each topic.
 type uplinks struct {
-	mu      sync.Mutex
-	since   time.Time
+	mu sync.Mutex
+
+	// since is when byTopic was last emptied, which happens every uplinkLife.
+	since time.Time
+
 	byTopic map[string]*uplink
 }
 
