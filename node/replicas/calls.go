@@ -244,7 +244,9 @@ func (g *group) answer(asker string) answer {
 	if m := s.member; m != nil {
 		st := m.Status()
 		a.Applied = &st.Applied
-		a.Last, a.Leads, a.Follows = st.Last, m.Leads(), st.Leader != "" && !g.leaderDead.Load()
+		a.Last = st.Last
+		a.Leads = m.Leads()
+		a.Follows = st.Leader != "" && !g.leaderDead.Load()
 		for _, one := range st.Members {
 			if a.Leads && !st.Changing { // only a settled list is given out, because a replica that is not in it removes its files
 				a.Members = append(a.Members, one.Server)

@@ -294,7 +294,12 @@ func (g *group) serve(ctx context.Context) error {
 	if err = bootstrapIfNew(s, member); err == nil {
 		err = g.followAndLead(ctx, member, replica)
 	}
-	g.update(func(st *state) { st.member, st.replica, st.move, st.dispensable = nil, nil, noMove, false })
+	g.update(func(st *state) {
+		st.member = nil
+		st.replica = nil
+		st.move = noMove
+		st.dispensable = false
+	})
 	if err := replica.Close(); err != nil {
 		g.log.Warn("failed to close a replicated journal", "err", err)
 	}
@@ -323,7 +328,13 @@ func bootstrapIfNew(s membership, m Member) error {
 // finds the journal unused and empty, it deletes the journal on all members and returns errUnused.
 func (g *group) followAndLead(ctx context.Context, member Member, replica Replica) error {
 	ctx, end := context.WithCancelCause(ctx)
-	g.update(func(st *state) { st.member, st.replica, st.closedLog, st.end, st.fault = member, replica, nil, end, "" })
+	g.update(func(st *state) {
+		st.member = member
+		st.replica = replica
+		st.closedLog = nil
+		st.end = end
+		st.fault = ""
+	})
 	if s := g.membership(); s.Ended != 0 { // the journal ended while the member was being opened
 		end(errRemoved)
 	} else if s.SetBack {

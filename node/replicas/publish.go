@@ -47,7 +47,8 @@ func (s state) preference(st raftstore.MemberStatus, nodes map[string]Node) pref
 func (r *Replicas) routePublishes() {
 	r.routing.Lock()
 	defer r.routing.Unlock()
-	targets, best, nodes := map[int]string{}, map[int]preference{}, r.nodes()
+	nodes := r.nodes()
+	targets, best := map[int]string{}, map[int]preference{}
 	var eligible []string
 	for _, g := range r.all() {
 		s := g.currentState()

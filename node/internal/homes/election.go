@@ -336,7 +336,8 @@ func (h *Homes) Down(pattern string) []string {
 func (h *Homes) GiveUp(ctx context.Context, topic string) error {
 	members := h.o.Peers.Members()
 	e := electorateOf(topic, members)
-	replies, limits := h.poll(ctx, topic, e), h.policyOf(topic)
+	replies := h.poll(ctx, topic, e)
+	limits := h.policyOf(topic)
 	current := h.recordOf(topic)
 	if !limits.Homed() || !h.isDown(current.at, members) {
 		return nil

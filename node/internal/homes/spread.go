@@ -117,7 +117,9 @@ func (sp *spreader) noteMembers(eligible peers.Members) {
 		}
 	}
 	if !maps.Equal(now, sp.eligible) {
-		sp.eligible, sp.notBefore, sp.backoff = now, time.Now().Add(calmTime), 0
+		sp.eligible = now
+		sp.notBefore = time.Now().Add(calmTime)
+		sp.backoff = 0
 	}
 }
 
