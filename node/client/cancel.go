@@ -28,7 +28,7 @@ const cancelResponse = "CANCEL "
 // is sent again if a node fails, and the result is UnknownJob if the first try has removed the job. After an error with
 // [ErrUnconfirmed], the job may be cancelled. With a stock nsqd or an nsqmesh 0.6 the error is [errors.ErrUnsupported].
 func (p *Producer) Cancel(topic, id string) (Cancellation, error) {
-	if err := p.scattered.wait(p.ctx); err != nil {
+	if err := p.unordered.wait(p.ctx); err != nil {
 		return "", err
 	}
 	var result Cancellation
@@ -46,8 +46,8 @@ type unconfirmedCancel struct{}
 func (unconfirmedCancel) Error() string { return "the job may have been cancelled" }
 func (unconfirmedCancel) Unwrap() error { return ErrUnconfirmed }
 
-// inDoubt adds to an error that a node may have executed the command nevertheless.
-func (m *publish) inDoubt(err error) error {
+// unconfirmedError adds to an error that a node may have executed the command nevertheless.
+func (m *publish) unconfirmedError(err error) error {
 	if m.command == cancelJob {
 		return fmt.Errorf("%w; %w", err, unconfirmedCancel{})
 	}

@@ -38,11 +38,11 @@ type conn struct {
 	socket *socket
 	in     io.Reader
 	out    io.Writer // every write is sent at once
-	server identity
+	server serverInfo
 }
 
-// identity is a server's answer to IDENTIFY.
-type identity struct {
+// serverInfo is a server's answer to IDENTIFY.
+type serverInfo struct {
 	nsq.IdentifyResponse
 	MsgTimeout int64 `json:"msg_timeout"` // in ms; 0 if the server does not say
 

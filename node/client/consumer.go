@@ -58,8 +58,8 @@ func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
 	}
 	c := &Consumer{topic: topic, channel: channel, config: *config, links: map[string]*link{}, StopChan: make(chan int)}
 	c.maxInFlight, c.window = config.MaxInFlight, firstWindow
-	c.stop.timeout, c.stop.workOff = stopTimeout, workOffTime
-	c.handlers.epoch = time.Now()
+	c.stop.timeout, c.stop.drainTime = stopTimeout, stopDrainTime
+	c.handlers.clockStart = time.Now()
 	c.chosen.Store(uint32(changedSettings(config)))
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.logs.start(" topic=" + topic + " channel=" + channel)

@@ -17,7 +17,7 @@ func (x *pipe) failOver() {
 	p := x.node.producer
 	x.node.forget(x)
 	unanswered, parked, err := x.unanswered()
-	if x.leavesDoubt(unanswered) && !p.roundRobin.Load() {
+	if x.hasUnconfirmed(unanswered) && !p.roundRobin.Load() {
 		p.epoch.Add(1)
 	}
 	again := x.node.selectRetries(x.rejections, unanswered, err)
@@ -26,12 +26,12 @@ func (x *pipe) failOver() {
 	close(x.failedOver)
 }
 
-// leavesDoubt reports whether a node may yet execute a command of this pipe, which has ended.
-func (x *pipe) leavesDoubt(unanswered []*publish) bool {
-	anyInDoubt := func(list []*publish) bool {
+// hasUnconfirmed reports whether a node may yet execute a command of this pipe, which has ended.
+func (x *pipe) hasUnconfirmed(unanswered []*publish) bool {
+	anyUnconfirmed := func(list []*publish) bool {
 		return slices.ContainsFunc(list, func(m *publish) bool { return m.unconfirmed })
 	}
-	return anyInDoubt(unanswered) || slices.ContainsFunc(x.rejections, func(r rejection) bool { return anyInDoubt(r.publishes) })
+	return anyUnconfirmed(unanswered) || slices.ContainsFunc(x.rejections, func(r rejection) bool { return anyUnconfirmed(r.publishes) })
 }
 
 // announceEpoch queues an EPOCH before the first publish. The dial would be too early, because a pipe may be idle while

@@ -19,10 +19,10 @@ var largeBuffers = sync.Pool{New: func() any { return new([largeBuffer]byte) }}
 
 // frameReader reads many frames at once. Its buffer is small until there is much to read.
 type frameReader struct {
-	in      io.Reader
-	buf     []byte
-	at, end int // buf[at:end] is read but not consumed
-	last    int // bytes of the last read
+	in       io.Reader
+	buf      []byte
+	at, end  int // buf[at:end] is read but not consumed
+	lastRead int // bytes of the last read
 }
 
 // next returns the next frame. Its data is valid until the next call.
@@ -70,7 +70,7 @@ func (f *frameReader) read() error {
 	f.resizeBuffer()
 	n, err := f.in.Read(f.buf[f.end:])
 	f.end += n
-	f.last = n
+	f.lastRead = n
 	if n > 0 {
 		return nil
 	}
@@ -81,7 +81,7 @@ func (f *frameReader) read() error {
 func (f *frameReader) resizeBuffer() {
 	old, left := f.buf, f.buf[f.at:f.end]
 	switch {
-	case len(left) == 0 && len(old) != smallBuffer && f.last < smallBuffer:
+	case len(left) == 0 && len(old) != smallBuffer && f.lastRead < smallBuffer:
 		f.buf = make([]byte, smallBuffer)
 	case len(left) == len(old): // a frame is larger than the buffer, which grows only as the data arrives
 		f.buf = make([]byte, max(largeBuffer, 2*len(old)))

@@ -46,8 +46,8 @@ func (b *batch) at(i int) *nsq.Message { return &b.blocks[i/blockMessages][i%blo
 
 // handlers is a fixed number of handlers and the messages that wait for them. A handler has a goroutine only while it has work.
 type handlers struct {
-	idle  atomic.Int32 // len(free)
-	epoch time.Time    // from which the runners measure time
+	idle       atomic.Int32 // len(free)
+	clockStart time.Time    // from which the runners measure time
 
 	mu          sync.Mutex
 	all, free   []*runner
@@ -64,8 +64,8 @@ type runner struct {
 	longest atomic.Int64                // nanoseconds of its longest job that has ended
 }
 
-// lap ends the timing of a job and begins that of the next, so that each costs only one reading of the clock.
-func (w *runner) lap(now time.Duration) {
+// startJobClock ends the timing of a job and begins that of the next, so that each costs only one reading of the clock.
+func (w *runner) startJobClock(now time.Duration) {
 	took := int64(now) - w.began.Swap(int64(now))
 	if w.message.Load() != nil && took > w.longest.Load() {
 		w.longest.Store(took)
@@ -76,7 +76,7 @@ func (w *runner) lap(now time.Duration) {
 func (h *handlers) longestJob() (longest time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	now := time.Since(h.epoch)
+	now := time.Since(h.clockStart)
 	for _, w := range h.all {
 		if w.message.Load() != nil {
 			longest = max(longest, now-time.Duration(w.began.Load()))
@@ -90,7 +90,7 @@ func (h *handlers) longestJob() (longest time.Duration) {
 func (h *handlers) running() map[*nsq.Message]time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	all, now := map[*nsq.Message]time.Duration{}, time.Since(h.epoch)
+	all, now := map[*nsq.Message]time.Duration{}, time.Since(h.clockStart)
 	for _, w := range h.all {
 		if m := w.message.Load(); m != nil {
 			all[m] = now - time.Duration(w.began.Load())
@@ -218,7 +218,7 @@ func (h *handlers) next(w *runner) *batch {
 	defer h.mu.Unlock()
 	h.dropTaken()
 	if h.first == nil {
-		w.lap(time.Since(h.epoch))
+		w.startJobClock(time.Since(h.clockStart))
 		w.message.Store(nil)
 		h.free = append(h.free, w)
 		h.idle.Store(int32(len(h.free)))
@@ -236,7 +236,7 @@ func (c *Consumer) work(w *runner) {
 			continue
 		}
 		waited := time.Since(b.arrived)
-		w.lap(b.arrived.Sub(c.handlers.epoch) + waited)
+		w.startJobClock(b.arrived.Sub(c.handlers.clockStart) + waited)
 		if i == 0 {
 			b.firstWait.Store(int64(waited))
 		}

@@ -108,7 +108,7 @@ func (c *Consumer) subscribe(l *link) (*subscription, error) {
 		if old := c.shortestTimeout.Load(); timeout > 0 && (old == 0 || timeout < old) {
 			c.shortestTimeout.Store(timeout)
 		}
-		c.since = time.Now()
+		c.takenSince = time.Now()
 		c.subscriptions, c.active = append(c.subscriptions, s), append(c.active, s)
 	})
 	s.unwatch = context.AfterFunc(l.ctx, func() {

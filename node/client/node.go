@@ -25,15 +25,15 @@ type node struct {
 	backoff  atomic.Int64 // the last backoff; 0 if it has not failed since it last accepted messages
 
 	mu         sync.Mutex
-	pipe       *pipe    // nil: not needed yet, or ended
-	dialing    *attempt // nil unless a dial is under way
-	timedOutAt int64    // the producer's count of timeouts after this node's last one
+	pipe       *pipe        // nil: not needed yet, or ended
+	dialing    *dialAttempt // nil unless a dial is under way
+	timedOutAt int64        // the producer's count of timeouts after this node's last one
 	timeoutErr error
 	closed     bool
 }
 
-// attempt is a dial, whose result all who need the node meanwhile share.
-type attempt struct {
+// dialAttempt is a dial, whose result all who need the node meanwhile share.
+type dialAttempt struct {
 	done chan struct{}
 	pipe *pipe
 	err  error
@@ -55,7 +55,7 @@ func (n *node) open(ctx context.Context, timeoutsAtStart int64) (*pipe, error) {
 }
 
 // pipeOrDial returns the open connection, or a dial to wait for, or an error.
-func (n *node) pipeOrDial(timeoutsAtStart int64) (*pipe, *attempt, error) {
+func (n *node) pipeOrDial(timeoutsAtStart int64) (*pipe, *dialAttempt, error) {
 	p := n.producer
 	p.mu.Lock() // so that Stop waits for a dial, or prevents it
 	defer p.mu.Unlock()
@@ -69,7 +69,7 @@ func (n *node) pipeOrDial(timeoutsAtStart int64) (*pipe, *attempt, error) {
 	case n.timedOutAt > timeoutsAtStart:
 		return nil, nil, n.timeoutErr
 	case n.dialing == nil:
-		a := &attempt{done: make(chan struct{})}
+		a := &dialAttempt{done: make(chan struct{})}
 		n.dialing = a
 		p.running.Go(func() { n.connect(a) })
 	}
@@ -77,7 +77,7 @@ func (n *node) pipeOrDial(timeoutsAtStart int64) (*pipe, *attempt, error) {
 }
 
 // connect dials. It does not end with the context of the publish that caused it, because others may wait for it, too.
-func (n *node) connect(a *attempt) {
+func (n *node) connect(a *dialAttempt) {
 	defer close(a.done)
 	p := n.producer
 	p.mu.Lock()

@@ -93,14 +93,14 @@ func (s *subscription) hasShortPolicy() bool {
 // beforeFinish adjusts the backoff to a message that is finished.
 func (s *subscription) beforeFinish(m *nsq.Message) {
 	c := s.consumer
-	if c.streak.isEmpty() && c.turnedAway.Load() == 0 {
+	if c.streak.isEmpty() && c.outagePostpones.Load() == 0 {
 		c.recordSuccess()
 		return
 	}
 	if errors.Is(s.reasonOf(m), errSkipped) {
 		return
 	}
-	c.turnedAway.Store(0)
+	c.outagePostpones.Store(0)
 	if c.streak.end() && s.overrides(backingOff) {
 		c.endBackoff() // at once, because the outage was only a guess
 	} else {
@@ -159,7 +159,7 @@ func (s *subscription) postponeForOutage(m *nsq.Message, delay time.Duration) ti
 	case mayRunOut && !s.conn.server.RequeueVerdicts: // the node counts an attempt, so a short delay would use them all up
 		c.recordFailure(s, true)
 		return max(delay, c.configuredDelay(m))
-	case c.turnedAway.Add(1) < failuresOfOutage:
+	case c.outagePostpones.Add(1) < failuresOfOutage:
 	case c.backingOff.Load():
 		c.pauseBriefly()
 	default:

@@ -95,16 +95,16 @@ func TestAServiceThatTurnsAllAwayGetsFewMessages(t *testing.T) {
 func TestAnOutageThatPostponesOneMessage(t *testing.T) {
 	for _, c := range []struct {
 		name        string
-		node        identity
+		node        serverInfo
 		maxAttempts uint16
 		policy      []string
 		delay       time.Duration
 		backsOff    bool
 	}{
-		{"a node that postpones", identity{RequeueVerdicts: true}, 5, []string{"max-attempts"}, time.Second, false},
-		{"stock without a limit", identity{}, 0, nil, time.Second, false},
-		{"stock with a limit", identity{}, 5, nil, 90 * time.Second, true},
-		{"an older node with a limit", identity{RequeueErrors: true}, 0, []string{"max-attempts"}, 90 * time.Second, true},
+		{"a node that postpones", serverInfo{RequeueVerdicts: true}, 5, []string{"max-attempts"}, time.Second, false},
+		{"stock without a limit", serverInfo{}, 0, nil, time.Second, false},
+		{"stock with a limit", serverInfo{}, 5, nil, 90 * time.Second, true},
+		{"an older node with a limit", serverInfo{RequeueErrors: true}, 0, []string{"max-attempts"}, 90 * time.Second, true},
 	} {
 		config := nsq.NewConfig()
 		config.MaxAttempts = c.maxAttempts

@@ -40,16 +40,16 @@ type producer struct {
 	publishes  sync.Pool            // not global: their channels must not move between the bubbles of testing/synctest
 	current    atomic.Pointer[pipe] // the pipe for new publishes; see failover.go
 	roundRobin atomic.Bool
-	scattered  barrier       // the asynchronous publishes of UseAllNodes, which no connection keeps in order
+	unordered  barrier       // the asynchronous publishes of UseAllNodes, which no connection keeps in order
 	id         uint64        // random; names the producer in EPOCH
 	epoch      atomic.Uint64 // how often it has given up commands; see failover.go
 
-	repeated atomic.Int64
-	timeouts atomic.Int64    // counts the times that a node has not answered; it orders them and the starts of publishes
-	life     context.Context // ends with Stop
-	stop     context.CancelFunc
-	known    chan struct{} // closed once there are nodes, or a lookup said that there is none
-	running  sync.WaitGroup
+	repeated   atomic.Int64
+	timeouts   atomic.Int64    // counts the times that a node has not answered; it orders them and the starts of publishes
+	life       context.Context // ends with Stop
+	stop       context.CancelFunc
+	nodesKnown chan struct{} // closed once there are nodes, or a lookup said that there is none
+	running    sync.WaitGroup
 
 	mu           sync.Mutex
 	timeout      time.Duration
@@ -67,7 +67,7 @@ func NewProducer(addresses string, config *nsq.Config) (*Producer, error) {
 	if err := config.Validate(); err != nil {
 		return nil, err
 	}
-	p := &producer{config: *config, id: max(rand.Uint64(), 1), timeout: DefaultTimeout, known: make(chan struct{})}
+	p := &producer{config: *config, id: max(rand.Uint64(), 1), timeout: DefaultTimeout, nodesKnown: make(chan struct{})}
 	p.life, p.stop = context.WithCancel(context.Background())
 	p.publishes.New = func() any { return &publish{pool: &p.publishes, result: make(chan error, 1)} }
 	p.logs.start("")
@@ -78,7 +78,7 @@ func NewProducer(addresses string, config *nsq.Config) (*Producer, error) {
 	}
 	if p.nodes != nil {
 		p.fixed = true
-		close(p.known)
+		close(p.nodesKnown)
 	}
 	return &Producer{producer: p, ctx: context.Background()}, nil
 }
@@ -241,14 +241,14 @@ func (m *publish) wait(ctx context.Context) error {
 		m.free()
 		return err
 	case <-ctx.Done():
-		return m.inDoubt(ctx.Err())
+		return m.unconfirmedError(ctx.Err())
 	}
 }
 
 func (p *producer) sendAsync(m *publish, done chan *nsq.ProducerTransaction, args []any) error {
 	m.async, m.done, m.args = true, done, args
 	if p.roundRobin.Load() {
-		m.group = p.scattered.enter()
+		m.group = p.unordered.enter()
 	}
 	err := p.begin(m)
 	if err != nil {
@@ -336,7 +336,7 @@ func (p *producer) waitForNodes(ctx context.Context) error {
 	select {
 	case <-p.life.Done():
 		return nsq.ErrStopped
-	case <-p.known:
+	case <-p.nodesKnown:
 		return nil
 	default:
 	}
@@ -346,7 +346,7 @@ func (p *producer) waitForNodes(ctx context.Context) error {
 	select {
 	case <-p.life.Done():
 		return nsq.ErrStopped
-	case <-p.known:
+	case <-p.nodesKnown:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
@@ -405,9 +405,9 @@ func (p *producer) onReport(r *watch.Report) {
 		rand.Shuffle(len(p.nodes), func(i, j int) { p.nodes[i], p.nodes[j] = p.nodes[j], p.nodes[i] })
 	}
 	select {
-	case <-p.known:
+	case <-p.nodesKnown:
 	default:
-		close(p.known)
+		close(p.nodesKnown)
 	}
 }
 
@@ -463,7 +463,7 @@ func (p *producer) fail(list []*publish, err error) {
 // fail ends a publish with an error. It may block until the program takes the result.
 func (m *publish) fail(err error) {
 	if m.unconfirmed {
-		err = m.inDoubt(err)
+		err = m.unconfirmedError(err)
 	}
 	if !m.async {
 		m.result <- err

@@ -148,7 +148,7 @@ type commands struct {
 	b             []byte
 	counts        []int  // number of publishes in each command
 	joinableTopic string // of the last command; empty if no more messages may join it
-	start         int    // of that command
+	lastStart     int    // of that command
 }
 
 // add encodes a publish. Consecutive small PUBs to one topic are merged into an MPUB, which costs the node less.
@@ -158,7 +158,7 @@ func (c *commands) add(m *publish) {
 		if c.join(m) {
 			return
 		}
-		c.joinableTopic, c.start = "", len(c.b)
+		c.joinableTopic, c.lastStart = "", len(c.b)
 		if !m.alone && len(m.body) <= maxGroupedBody {
 			c.joinableTopic = m.topic
 		}
@@ -196,18 +196,18 @@ func (c *commands) join(m *publish) bool {
 		return false
 	}
 	last := &c.counts[len(c.counts)-1]
-	if *last == groupMessages || len(c.b)-c.start+len(m.body) > groupBytes {
+	if *last == groupMessages || len(c.b)-c.lastStart+len(m.body) > groupBytes {
 		return false
 	}
 	// A PUB is "PUB topic\n" and a message. An MPUB is "MPUB topic\n", a size, a count and the messages.
 	const more = len("M") + 4 + 4
-	sizeAt := c.start + len("MPUB \n") + len(m.topic)
+	sizeAt := c.lastStart + len("MPUB \n") + len(m.topic)
 	countAt := sizeAt + 4
 	if *last == 1 { // shift the PUB to the right, and rewrite its line
 		c.b = append(c.b, make([]byte, more)...)
-		copy(c.b[c.start+more:], c.b[c.start:len(c.b)-more])
-		copy(c.b[c.start:], "MPUB ")
-		copy(c.b[c.start+len("MPUB "):], m.topic)
+		copy(c.b[c.lastStart+more:], c.b[c.lastStart:len(c.b)-more])
+		copy(c.b[c.lastStart:], "MPUB ")
+		copy(c.b[c.lastStart+len("MPUB "):], m.topic)
 		c.b[sizeAt-1] = '\n'
 	}
 	c.body(m.body)

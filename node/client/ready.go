@@ -27,7 +27,7 @@ type readiness struct {
 	perNode     int // if not 0, maxInFlight is this many for each connection
 	window      int
 	taken       int       // messages that handlers have taken
-	since       time.Time // when taken was last reset
+	takenSince  time.Time // when taken was last reset
 	stalled     bool      // messages have waited for a handler for long, and some still do
 	turnTimer   bool      // a timer will check the turns
 
@@ -35,12 +35,12 @@ type readiness struct {
 	steady atomic.Bool
 
 	// After failures one message at a time is tried, with pauses between.
-	backoffLevel int
-	pausing      bool
-	pauses       int // counts them, so that a timer ends only its own
-	streak       failureStreak
-	turnedAway   atomic.Int64 // messages that an outage has postponed since the last success
-	backingOff   atomic.Bool  // backoffLevel > 0
+	backoffLevel    int
+	pausing         bool
+	pauses          int // counts them, so that a timer ends only its own
+	streak          failureStreak
+	outagePostpones atomic.Int64 // messages that an outage has postponed since the last success
+	backingOff      atomic.Bool  // backoffLevel > 0
 }
 
 // update calls change with the lock held, and then sends the RDY counts that changed.
@@ -194,10 +194,10 @@ func (c *Consumer) adjustWindow(n int, waited time.Duration) {
 			c.window = max(handlers, shrunk) // one node alone must be able to keep all handlers busy
 		case 2*c.taken < c.window:
 			return
-		case now.Sub(c.since) < maxWait/2:
+		case now.Sub(c.takenSince) < maxWait/2:
 			c.growWindow()
 		}
-		c.taken, c.since = 0, now
+		c.taken, c.takenSince = 0, now
 	})
 }
 

@@ -46,7 +46,7 @@ func TestAPolicyOverridesOnlyDefaults(t *testing.T) {
 				consumer, _ := NewConsumer("t", "c", config)
 				consumer.SetLogger(nil, nsq.LogLevelError)
 				consumer.KeepOptions(c.keep...)
-				s := &subscription{consumer: consumer, conn: &conn{server: identity{RequeueErrors: !c.stock}}}
+				s := &subscription{consumer: consumer, conn: &conn{server: serverInfo{RequeueErrors: !c.stock}}}
 				s.writing = true // so that its answers stay in the buffer
 				for _, settings := range c.reports {
 					s.handleResponse("_retries_" + settings)

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	stopTimeout = 30 * time.Second       // how long Stop waits for handlers
-	workOffTime = 20 * time.Second       // the part of that which Stop plans to spend on prefetched messages
-	returnEvery = 100 * time.Millisecond // how often a stop looks for messages to return while the handlers are busy
+	stopTimeout   = 30 * time.Second       // how long Stop waits for handlers
+	stopDrainTime = 20 * time.Second       // the part of that which Stop plans to spend on prefetched messages
+	returnEvery   = 100 * time.Millisecond // how often a stop looks for messages to return while the handlers are busy
 )
 
 // errStopped is the error of a job that a stop has interrupted, which is not the fault of its message.
@@ -20,8 +20,8 @@ var errStopped = errors.New("interrupted by the stop")
 
 // stopping is the plan and the state of a consumer's stop.
 type stopping struct {
-	timeout time.Duration // after which running handlers are abandoned
-	workOff time.Duration // within which a job must be expected to end, or it is not started
+	timeout   time.Duration // after which running handlers are abandoned
+	drainTime time.Duration // within which a job must be expected to end, or it is not started
 
 	began    atomic.Pointer[time.Time] // nil while the consumer runs
 	returned atomic.Int64              // messages that no handler got
@@ -79,7 +79,7 @@ func (c *Consumer) tooLateFor(m *nsq.Message, longest time.Duration) bool {
 	if returnCounts && m.Attempts == c.config.MaxAttempts {
 		return elapsed >= c.stop.timeout // this is its last chance, because the next consumer would drop it
 	}
-	return longest == 0 || elapsed+2*longest >= c.stop.workOff
+	return longest == 0 || elapsed+2*longest >= c.stop.drainTime
 }
 
 func (c *Consumer) returnAtStop(m *nsq.Message) {

@@ -39,7 +39,7 @@ func isPostponed(err error) bool {
 
 // requeueSuffix returns the end of a REQ, which says as much about err as the node understands. If an error both
 // postpones and rejects, the message is kept.
-func (node *identity) requeueSuffix(err error) string {
+func (node *serverInfo) requeueSuffix(err error) string {
 	switch {
 	case err == nil || !node.RequeueErrors:
 		return ""

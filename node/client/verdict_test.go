@@ -12,10 +12,10 @@ import (
 )
 
 func TestVerdictsFitTheNodeAndAreNoOutage(t *testing.T) {
-	stock, older, current := identity{}, identity{RequeueErrors: true}, identity{RequeueErrors: true, RequeueVerdicts: true}
+	stock, older, current := serverInfo{}, serverInfo{RequeueErrors: true}, serverInfo{RequeueErrors: true, RequeueVerdicts: true}
 	rejected, postponed := fmt.Errorf("parse: %w", Reject(io.EOF)), fmt.Errorf("busy: %w", Postpone(time.Second))
 	for _, c := range []struct {
-		node identity
+		node serverInfo
 		err  error
 		want string
 	}{

@@ -97,7 +97,7 @@ func (w Worker) newConsumer(handlers int) (*Consumer, error) {
 		return nil, err
 	}
 	c.SetLoggerLevel(nsq.LogLevelWarning)
-	c.stop.timeout, c.stop.workOff = w.StopTimeout+cancelGrace, 0
+	c.stop.timeout, c.stop.drainTime = w.StopTimeout+cancelGrace, 0
 	if c.maxInFlight <= usual.MaxInFlight {
 		c.perNode = handlers
 	}

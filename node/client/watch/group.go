@@ -28,7 +28,7 @@ type group struct {
 
 	// Only run uses these.
 	lookups       []*lookup
-	at            int           // number of the lookup that is asked first
+	current       int           // number of the lookup that is asked first
 	watching      []*Watcher    // the members when the round began
 	token         string        // of the last report. A lookup that does not know it sends a snapshot
 	answerTimeout time.Duration // how long a lookup may take to answer
@@ -107,7 +107,7 @@ func groupFor(w *Watcher) *group {
 			return g
 		}
 	}
-	g := &group{groupKey: key, ended: make(chan struct{}), topics: map[string]int{}, interrupt: func() {}, at: rand.IntN(len(w.lookups))}
+	g := &group{groupKey: key, ended: make(chan struct{}), topics: map[string]int{}, interrupt: func() {}, current: rand.IntN(len(w.lookups))}
 	for _, u := range w.lookups {
 		g.lookups = append(g.lookups, &lookup{url: u})
 	}

@@ -30,10 +30,10 @@ var (
 )
 
 type lookup struct {
-	url    *url.URL
-	failed bool // its last request failed, and that was logged
-	known  bool // it has answered
-	stock  bool // it has no /watch
+	url         *url.URL
+	failed      bool // its last request failed, and that was logged
+	hasAnswered bool // it has answered
+	stock       bool // it has no /watch
 }
 
 // run queries the lookups for a group of watchers until ctx ends. Each round fetches the state, and then long-polls or
@@ -83,7 +83,7 @@ func (g *group) askLookups(ctx context.Context, requests []request) (watched *lo
 	}
 	silent := false
 	for range g.lookups {
-		l := g.lookups[g.at]
+		l := g.lookups[g.current]
 		if !betweenPolls || !l.failed { // or a hung lookup would delay every new watcher
 			err := g.askLookup(ctx, l, due, betweenPolls)
 			if ctx.Err() != nil {
@@ -96,7 +96,7 @@ func (g *group) askLookups(ctx context.Context, requests []request) (watched *lo
 			}
 			answered, silent = answered || err == nil, silent || errors.Is(err, errSilent)
 		}
-		g.at = (g.at + 1) % len(g.lookups)
+		g.current = (g.current + 1) % len(g.lookups)
 	}
 	switch {
 	case !answered:
@@ -141,7 +141,7 @@ func (g *group) longPoll(ctx context.Context, l *lookup) {
 	for sleep.For(ctx, minPause) { // changes often come together
 		if err := g.requestWatch(ctx, l, pollWait); err != nil && ctx.Err() == nil {
 			g.record(l, err)
-			g.at = (g.at + 1) % len(g.lookups)
+			g.current = (g.current + 1) % len(g.lookups)
 			return
 		}
 	}
@@ -263,8 +263,8 @@ func (g *group) record(l *lookup, err error) {
 	switch log := g.watching[0].mesh.Log; {
 	case err != nil && !l.failed:
 		log.Warn("failed to query lookup", "lookup", l.url.Host, "err", err)
-	case err == nil && (l.failed || !l.known):
+	case err == nil && (l.failed || !l.hasAnswered):
 		log.Info("watching", "lookup", l.url.Host)
 	}
-	l.failed, l.known = err != nil, l.known || err == nil
+	l.failed, l.hasAnswered = err != nil, l.hasAnswered || err == nil
 }
