@@ -57,8 +57,10 @@ func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
 		return nil, errors.New("invalid channel name")
 	}
 	c := &Consumer{topic: topic, channel: channel, config: *config, links: map[string]*link{}, StopChan: make(chan int)}
-	c.maxInFlight, c.window = config.MaxInFlight, firstWindow
-	c.stop.timeout, c.stop.drainTime = stopTimeout, stopDrainTime
+	c.maxInFlight = config.MaxInFlight
+	c.window = firstWindow
+	c.stop.timeout = stopTimeout
+	c.stop.drainTime = stopDrainTime
 	c.handlers.clockStart = time.Now()
 	c.chosen.Store(uint32(changedSettings(config)))
 	c.ctx, c.cancel = context.WithCancel(context.Background())

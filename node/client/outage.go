@@ -118,7 +118,8 @@ func (s *subscription) beforeRequeue(m *nsq.Message, delay time.Duration, backof
 		}
 		return max(postponed.Delay, 0)
 	}
-	c, isRejected := s.consumer, errors.Is(err, ErrRejected)
+	c := s.consumer
+	isRejected := errors.Is(err, ErrRejected)
 	isFailure := backoff || delay == defaultDelay // otherwise the program postpones or returns the message
 	isSuspected := false
 	if isFailure && !isRejected && !isMarked && s.hasShortPolicy() {

@@ -98,7 +98,8 @@ func (p *Producer) Follow(m Mesh) error {
 	case p.following:
 		return ErrFollowing
 	}
-	p.following, p.zone, p.region = true, m.Zone, m.Region
+	p.following = true
+	p.zone, p.region = m.Zone, m.Region
 	context.AfterFunc(p.life, w.Start())
 	return nil
 }

@@ -158,7 +158,8 @@ func (c *commands) add(m *publish) {
 		if c.join(m) {
 			return
 		}
-		c.joinableTopic, c.lastStart = "", len(c.b)
+		c.joinableTopic = ""
+		c.lastStart = len(c.b)
 		if !m.alone && len(m.body) <= maxGroupedBody {
 			c.joinableTopic = m.topic
 		}

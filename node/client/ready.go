@@ -163,7 +163,8 @@ func (c *Consumer) passTurns() {
 		if s.turnStart.IsZero() || keepsTurn {
 			return false
 		}
-		s.turnStart, over = time.Time{}, append(over, s)
+		s.turnStart = time.Time{}
+		over = append(over, s)
 		return true
 	})
 	c.active = append(c.active, over...)
@@ -197,7 +198,8 @@ func (c *Consumer) adjustWindow(n int, waited time.Duration) {
 		case now.Sub(c.takenSince) < maxWait/2:
 			c.growWindow()
 		}
-		c.taken, c.takenSince = 0, now
+		c.taken = 0
+		c.takenSince = now
 	})
 }
 

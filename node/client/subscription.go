@@ -265,7 +265,8 @@ func (s *subscription) flush() {
 			return
 		}
 		out := s.out
-		s.out, s.unsent, s.urgent, s.writing = nil, 0, false, true
+		s.out, s.unsent, s.urgent = nil, 0, false
+		s.writing = true
 		s.mu.Unlock()
 		_ = s.conn.socket.SetWriteDeadline(time.Now().Add(s.consumer.config.WriteTimeout))
 		_, err := s.conn.out.Write(out)

@@ -97,7 +97,8 @@ func (w Worker) newConsumer(handlers int) (*Consumer, error) {
 		return nil, err
 	}
 	c.SetLoggerLevel(nsq.LogLevelWarning)
-	c.stop.timeout, c.stop.drainTime = w.StopTimeout+cancelGrace, 0
+	c.stop.timeout = w.StopTimeout + cancelGrace
+	c.stop.drainTime = 0
 	if c.maxInFlight <= usual.MaxInFlight {
 		c.perNode = handlers
 	}

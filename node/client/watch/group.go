@@ -67,7 +67,8 @@ func (w *Watcher) Start() (stop func()) {
 	groups.Lock()
 	defer groups.Unlock()
 	g := groupFor(w)
-	w.group, g.members = g, append(g.members, w)
+	w.group = g
+	g.members = append(g.members, w)
 	g.topics[w.topic]++
 	g.ask(w)
 	return sync.OnceFunc(func() {

@@ -94,7 +94,8 @@ func (g *group) askLookups(ctx context.Context, requests []request) (watched *lo
 				g.nextPoll = time.Time{}
 				return l, true
 			}
-			answered, silent = answered || err == nil, silent || errors.Is(err, errSilent)
+			answered = answered || err == nil
+			silent = silent || errors.Is(err, errSilent)
 		}
 		g.current = (g.current + 1) % len(g.lookups)
 	}
@@ -266,5 +267,6 @@ func (g *group) record(l *lookup, err error) {
 	case err == nil && (l.failed || !l.hasAnswered):
 		log.Info("watching", "lookup", l.url.Host)
 	}
-	l.failed, l.hasAnswered = err != nil, l.hasAnswered || err == nil
+	l.failed = err != nil
+	l.hasAnswered = l.hasAnswered || err == nil
 }
