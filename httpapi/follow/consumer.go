@@ -17,8 +17,11 @@ import (
 )
 
 const (
-	unlistedGrace     = 3 * time.Second // how long the connection to a node is kept after lookups stop listing it
-	reconnectInterval = time.Second     // interval between checks of a connection
+	// unlistedGrace is how long the connection to a node is kept after lookups stop listing it.
+	unlistedGrace = 3 * time.Second
+
+	// reconnectInterval is the pause between two checks of a connection.
+	reconnectInterval = time.Second
 )
 
 // ErrFollowing is returned if Follow is called a second time.
@@ -37,26 +40,45 @@ type Consumer struct {
 	topic  string
 	config nsq.Config
 	log    *slog.Logger
-	ctx    context.Context // ends with Stop
-	stop   context.CancelFunc
-	work   sync.WaitGroup
 
-	grace time.Duration // unlistedGrace, except in tests
+	// ctx ends with Stop, which calls stop.
+	ctx  context.Context
+	stop context.CancelFunc
 
-	mu      sync.Mutex
-	watcher *watch.Watcher   // nil before Follow
-	links   map[string]*link // by address
+	// work counts the goroutines of the watcher and the links. They must end before go-nsq is stopped.
+	work sync.WaitGroup
 
-	rdyMu    sync.Mutex // never taken together with mu: RDYs are written under it
+	// grace is unlistedGrace, except in tests.
+	grace time.Duration
+
+	// mu guards watcher and links, with each link's removeTimer and listed.
+	mu sync.Mutex
+
+	// watcher is nil before Follow.
+	watcher *watch.Watcher
+
+	// links holds the nodes to be connected to, by their TCP addresses.
+	links map[string]*link
+
+	// rdyMu guards inFlight. It is never held together with mu, because RDY counts are written under it.
+	rdyMu sync.Mutex
+
+	// inFlight is the current max-in-flight, which go-nsq does not reveal.
 	inFlight int
 }
 
 // link is the connection to one node. Only its goroutine (maintain) connects and disconnects.
 type link struct {
-	cancel      context.CancelFunc
-	removeTimer *time.Timer // drops the link; nil while the node is listed
-	connected   atomic.Bool
-	listed      bool // by a lookup, since removeUnlessListed last asked
+	cancel context.CancelFunc
+
+	// removeTimer ends the link when the grace period is over. It is nil while the node is listed.
+	removeTimer *time.Timer
+
+	// connected holds the result of the last check or attempt to connect.
+	connected atomic.Bool
+
+	// listed is set if a lookup has listed the node since removeUnlessListed last asked.
+	listed bool
 }
 
 // NewConsumer returns an unconnected consumer: add handlers, then call Follow.
@@ -155,7 +177,8 @@ func (c *Consumer) removeLink(address string, l *link) {
 	}
 }
 
-// maintain maintains the connection to one node until ctx ends. It polls, because go-nsq does not report lost connections.
+// maintain keeps one node connected until ctx ends. It polls, because go-nsq does not report lost
+// connections.
 func (c *Consumer) maintain(ctx context.Context, address string, l *link) {
 	for failed := false; ctx.Err() == nil; {
 		err := c.ConnectToNSQD(address)

@@ -12,9 +12,14 @@ type Cancellation string
 
 // The results of Producer.Cancel.
 const (
-	Cancelled  Cancellation = "cancelled" // it will not be delivered
-	Running    Cancellation = "running"   // a consumer has it; it runs on, and is not retried
-	UnknownJob Cancellation = "unknown"   // it is finished, was cancelled before, or was never published
+	// Cancelled means that the job will not be delivered.
+	Cancelled Cancellation = "cancelled"
+
+	// Running means that a consumer has the job. It runs on, and is not retried.
+	Running Cancellation = "running"
+
+	// UnknownJob means that the job is finished, was cancelled before, or was never published.
+	UnknownJob Cancellation = "unknown"
 )
 
 // cancelResponse precedes the Cancellation in a node's answer.
@@ -74,8 +79,11 @@ func (x *pipe) confirmCancel(result Cancellation) {
 
 // barrier lets a cancel wait for the publishes before it, but not for later ones.
 type barrier struct {
-	mu    sync.Mutex
-	group *sync.WaitGroup // the publishes since the last wait, and that wait; nil before the first publish
+	mu sync.Mutex
+
+	// group counts the publishes since the last wait, and that wait itself, so that the next one also
+	// covers all earlier publishes. It is nil before the first publish.
+	group *sync.WaitGroup
 }
 
 // enter counts a publish, which calls Done on the result when it has ended.

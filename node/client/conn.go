@@ -22,9 +22,15 @@ import (
 )
 
 const (
-	handshakeTimeout  = 10 * time.Second // for a consumer's whole handshake; AUTH makes the server query an HTTP server
-	maxHandshakeFrame = 1 << 20          // bytes of one answer in the handshake
-	stockMaxReady     = 2500             // assumed if the server does not report its limit
+	// handshakeTimeout limits a consumer's whole handshake. It is long, because AUTH makes the node
+	// query an HTTP server.
+	handshakeTimeout = 10 * time.Second
+
+	// maxHandshakeFrame limits one answer in the handshake, in bytes.
+	maxHandshakeFrame = 1 << 20
+
+	// stockMaxReady is the highest RDY count of a server that does not report its limit.
+	stockMaxReady = 2500
 )
 
 // errHTTP says that an address is that of a node's HTTP server.
@@ -36,20 +42,33 @@ var processID = rand.Text()
 // conn is a connection to an nsqd after the handshake.
 type conn struct {
 	socket *socket
-	in     io.Reader
-	out    io.Writer // every write is sent at once
+
+	// in and out are the socket with the negotiated encryption and compression. Every write is sent
+	// at once.
+	in  io.Reader
+	out io.Writer // every write is sent at once
+
 	server serverInfo
 }
 
 // serverInfo is a server's answer to IDENTIFY.
 type serverInfo struct {
 	nsq.IdentifyResponse
-	MsgTimeout int64 `json:"msg_timeout"` // in ms; 0 if the server does not say
 
-	RequeueErrors   bool `json:"requeue_errors"`   // a REQ may say why its message has failed
-	RequeueVerdicts bool `json:"requeue_verdicts"` // a REQ may reject or postpone its message
-	Cancel          bool `json:"cancel"`           // it knows CANCEL
-	Epochs          bool `json:"epochs"`           // it knows EPOCH
+	// MsgTimeout is the message timeout in milliseconds, or 0 if the server does not say.
+	MsgTimeout int64 `json:"msg_timeout"`
+
+	// RequeueErrors is set if a REQ may say why its message has failed.
+	RequeueErrors bool `json:"requeue_errors"`
+
+	// RequeueVerdicts is set if a REQ may reject or postpone its message.
+	RequeueVerdicts bool `json:"requeue_verdicts"`
+
+	// Cancel is set if the server knows the command CANCEL.
+	Cancel bool `json:"cancel"`
+
+	// Epochs is set if the server knows the command EPOCH; see failover.go.
+	Epochs bool `json:"epochs"`
 }
 
 // dial connects to a node and agrees with it on encryption, compression and everything else in config, within timeout. open may be nil,
@@ -72,6 +91,8 @@ func usesTLSIfRequired(config *nsq.Config) bool {
 	return config.AuthSecret != "" && config.TlsConfig != nil && !config.TlsV1
 }
 
+// dialOnce opens a socket and performs the handshake. If ctx ends first, it closes the socket to
+// interrupt that.
 func dialOnce(ctx context.Context, open Dialer, address, sourceTopic string, config *nsq.Config) (*conn, error) {
 	s, err := openSocket(ctx, open, address, config)
 	if err != nil {
@@ -90,6 +111,8 @@ func dialOnce(ctx context.Context, open Dialer, address, sourceTopic string, con
 	return c, nil
 }
 
+// handshake sends IDENTIFY, turns on the negotiated encryption and compression, and sends AUTH if the
+// server requires it.
 func (c *conn) handshake(address, sourceTopic string, config *nsq.Config) error {
 	opening := nsq.MagicV2
 	if usesTLSIfRequired(config) {
@@ -110,7 +133,7 @@ func (c *conn) handshake(address, sourceTopic string, config *nsq.Config) error 
 		return nil
 	}
 	if config.AuthSecret == "" {
-		return errors.New("Auth Required") // go-nsq's text
+		return errors.New("Auth Required") // go-nsq has the same text
 	}
 	command, _ := nsq.Auth(config.AuthSecret) // it cannot fail
 	if _, err := c.roundTrip(nil, command); err != nil {
@@ -119,6 +142,8 @@ func (c *conn) handshake(address, sourceTopic string, config *nsq.Config) error 
 	return nil
 }
 
+// identify sends opening and an IDENTIFY with the settings of config and this client's extensions. It
+// stores the answer in c.server.
 func (c *conn) identify(opening []byte, sourceTopic string, config *nsq.Config) error {
 	fields := map[string]any{
 		"client_id": config.ClientID, "hostname": config.Hostname, "user_agent": config.UserAgent, "feature_negotiation": true,
@@ -209,6 +234,7 @@ func (c *conn) expectOK(upgrade string) error {
 	return err
 }
 
+// roundTrip sends prefix and a command of the handshake in one write, and returns the answer.
 func (c *conn) roundTrip(prefix []byte, command *nsq.Command) ([]byte, error) {
 	all := bytes.NewBuffer(slices.Clone(prefix))
 	_, _ = command.WriteTo(all)

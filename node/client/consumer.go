@@ -16,31 +16,61 @@ import (
 // Consumer gets the messages of a channel from several nodes and gives them to handlers. It has the methods of nsq.Consumer.
 type Consumer struct {
 	logs
-	StopChan chan int // closed when the consumer has stopped
+
+	// StopChan is closed when the consumer has stopped, after [Consumer.Stop].
+	StopChan chan int
 
 	// NoTouch disables the automatic TOUCH of messages that a handler is working on, so that they time out if it takes too long.
 	NoTouch bool
 
-	topic, channel  string
-	config          nsq.Config
-	chosen          atomic.Uint32 // the retrySettings that no policy overrides
-	logsFailed      bool          // a handler has LogFailedMessage; set before the consumer connects
-	warnedOfLimit   atomic.Bool   // see isOverLimit
-	handlers        handlers
-	shortestTimeout atomic.Int64 // of messages, on any node
-	ctx             context.Context
-	cancel          context.CancelFunc // begins the stop
-	running         sync.WaitGroup
-	stop            stopping
+	topic, channel string
+	config         nsq.Config
 
-	mu            sync.Mutex
-	dialer        Dialer
-	onSubscribe   func(address string, err error)
-	links         map[string]*link // by address
-	unreached     []string         // addresses for which ConnectToNSQD has failed
+	// chosen holds the retrySettings that the program has chosen, which no policy overrides.
+	chosen atomic.Uint32
+
+	// logsFailed is set if a handler has LogFailedMessage. It does not change once the consumer connects.
+	logsFailed bool
+
+	// warnedOfLimit is set once isOverLimit has warned of retries without a limit.
+	warnedOfLimit atomic.Bool
+
+	handlers handlers
+
+	// shortestTimeout is the shortest message timeout that any node has reported, in nanoseconds. It
+	// is 0 before the first.
+	shortestTimeout atomic.Int64
+
+	// ctx ends when Stop calls cancel, and all links and lookups end with it.
+	ctx    context.Context
+	cancel context.CancelFunc // begins the stop
+
+	// running counts the goroutines of connections and handlers, for which a stop waits.
+	running sync.WaitGroup
+	stop    stopping
+
+	// mu guards the fields below that are not atomic.
+	mu sync.Mutex
+
+	dialer      Dialer
+	onSubscribe func(address string, err error)
+
+	// links holds the nodes to be connected to, by their TCP addresses.
+	links map[string]*link
+
+	// unreached holds the addresses for which ConnectToNSQD has failed, so that DisconnectFromNSQD
+	// accepts them.
+	unreached []string
+
+	// subscriptions holds the open connections, including those that are leaving.
 	subscriptions []*subscription
-	closedStats   nsq.ConsumerStats // of connections that have ended
-	started       bool
+
+	// closedStats sums the counters of the connections that have ended.
+	closedStats nsq.ConsumerStats
+
+	// started is set by the first attempt to connect. No handler may be added after that.
+	started bool
+
 	discovery
 	readiness
 }
@@ -134,7 +164,7 @@ func (c *Consumer) ConnectToNSQD(address string) error {
 	}
 	l := c.addLink(address)
 	c.unreached = without(c.unreached, address)
-	c.running.Add(1) // with the lock, so that Stop waits for it
+	c.running.Add(1) // the lock is still held, so Stop will wait for this
 	defer c.running.Done()
 	c.mu.Unlock()
 	s, err := c.subscribe(l)
@@ -201,7 +231,7 @@ func (c *Consumer) IsStarved() bool {
 		if c.backoffLevel > 0 {
 			most = 1
 		}
-		return s.atLimit(most * 85 / 100) // the threshold of go-nsq
+		return s.atLimit(most * 85 / 100) // go-nsq has the same threshold
 	})
 }
 

@@ -34,11 +34,17 @@ func newWatcher(m Mesh, topic string, config *nsq.Config, log *slog.Logger, onRe
 
 // discovery finds the nodes of a consumer. Guarded by the consumer's lock.
 type discovery struct {
-	mesh     Mesh
-	watcher  *watch.Watcher // nil unless there are lookups
+	mesh Mesh
+
+	// watcher follows the lookups in mesh, until unfollow is called. Both are nil without lookups.
+	watcher  *watch.Watcher
 	unfollow context.CancelFunc
-	filter   nsq.DiscoveryFilter
-	refilter *time.Timer // asks the filter again while a mesh reports no change
+
+	// filter may change the addresses that lookups return. It is nil unless the program has set one.
+	filter nsq.DiscoveryFilter
+
+	// refilter makes the filter run again after a poll interval in which a mesh has reported no change.
+	refilter *time.Timer
 }
 
 // SetBehaviorDelegate takes an nsq.DiscoveryFilter, which may change the addresses that lookups return. It is called when they change,

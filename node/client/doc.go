@@ -23,11 +23,33 @@
 // The exported API of this package is stable: programs that use it keep working with later releases.
 package client
 
+// Files
+//
+//	conn, socket, frames  dialling, the handshake, and reading frames
+//	logs                  go-nsq's logger behind slog
+//
+//	producer              the Producer, and its choice of a node
+//	node                  one node of a producer: its dial, and its backoff after a failure
+//	pipe                  one connection of a producer: writing commands and matching answers
+//	publish               one call of the program, its encoding, and the kinds of refusals
+//	failover              resending the publishes of a connection that has ended, in their order
+//	cancel, duplicate     cancelling a job, and reporting the messages that dedupe leaves out
+//	series                DeferredMultiPublish
+//
+//	consumer, worker      the Consumer, and the Worker on top of it
+//	discovery, link       finding nodes through lookups, and staying connected to each
+//	subscription          one connection of a consumer: reading messages and buffering answers
+//	handlers, slow        running handlers, and keeping slow or waiting messages from timing out
+//	ready                 the RDY count of each connection, and the backoff
+//	retries, verdict      how a channel's policy overrides the Config; Fail, Reject and Postpone
+//	outage                telling an outage from bad messages
+//	stop                  handling or returning prefetched messages at the end
+//
 // How it works
 //
 // Producer: one goroutine for each connection writes the publishes that were queued during the last write (pipe.write), so batches grow
 // with the load and a lone message leaves at once. Messages of one topic become one MPUB (commands.join). Answers come in order and need
-// no ids. A publish that fails goes to the next node (producer.fail). All who need a node share one dial (node.open).
+// no ids. A publish that fails goes to the next node (pipe.failOver). All who need a node share one dial (node.open).
 //
 // Consumer: one goroutine for each connection reads many messages at once (subscription.read) and never waits for handlers, so
 // heartbeats are always answered. Handlers take messages one by one from a batch (Consumer.work), and a handler writes the buffered

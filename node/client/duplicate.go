@@ -2,10 +2,17 @@ package client
 
 // Duplicate is a published message that the topic's dedupe has left out, because a message with its id is stored.
 type Duplicate struct {
-	Topic     string
-	Index     int // in the bodies of a MultiPublish; otherwise 0
-	Body      []byte
-	OtherBody bool // the stored message has another body, so two different messages may share an id
+	Topic string
+
+	// Index is the message's position among the bodies of a MultiPublish, and 0 for other publishes.
+	Index int
+
+	// Body is the body that was left out. It may share its memory with the one that was passed to the
+	// publish.
+	Body []byte
+
+	// OtherBody is set if the stored message has another body, so two different messages may share an id.
+	OtherBody bool
 }
 
 // WithDuplicateHandler returns a Producer that shares p's connections, and calls handle for each message of its publishes that is left

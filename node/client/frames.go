@@ -10,19 +10,28 @@ import (
 )
 
 const (
-	smallBuffer = 2 << 10  // for a connection with little to read
-	largeBuffer = 64 << 10 // a larger frame gets a buffer of its own
-	frameHead   = 8        // four bytes of size, which do not count themselves, and four of type
+	// smallBuffer is the size of the buffer of a connection with little to read.
+	smallBuffer = 2 << 10
+
+	// largeBuffer is its size under load. A larger frame gets a buffer of its own.
+	largeBuffer = 64 << 10
+
+	// frameHead covers four bytes of size, which do not count themselves, and four of type.
+	frameHead = 8
 )
 
 var largeBuffers = sync.Pool{New: func() any { return new([largeBuffer]byte) }}
 
 // frameReader reads many frames at once. Its buffer is small until there is much to read.
 type frameReader struct {
-	in       io.Reader
-	buf      []byte
-	at, end  int // buf[at:end] is read but not consumed
-	lastRead int // bytes of the last read
+	in  io.Reader
+	buf []byte
+
+	// at and end delimit the bytes of buf that are read but not consumed.
+	at, end int
+
+	// lastRead is the number of bytes that the last read has returned.
+	lastRead int
 }
 
 // next returns the next frame. Its data is valid until the next call.

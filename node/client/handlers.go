@@ -9,16 +9,28 @@ import (
 	"github.com/nsqio/go-nsq"
 )
 
-// batch is messages that arrived together. Handlers take them one by one, without a lock.
+// batch holds messages that arrived together. Handlers take them one by one, without a lock.
 type batch struct {
-	from      *subscription
-	blocks    [][]nsq.Message // all but the last are full
-	count     int
-	taken     atomic.Int64 // messages taken by handlers; may exceed count
-	arrived   time.Time
-	firstWait atomic.Int64 // nanoseconds from arrived until a handler took the first
-	late      atomic.Bool  // the excessive wait of this batch has been reported
-	next      *batch
+	from *subscription
+
+	// blocks holds count messages. Each block but the last has blockMessages of them.
+	blocks [][]nsq.Message
+	count  int
+
+	// taken is the index of the next message for a handler. Handlers raise it before they compare, so
+	// it may exceed count.
+	taken atomic.Int64
+
+	arrived time.Time
+
+	// firstWait is how long the first message has waited for a handler, in nanoseconds.
+	firstWait atomic.Int64
+
+	// late is set once a handler has reported that the batch waits too long, so that the others do not.
+	late atomic.Bool
+
+	// next links the batches that wait for handlers. handlers.mu guards it.
+	next *batch
 }
 
 // estimateWait extrapolates how long the batch's last message will wait for a handler, given how long the nth waited.
@@ -46,22 +58,42 @@ func (b *batch) at(i int) *nsq.Message { return &b.blocks[i/blockMessages][i%blo
 
 // handlers is a fixed number of handlers and the messages that wait for them. A handler has a goroutine only while it has work.
 type handlers struct {
-	idle       atomic.Int32 // len(free)
-	clockStart time.Time    // from which the runners measure time
+	// idle is the length of free, for reading without the lock.
+	idle atomic.Int32
 
-	mu          sync.Mutex
-	all, free   []*runner
+	// clockStart is the moment from which the runners measure time.
+	clockStart time.Time
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// all holds every runner, and free those that have no goroutine now.
+	all, free []*runner
+
+	// first and last are the ends of the list of waiting batches, the oldest first. They are nil if
+	// it is empty.
 	first, last *batch
-	touching    bool // the timer of watchSlowHandlers is running
+
+	// touching is set while the timer of watchSlowHandlers is running.
+	touching bool
 }
 
 // runner is one of the handlers that may run at the same time.
 type runner struct {
 	nsq.Handler
-	message atomic.Pointer[nsq.Message] // being handled
-	seen    *nsq.Message                // the message at the timer's last run
-	began   atomic.Int64                // nanoseconds from the epoch until it took the message
-	longest atomic.Int64                // nanoseconds of its longest job that has ended
+
+	// message is the message that is being handled. It is nil while the runner is free.
+	message atomic.Pointer[nsq.Message]
+
+	// seen is the message that watchSlowHandlers found here last time. If it finds the same one
+	// again, it touches it. handlers.mu guards it.
+	seen *nsq.Message
+
+	// began is when the runner took its message, in nanoseconds after handlers.clockStart.
+	began atomic.Int64
+
+	// longest is the duration of the runner's longest job that has ended, in nanoseconds.
+	longest atomic.Int64
 }
 
 // startJobClock ends the timing of a job and begins that of the next, so that each costs only one reading of the clock.
@@ -99,6 +131,7 @@ func (h *handlers) running() map[*nsq.Message]time.Duration {
 	return all
 }
 
+// add adds n runners that share a handler.
 func (h *handlers) add(handler nsq.Handler, n int) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -268,6 +301,8 @@ func (c *Consumer) canSpareAttempt(m *nsq.Message) bool {
 	return maxAttempts == 0 || (maxAttempts > 1 && m.Attempts == 1)
 }
 
+// handle gives a message to a handler and answers it by the result. Instead, it drops a message that
+// is beyond MaxAttempts, and returns a retry that must not run during an assumed outage.
 func (c *Consumer) handle(w *runner, from *subscription, m *nsq.Message) {
 	if from.isOverLimit(m) {
 		c.log().Warn("message dropped after max attempts", "id", string(m.ID[:]), "attempts", m.Attempts)

@@ -17,14 +17,24 @@ const (
 // link is a node that a consumer should be connected to.
 type link struct {
 	address string
-	tried   chan struct{} // closed after the first attempt
-	ctx     context.Context
-	end     context.CancelFunc
 
-	// Guarded by the consumer's lock.
-	discovered bool        // by a lookup
-	listed     bool        // by a lookup, since stillListed last asked
-	endTimer   *time.Timer // ends the link; set while a mesh does not list the node
+	// tried is closed after the first attempt to connect, whatever its result.
+	tried chan struct{}
+
+	// ctx ends with a call of end, or when the consumer stops. The connection then closes once its
+	// messages are answered.
+	ctx context.Context
+	end context.CancelFunc
+
+	// discovered is set if a lookup, and not the program, has named the node. Only such a link ends
+	// when lookups stop listing it. The consumer's lock guards this field and those below.
+	discovered bool
+
+	// listed is set if a lookup has listed the node since stillListed last asked.
+	listed bool
+
+	// endTimer ends the link after unlistedGrace. It is set only while a mesh does not list the node.
+	endTimer *time.Timer
 }
 
 // addLink creates the link to an address. c.mu is held.

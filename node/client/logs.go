@@ -17,10 +17,14 @@ type Logger interface {
 
 // logs implements go-nsq's methods for setting the logger and the level. The default is standard error at level Info.
 type logs struct {
-	to      atomic.Pointer[logTarget]
-	subject string // key=value pairs that every line has
+	// to is replaced and never changed, so that logging needs no lock.
+	to atomic.Pointer[logTarget]
+
+	// subject holds the key=value pairs that every line has, with a leading space.
+	subject string
 }
 
+// logTarget holds the logger of each level, which may be nil, and the lowest level to log.
 type logTarget struct {
 	loggers [nsq.LogLevelMax + 1]Logger
 	level   nsq.LogLevel
@@ -76,6 +80,7 @@ func (h lineHandler) loggerFor(level nsq.LogLevel) Logger {
 	return nil
 }
 
+// Handle writes a record as one line: level, message, subject and attributes.
 func (h lineHandler) Handle(_ context.Context, r slog.Record) error {
 	level := levelOf(r.Level)
 	to := h.loggerFor(level)

@@ -12,7 +12,9 @@ import (
 )
 
 const (
-	minBackoff = time.Second // backoff after a node failed
+	// minBackoff is how long publishes avoid a node after its first failure. The time doubles with
+	// each further one, up to maxBackoff.
+	minBackoff = time.Second
 	maxBackoff = 30 * time.Second
 )
 
@@ -20,20 +22,39 @@ const (
 type node struct {
 	producer *producer
 	address  string
-	distance int
-	down     atomic.Bool  // it has failed, and its backoff is running
-	backoff  atomic.Int64 // the last backoff; 0 if it has not failed since it last accepted messages
 
-	mu         sync.Mutex
-	pipe       *pipe        // nil: not needed yet, or ended
-	dialing    *dialAttempt // nil unless a dial is under way
-	timedOutAt int64        // the producer's count of timeouts after this node's last one
+	// distance ranks the node by its zone and region, and the lowest is preferred. It is 0 for an
+	// address that the program has named.
+	distance int
+
+	// down is set during the backoff after a failure. The node is then tried last.
+	down atomic.Bool
+
+	// backoff is the length of the last backoff, in nanoseconds. It is 0 if the node has not failed
+	// since it last accepted messages.
+	backoff atomic.Int64
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// pipe is nil until a publish needs the connection, and again after that has ended.
+	pipe *pipe
+
+	// dialing is nil unless a dial is under way.
+	dialing *dialAttempt
+
+	// timedOutAt is the value of producer.timeouts after this node's last timeout. Publishes that
+	// began before it get timeoutErr at once, instead of waiting for the node again.
+	timedOutAt int64
 	timeoutErr error
-	closed     bool
+
+	// closed is set for good when the producer stops, or lookups no longer list the node.
+	closed bool
 }
 
 // dialAttempt is a dial, whose result all who need the node meanwhile share.
 type dialAttempt struct {
+	// done is closed once either pipe or err is set.
 	done chan struct{}
 	pipe *pipe
 	err  error
@@ -126,6 +147,7 @@ func (n *node) markFailed(err error) {
 	n.startBackoff()
 }
 
+// startBackoff doubles the backoff within its limits, and schedules its end.
 func (n *node) startBackoff() {
 	n.mu.Lock()
 	defer n.mu.Unlock()

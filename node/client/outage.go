@@ -46,8 +46,12 @@ const failuresOfOutage = 20
 // of bad messages are all that is left at the end of a backlog.
 type failureStreak struct {
 	length atomic.Int64
-	took   atomic.Int64 // nanoseconds for which the job ran that caused the last pause
-	logged atomic.Bool  // that it has caused a pause
+
+	// took is how long the job ran whose failure caused the last pause, in nanoseconds.
+	took atomic.Int64
+
+	// logged is set once the log has said that this streak is taken for an outage.
+	logged atomic.Bool
 }
 
 // add records a failure.
@@ -195,7 +199,7 @@ func (c *Consumer) countLongJobs() {
 	waiting, running := c.handlers.countWaiting(), c.handlers.running()
 	long := 2 * time.Duration(c.streak.took.Load())
 	for _, s := range c.active {
-		n := s.unanswered() - waiting[s] // which includes jobs that have left their handlers
+		n := s.unanswered() - waiting[s] // this includes jobs that have left their handlers
 		for m, age := range running {
 			if m.Delegate == s && !m.HasResponded() && age < long {
 				n--

@@ -13,9 +13,14 @@ import (
 )
 
 const (
-	maxQueuedBytes = 1 << 20     // bytes that wait to be written; beyond that callers wait
-	maxIdleBuffer  = 64 << 10    // bytes of a buffer that an idle pipe may keep
-	errorWait      = time.Second // after a write error or a refusal, for the remaining answers
+	// maxQueuedBytes limits the commands that wait to be written. Beyond it, callers wait.
+	maxQueuedBytes = 1 << 20
+
+	// maxIdleBuffer is the size of the largest write buffer that a pipe keeps for reuse, in bytes.
+	maxIdleBuffer = 64 << 10
+
+	// errorWait is how long a pipe waits for the remaining answers after a write error or a refusal.
+	errorWait = time.Second
 )
 
 var (
@@ -26,30 +31,72 @@ var (
 // pipe publishes over one connection. One goroutine writes the commands that were queued during the last write. Another one matches
 // the answers, which come in order.
 type pipe struct {
-	node          *node
-	conn          *conn
-	in            frameReader
-	idleTimeout   time.Duration // read timeout while no publish is unanswered
-	answerTimeout time.Duration // read timeout while a publish is unanswered
-	failedOver    chan struct{} // closed when it has ended, and its publishes have failed or are on another pipe
-	confirmed     []*publish    // a buffer that confirm reuses
+	node *node
+	conn *conn
+	in   frameReader
 
-	mu         sync.Mutex
-	out        commands       // not written yet
-	spare      []byte         // second buffer, swapped with out's
-	pending    fifo[*publish] // without an answer, whether written or not
-	written    fifo[int]      // number of publishes in each unanswered command that is written or being written
-	wake       chan struct{}  // signals that the writer has work, or that the pipe has ended
-	sleeping   bool           // the writer waits on wake
-	canAdd     chan struct{}  // closed when callers of add should look again; nil if nobody waits
-	heartbeat  *time.Timer
-	hasEpoch   bool        // the node has been sent the producer's epoch
-	confirming bool        // the reader is giving answers to the program
-	parked     []*publish  // came while it was closing, and are for the next pipe
-	closing    bool        // write no further publishes, and end after the last answer
-	rejections []rejection // the node closes the connection once it has answered the rest of that write
-	broken     error       // the write error; an answer may still explain it
-	err        error       // why it has ended
+	// idleTimeout is the read timeout while no publish is unanswered.
+	idleTimeout time.Duration
+
+	// answerTimeout is the read timeout while a publish is unanswered.
+	answerTimeout time.Duration
+
+	// failedOver is closed when the pipe has ended, and its publishes have failed or are on another pipe.
+	failedOver chan struct{}
+
+	// confirmed is a buffer that confirm reuses. Only the reader touches it.
+	confirmed []*publish
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// out holds the commands that the writer has not taken yet.
+	out commands
+
+	// spare is the buffer of the last write, which out gets next. It may be nil.
+	spare []byte
+
+	// pending holds all publishes without an answer, written or not, in their order.
+	pending fifo[*publish]
+
+	// written has an entry for each unanswered command that the writer has taken: the number of
+	// publishes in it. Those are at the front of pending.
+	written fifo[int]
+
+	// wake tells the writer that it has work, or that the pipe has ended.
+	wake chan struct{}
+
+	// sleeping is set while the writer waits on wake and has not been signalled.
+	sleeping bool
+
+	// canAdd is closed when the callers that wait in add should check again. It is nil if none waits.
+	canAdd chan struct{}
+
+	heartbeat *time.Timer
+
+	// hasEpoch is set once the producer's epoch has been queued for the node.
+	hasEpoch bool
+
+	// confirming is set while the reader gives results to the program, which may block it.
+	confirming bool
+
+	// parked holds the publishes that came while the pipe was closing. The failover passes them to
+	// the next one.
+	parked []*publish
+
+	// closing is set once the pipe queues no more publishes. It ends after the last answer.
+	closing bool
+
+	// rejections holds the commands that the node has refused. After the first, the node answers the
+	// rest of that write and closes the connection.
+	rejections []rejection
+
+	// broken is the error of a failed write. The pipe does not end at once, because an answer may
+	// still explain it.
+	broken error
+
+	// err says why the pipe has ended, and is nil until then.
+	err error
 }
 
 func newPipe(n *node, c *conn, idle, wait time.Duration) *pipe {
@@ -390,13 +437,16 @@ func (x *pipe) unanswered() (list, parked []*publish, err error) {
 // fifo is a queue.
 type fifo[T any] struct {
 	items []T
-	head  int
+
+	// head is the index of the first item. The slots before it are free.
+	head int
 }
 
 func (f *fifo[T]) len() int { return len(f.items) - f.head }
 
 func (f *fifo[T]) first() T { return f.items[f.head] }
 
+// push appends an item. It first moves the others to the front if most slots are free.
 func (f *fifo[T]) push(x T) {
 	if f.head > 64 && f.head > len(f.items)/2 {
 		n := copy(f.items, f.items[f.head:])

@@ -29,36 +29,74 @@ var ErrFollowing = errors.New("already following")
 // Producer publishes to one of several nodes, and to the next one when that fails. It has the methods of nsq.Producer.
 type Producer struct {
 	*producer
-	ctx         context.Context
-	onDuplicate *func(Duplicate) // a pointer keeps Producer comparable
+	ctx context.Context
+
+	// onDuplicate is nil without WithDuplicateHandler. It is a pointer, so that Producer stays comparable.
+	onDuplicate *func(Duplicate)
 }
 
 // producer is the state shared by a Producer and its copies from WithContext.
 type producer struct {
 	logs
-	config     nsq.Config
-	publishes  sync.Pool            // not global: their channels must not move between the bubbles of testing/synctest
-	current    atomic.Pointer[pipe] // the pipe for new publishes; see failover.go
+	config nsq.Config
+
+	// publishes pools *publish values. It is not global, because their channels must not move between
+	// the bubbles of testing/synctest.
+	publishes sync.Pool
+
+	// current is the pipe for new publishes; see failover.go. If it is nil, the next publish chooses
+	// a node.
+	current atomic.Pointer[pipe]
+
+	// roundRobin is set by UseAllNodes.
 	roundRobin atomic.Bool
-	unordered  barrier       // the asynchronous publishes of UseAllNodes, which no connection keeps in order
-	id         uint64        // random; names the producer in EPOCH
-	epoch      atomic.Uint64 // how often it has given up commands; see failover.go
 
-	repeated   atomic.Int64
-	timeouts   atomic.Int64    // counts the times that a node has not answered; it orders them and the starts of publishes
-	life       context.Context // ends with Stop
-	stop       context.CancelFunc
-	nodesKnown chan struct{} // closed once there are nodes, or a lookup said that there is none
-	running    sync.WaitGroup
+	// unordered counts the asynchronous publishes under UseAllNodes. No connection keeps those in
+	// order, so Cancel waits for them.
+	unordered barrier
 
-	mu           sync.Mutex
-	timeout      time.Duration
-	dialer       Dialer
-	sourceTopic  string
+	// id is a random number, never 0, that names the producer in EPOCH.
+	id uint64
+
+	// epoch rises each time the producer leaves a connection whose node may still execute its
+	// commands; see failover.go.
+	epoch atomic.Uint64
+
+	// repeated counts the messages that were sent again although a node may have stored them.
+	repeated atomic.Int64
+
+	// timeouts counts the times that a node has not answered. It serves as a logical clock, which
+	// tells whether a node has timed out since a publish began.
+	timeouts atomic.Int64
+
+	// life ends with Stop, which calls stop.
+	life context.Context
+	stop context.CancelFunc
+
+	// nodesKnown is closed once there are nodes, or a lookup has said that there is none.
+	nodesKnown chan struct{}
+
+	// running counts the goroutines that dial, read, write or report failures. Stop waits for them.
+	running sync.WaitGroup
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// timeout, dialer and sourceTopic hold the values of SetTimeout, SetDialer and SetSourceTopic.
+	timeout     time.Duration
+	dialer      Dialer
+	sourceTopic string
+
+	// zone and region are the client's own location, by which nodes are ranked.
 	zone, region string
-	fixed        bool // nodes were named, and are never removed
-	following    bool
-	nodes        []*node
+
+	// fixed is set if NewProducer was given addresses. Lookups then add nodes, but never remove one.
+	fixed bool
+
+	// following is set once Follow has succeeded.
+	following bool
+
+	nodes []*node
 }
 
 // NewProducer returns a producer for the nsqd at a TCP address, or for several, separated by commas: the first one that

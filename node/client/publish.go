@@ -17,8 +17,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// ErrUnconfirmed is wrapped by the error of a publish that a node got and never answered, or failed to store completely: the message
-// may have been published, so publishing it again can create a duplicate.
+// ErrUnconfirmed is wrapped by the error of a publish that a node got and never answered, or failed
+// to store completely: the message may have been published, so publishing it again can create a
+// duplicate. Check for it with [errors.Is].
 var ErrUnconfirmed = errors.New("the message may have been published")
 
 // publish is one call of a program: a message, several of a MultiPublish, or a cancel with its id as the body.
@@ -28,24 +29,49 @@ type publish struct {
 	command command
 	topic   string
 	body    []byte
-	bodies  [][]byte      // of a MultiPublish
-	delay   time.Duration // of a DeferredPublish
 
-	result chan error // for a caller that waits
-	async  bool
-	done   chan *nsq.ProducerTransaction // for an asynchronous caller; may be nil
-	args   []any
-	group  *sync.WaitGroup // of producer.scattered; may be nil
+	// bodies takes the place of body in a MultiPublish.
+	bodies [][]byte
 
-	cancellation *Cancellation // gets the result of a cancel
+	// delay counts only in a DeferredPublish.
+	delay time.Duration
 
-	onDuplicate func(Duplicate) // may be nil
-	stopSeries  func()          // keeps the later publishes of a DeferredMultiPublish from being sent; nil for others
+	// result gets the outcome of a synchronous call. It is buffered, because the caller may have left.
+	result chan error
 
-	timeoutsAtStart int64 // the producer's count of timeouts at the call
-	failures        int
-	unconfirmed     bool // a node may have it
-	alone           bool // refused together with others: send it by itself
+	// async is set if the caller does not wait. The outcome then goes to done, together with args,
+	// unless done is nil.
+	async bool
+	done  chan *nsq.ProducerTransaction
+	args  []any
+
+	// group counts this publish in producer.unordered until it is freed. It is nil unless the publish
+	// is asynchronous under UseAllNodes.
+	group *sync.WaitGroup
+
+	// cancellation gets the result of a cancel, and is nil for other commands.
+	cancellation *Cancellation
+
+	// onDuplicate is called for each message that dedupe has left out. It may be nil.
+	onDuplicate func(Duplicate)
+
+	// stopSeries keeps the later publishes of a DeferredMultiPublish from being sent when this one
+	// fails. It is nil for other calls.
+	stopSeries func()
+
+	// timeoutsAtStart is the value of producer.timeouts at the call. The publish skips nodes that
+	// time out later.
+	timeoutsAtStart int64
+
+	// failures counts the failed tries. The limit is the number of nodes plus one.
+	failures int
+
+	// unconfirmed is set for good once a node may have executed the command without confirming it.
+	unconfirmed bool
+
+	// alone keeps the message from being merged into an MPUB. It is set after a merged command was
+	// refused for one of its bodies.
+	alone bool
 }
 
 // copyBodies copies the bodies, because a caller that returns early when ctx is done may change them.
@@ -78,6 +104,7 @@ func (m *publish) free() {
 	m.pool.Put(m)
 }
 
+// count returns the number of messages in the publish.
 func (m *publish) count() int {
 	switch m.command {
 	case mpub:
@@ -137,18 +164,29 @@ func isBodyError(answer string) bool {
 }
 
 const (
-	groupBytes     = 64 << 10 // of messages that become one MPUB; far below every --max-body-size
-	groupMessages  = 1000
-	maxGroupedBody = 16 << 10 // larger messages gain nothing by it, and may exceed --max-msg-size
+	// groupBytes and groupMessages limit the messages that are merged into one MPUB. The size is far
+	// below every --max-body-size.
+	groupBytes    = 64 << 10
+	groupMessages = 1000
+
+	// maxGroupedBody is the largest body that is merged, in bytes. Larger ones gain nothing by it,
+	// and may exceed --max-msg-size.
+	maxGroupedBody = 16 << 10
 )
 
 // commands are encoded publishes. Single messages of a topic that follow each other become one MPUB, which costs a node half as
 // much.
 type commands struct {
-	b             []byte
-	counts        []int  // number of publishes in each command
-	joinableTopic string // of the last command; empty if no more messages may join it
-	lastStart     int    // of that command
+	b []byte
+
+	// counts holds the number of publishes in each command of b that will get an answer.
+	counts []int
+
+	// joinableTopic is the topic of the last command, or empty if no more messages may join that.
+	joinableTopic string
+
+	// lastStart is the offset in b of the command that messages may join.
+	lastStart int
 }
 
 // add encodes a publish. Consecutive small PUBs to one topic are merged into an MPUB, which costs the node less.

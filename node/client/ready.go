@@ -7,10 +7,17 @@ import (
 )
 
 const (
-	firstWindow    = 16                     // messages in flight on a connection at first, however many are allowed
-	maxWindow      = 1 << 20                // far above what any node allows
-	maxHandlerWait = time.Second            // longest wait of a message for a handler before the window shrinks
-	minTurn        = 100 * time.Millisecond // lets a node notice its RDY
+	// firstWindow is the initial limit of a connection's RDY, unless there are more handlers.
+	firstWindow = 16
+
+	// maxWindow is far above the RDY that any node allows.
+	maxWindow = 1 << 20
+
+	// maxHandlerWait is how long a message may wait for a handler before the window shrinks.
+	maxHandlerWait = time.Second
+
+	// minTurn is the shortest turn of a connection, which gives its node time to notice the RDY.
+	minTurn = 100 * time.Millisecond
 )
 
 // readiness decides how many messages each connection may have in flight. Guarded by the consumer's lock.
@@ -22,25 +29,50 @@ const (
 //   - If there are fewer messages to give than connections, as during a backoff, the connections take turns.
 //   - Nobody gets any during the pause of a backoff, or while the handlers are stalled.
 type readiness struct {
-	active      []*subscription // those that are not leaving, in the order of their turns
+	// active holds the connections that are not leaving, in the order of their turns.
+	active []*subscription
+
 	maxInFlight int
-	perNode     int // if not 0, maxInFlight is this many for each connection
-	window      int
-	taken       int       // messages that handlers have taken
-	takenSince  time.Time // when taken was last reset
-	stalled     bool      // messages have waited for a handler for long, and some still do
-	turnTimer   bool      // a timer will check the turns
+
+	// perNode, unless it is 0, makes maxInFlight this number times the active connections. A Worker
+	// sets it.
+	perNode int
+
+	// window limits the RDY of each connection. It follows the speed of the handlers; see adjustWindow.
+	window int
+
+	// taken counts the messages that handlers have taken since takenSince, to decide whether the
+	// window grows.
+	taken      int
+	takenSince time.Time
+
+	// stalled is set when messages have waited for a handler for a quarter of their timeout, until
+	// none waits.
+	stalled bool
+
+	// turnTimer is set while a timer is due to check whose turn it is.
+	turnTimer bool
 
 	// steady is set if RDY cannot rise, so that handlers that keep up need not take the lock.
 	steady atomic.Bool
 
-	// After failures one message at a time is tried, with pauses between.
-	backoffLevel    int
-	pausing         bool
-	pauses          int // counts them, so that a timer ends only its own
-	streak          failureStreak
-	outagePostpones atomic.Int64 // messages that an outage has postponed since the last success
-	backingOff      atomic.Bool  // backoffLevel > 0
+	// backoffLevel rises with failures and falls with successes. While it is above 0, one message at
+	// a time is tried, with pauses between.
+	backoffLevel int
+
+	// pausing is set during such a pause, in which all RDY counts are 0.
+	pausing bool
+
+	// pauses counts the pauses, so that a timer ends only its own.
+	pauses int
+
+	streak failureStreak
+
+	// outagePostpones counts the messages that an outage has postponed since the last success.
+	outagePostpones atomic.Int64
+
+	// backingOff says whether backoffLevel is above 0, for reading without the lock.
+	backingOff atomic.Bool
 }
 
 // update calls change with the lock held, and then sends the RDY counts that changed.
@@ -110,7 +142,7 @@ func (c *Consumer) approachShares(share func(i int) int) (changed []*subscriptio
 	}
 	waiting, spare := c.spareCapacity()
 	for i, s := range c.active {
-		used := max(s.ready, waiting[s]) // what this connection already takes of MaxInFlight
+		used := max(s.ready, waiting[s]) // the connection already takes this much of MaxInFlight
 		if n := min(share(i), used+max(spare, 0)); n > s.ready {
 			spare -= max(n-used, 0)
 			set(s, n)

@@ -19,7 +19,7 @@ var lineEnds = strings.NewReplacer("\n", `\n`, "\r", `\r`)
 
 // errorLine returns the text of an error as the end of a command. The node escapes the other control characters.
 func errorLine(err error) string {
-	text := fmt.Sprint(err) // which survives a nil pointer in err
+	text := fmt.Sprint(err) // unlike err.Error, this survives a nil pointer in err
 	return lineEnds.Replace(text[:min(len(text), maxErrorText)])
 }
 
@@ -90,12 +90,20 @@ func changedSettings(config *nsq.Config) (changed retrySettings) {
 	return changed
 }
 
-// retryPolicy is what a node has reported about the policy of a channel.
+// retryPolicy holds a node's report about the policy of a channel.
 type retryPolicy struct {
-	limitsAttempts bool   // it has max-attempts
-	delaysRetries  bool   // it has retry-delay
-	neverRetries   bool   // it has max-attempts=1
-	outlastsAfter  uint16 // the attempts in which a message outlasts an outage; 0 if it cannot, or the node does not say
+	// limitsAttempts is set if the policy has max-attempts.
+	limitsAttempts bool
+
+	// delaysRetries is set if the policy has retry-delay.
+	delaysRetries bool
+
+	// neverRetries is set if the policy has max-attempts=1.
+	neverRetries bool
+
+	// outlastsAfter is the number of attempts that a message needs to outlast an outage of an hour.
+	// It is 0 if the policy gives up sooner, or the node does not say.
+	outlastsAfter uint16
 }
 
 func (p retryPolicy) exists() bool { return p.limitsAttempts || p.delaysRetries }

@@ -21,9 +21,14 @@ type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 // socket is a connection whose read timeout means that the node is silent, and never that this process was late to read.
 type socket struct {
 	net.Conn
+
+	// readTimeout is the last value given to setReadTimeout, in nanoseconds. Read restarts it after a
+	// late read.
 	readTimeout atomic.Int64
 }
 
+// openSocket connects to an address within the DialTimeout of config. If open is nil, it dials TCP
+// from the LocalAddr of config.
 func openSocket(ctx context.Context, open Dialer, address string, config *nsq.Config) (*socket, error) {
 	if open == nil {
 		open = (&net.Dialer{LocalAddr: config.LocalAddr}).DialContext

@@ -10,9 +10,14 @@ import (
 )
 
 const (
-	stopTimeout   = 30 * time.Second       // how long Stop waits for handlers
-	stopDrainTime = 20 * time.Second       // the part of that which Stop plans to spend on prefetched messages
-	returnEvery   = 100 * time.Millisecond // how often a stop looks for messages to return while the handlers are busy
+	// stopTimeout is how long Stop waits for handlers.
+	stopTimeout = 30 * time.Second
+
+	// stopDrainTime is the part of stopTimeout that Stop plans to spend on prefetched messages.
+	stopDrainTime = 20 * time.Second
+
+	// returnEvery is how often a stop looks for messages to return while the handlers are busy.
+	returnEvery = 100 * time.Millisecond
 )
 
 // errStopped is the error of a job that a stop has interrupted, which is not the fault of its message.
@@ -20,12 +25,21 @@ var errStopped = errors.New("interrupted by the stop")
 
 // stopping is the plan and the state of a consumer's stop.
 type stopping struct {
-	timeout   time.Duration // after which running handlers are abandoned
-	drainTime time.Duration // within which a job must be expected to end, or it is not started
+	// timeout is the time after which running handlers are abandoned.
+	timeout time.Duration
 
-	began    atomic.Pointer[time.Time] // nil while the consumer runs
-	returned atomic.Int64              // messages that no handler got
-	err      error                     // says what was abandoned; set before StopChan is closed
+	// drainTime is the time after Stop within which a prefetched job must be expected to end, or it
+	// is returned unhandled. It is 0 for a Worker.
+	drainTime time.Duration
+
+	// began is when Stop was called. It is nil while the consumer runs.
+	began atomic.Pointer[time.Time]
+
+	// returned counts the messages that the stop has given back unhandled.
+	returned atomic.Int64
+
+	// err reports abandoned jobs, or is nil. It is set before StopChan is closed.
+	err error
 }
 
 // Stop begins to end the consumer. No more messages come. Those that have come are handled if the handlers are quick
@@ -75,7 +89,7 @@ func (c *Consumer) awaitHandlers() error {
 // that takes twice as long as the longest so far. Before the first job nothing is known, so none is started.
 func (c *Consumer) tooLateFor(m *nsq.Message, longest time.Duration) bool {
 	elapsed := time.Since(*c.stop.began.Load())
-	returnCounts := !m.Delegate.(*subscription).conn.server.RequeueErrors // as an attempt, on a stock nsqd
+	returnCounts := !m.Delegate.(*subscription).conn.server.RequeueErrors // a stock nsqd counts a return as an attempt
 	if returnCounts && m.Attempts == c.config.MaxAttempts {
 		return elapsed >= c.stop.timeout // this is its last chance, because the next consumer would drop it
 	}

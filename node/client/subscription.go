@@ -14,11 +14,18 @@ import (
 )
 
 const (
+	// messageHead covers the timestamp, the attempts and the id in front of a body.
 	messageHead = 10 + nsq.MsgIDLength
 
-	answerBytes  = 16 << 10         // this many bytes of answers are written without waiting for more
-	answerDelay  = time.Millisecond // longest time that an answer is buffered
-	closeTimeout = 5 * time.Second  // for a node to answer CLS, and to close the connection after the last answers
+	// answerBytes is the size at which buffered answers are written without waiting for more.
+	answerBytes = 16 << 10
+
+	// answerDelay is the longest time that an answer is buffered.
+	answerDelay = time.Millisecond
+
+	// closeTimeout is how long a node may take to answer CLS, and to close the connection after the
+	// last answers.
+	closeTimeout = 5 * time.Second
 )
 
 // subscription is a connection that receives messages. It buffers answers until there are half as many as may be in flight, so that
@@ -28,35 +35,81 @@ type subscription struct {
 	address  string
 	conn     *conn
 	in       frameReader
-	ended    atomic.Bool // the node takes no more answers
-	leaving  sync.Once
-	reported bool        // the result of SUB; only read uses it
-	unwatch  func() bool // stops the connection from ending with its link
 
-	retries atomic.Pointer[retryPolicy] // nil until the node reports one
-	reasons sync.Map                    // the error of each *nsq.Message that answerWith is answering
+	// ended is set once reading has failed, so that the node takes no more answers.
+	ended atomic.Bool
 
-	// Guarded by the consumer's lock.
-	ready     int       // the last RDY
-	turnStart time.Time // when it got RDY that others wait for; zero if it is not its turn
-	longJobs  int       // messages in flight that an assumed outage does not wait for
+	// leaving makes sure that CLS is sent only once.
+	leaving sync.Once
 
-	mu                 sync.Mutex
-	out                []byte
-	unsent             int  // answers in out
-	flushAt            int  // number of answers that triggers a write: half of RDY
-	moreInput          bool // the last read filled the buffer, so more messages are probably waiting
-	urgent             bool // out has a command that must be written at once
-	writing            bool
-	timer              *time.Timer // ends the wait for more answers
-	timerRunning       bool
-	inFlight           int // messages without an answer
-	received           int64
-	lastMessage        time.Time
+	// reported is set once the result of SUB has been reported. Only the reader uses it.
+	reported bool
+
+	// unwatch removes the callback that would close this connection when its link ends.
+	unwatch func() bool
+
+	// retries holds the channel's retry policy. It is nil until the node reports one.
+	retries atomic.Pointer[retryPolicy]
+
+	// reasons maps an *nsq.Message to its error while answerWith answers it, because go-nsq's methods
+	// cannot pass one on.
+	reasons sync.Map
+
+	// ready is the last RDY count. The consumer's lock guards it, and the next two fields.
+	ready int
+
+	// turnStart is when the connection got RDY that others wait for. It is zero if it is not its turn.
+	turnStart time.Time
+
+	// longJobs counts the long-running messages in flight during an assumed outage. RDY is raised by
+	// it, so that they do not block the next try.
+	longJobs int
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// out buffers commands. It comes from answerBuffers, and is nil while there are none.
+	out []byte
+
+	// unsent counts the FINs and REQs in out.
+	unsent int
+
+	// flushAt is the value of unsent that triggers a write, which is half of RDY.
+	flushAt int
+
+	// moreInput is set if the last read filled the buffer, so that more messages are probably waiting.
+	moreInput bool
+
+	// urgent is set if out must be written at once.
+	urgent bool
+
+	// writing is set while a goroutine writes without the lock. It also takes care of the commands
+	// that others buffer meanwhile.
+	writing bool
+
+	// timer ends the wait for more answers. It is created on first use, and timerRunning is set while
+	// it is due.
+	timer        *time.Timer
+	timerRunning bool
+
+	// inFlight counts the received messages without an answer, including those that wait for a handler.
+	inFlight int
+	received int64
+
+	// lastMessage is when messages last arrived. An idle connection loses its turn sooner.
+	lastMessage time.Time
+
 	finished, requeued int64
-	draining           bool // CLS is answered or has timed out, so the last FIN or REQ closes the connection
-	clsTimedOut        bool
-	closed             bool // nothing will be written
+
+	// draining is set once CLS is answered or has timed out. The last FIN or REQ then closes the
+	// connection.
+	draining bool
+
+	// clsTimedOut is set if the node has not answered CLS, so that it is not waited for again.
+	clsTimedOut bool
+
+	// closed is set once nothing more will be written.
+	closed bool
 }
 
 // answerBuffers pools the buffers for answers, so that an idle connection holds none.
@@ -68,7 +121,7 @@ func (s *subscription) read() error {
 	defer s.end()
 	var b *batch
 	var bodies copies
-	framesLeft := 0 // in the read buffer; like bytesLeft it only sizes allocations
+	framesLeft := 0 // this counts the frames in the read buffer, only to size allocations
 	deliver := func() {
 		if b != nil {
 			s.deliver(b)
@@ -141,6 +194,8 @@ func (s *subscription) deliver(b *batch) {
 	s.consumer.enqueue(b)
 }
 
+// handleResponse acts on a heartbeat, the answer to CLS, or a report of the retry policy. It ignores
+// other responses.
 func (s *subscription) handleResponse(answer string) {
 	switch answer {
 	case "_heartbeat_":
@@ -166,6 +221,7 @@ func (s *subscription) logError(answer string) {
 	log.Error("node returned an error", "node", s.address, "err", answer)
 }
 
+// command sends a line at once, after the buffered answers.
 func (s *subscription) command(line string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

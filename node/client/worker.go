@@ -15,8 +15,11 @@ import (
 )
 
 const (
-	defaultStopTimeout = 25 * time.Second // a little less than Kubernetes gives a pod
-	cancelGrace        = 5 * time.Second  // for a handler to return once its context has ended
+	// defaultStopTimeout is a little less than Kubernetes gives a pod.
+	defaultStopTimeout = 25 * time.Second
+
+	// cancelGrace is how long a handler may take to return once its context has ended.
+	cancelGrace = 5 * time.Second
 )
 
 // Worker says where [Worker.Run] gets its jobs. It needs a topic, a channel, and either Nodes or Lookups.
@@ -41,7 +44,8 @@ type Worker struct {
 	// Warnings and errors go to standard error by default.
 	Setup func(*Consumer)
 
-	_ struct{} // requires field names, so that fields can be added
+	// This field makes literals name their fields, so that later releases can add more.
+	_ struct{}
 }
 
 // Run calls handle for each message, with up to the given number of handlers at a time, until ctx ends. If handle
@@ -133,7 +137,7 @@ func (c *Consumer) runJob(
 // connectToAny keeps the consumer connected to some nodes. It returns when one has accepted it, or all have failed.
 func (c *Consumer) connectToAny(addresses []string) error {
 	addresses = slices.Compact(slices.Sorted(slices.Values(addresses)))
-	results := make(chan error, len(addresses)) // the first of each node
+	results := make(chan error, len(addresses)) // it gets the first result of each node
 	var tried sync.Map
 	c.mu.Lock()
 	if err := c.begin(); err != nil {

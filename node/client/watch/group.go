@@ -17,27 +17,51 @@ const groupTopics = 50
 // group holds the watchers that share a request. One goroutine asks the lookups for all of them.
 type group struct {
 	groupKey
-	stop  context.CancelFunc
-	ended chan struct{} // closed when run has returned
 
-	// Guarded by groups.
-	members   []*Watcher
-	topics    map[string]int // number of members by topic
-	requests  []request
-	interrupt context.CancelFunc // ends run's wait for updates
+	// stop ends run, when the last member has left.
+	stop context.CancelFunc
 
-	// Only run uses these.
-	lookups       []*lookup
-	current       int           // number of the lookup that is asked first
-	watching      []*Watcher    // the members when the round began
-	token         string        // of the last report. A lookup that does not know it sends a snapshot
-	answerTimeout time.Duration // how long a lookup may take to answer
-	nextPoll      time.Time     // of stock lookups; zero if none answers
+	// ended is closed when run has returned.
+	ended chan struct{}
+
+	// members holds the running watchers. The lock of groups guards it, and the next three fields.
+	members []*Watcher
+
+	// topics counts the members that watch each topic.
+	topics map[string]int
+
+	// requests holds the requests for a complete report that the next round will answer.
+	requests []request
+
+	// interrupt ends run's wait for updates, so that a new round begins.
+	interrupt context.CancelFunc
+
+	// lookups holds the state of each lookup address. Only run uses it and the fields below.
+	lookups []*lookup
+
+	// current is the index of the lookup that is asked first.
+	current int
+
+	// watching is a copy of members from the beginning of the round.
+	watching []*Watcher
+
+	// token comes from the last report, and asks for the changes since then. If it is empty or a
+	// lookup does not know it, the answer is a snapshot.
+	token string
+
+	// answerTimeout is how long a lookup may take to answer; see adaptTimeout.
+	answerTimeout time.Duration
+
+	// nextPoll is when stock lookups are polled next. It is zero while none answers, or a lookup with
+	// /watch is in use.
+	nextPoll time.Time
 }
 
 // groupKey holds the settings in which the members of a group agree.
 type groupKey struct {
-	addresses     string
+	// addresses is the list of lookup URLs as one string, because a key must be comparable.
+	addresses string
+
 	client        *http.Client
 	secret        string
 	poll, timeout time.Duration
@@ -46,10 +70,13 @@ type groupKey struct {
 
 // request asks for a complete report for a watcher.
 type request struct {
-	watcher  *Watcher
-	answered chan bool // capacity 1: whether any lookup has answered
+	watcher *Watcher
+
+	// answered gets whether any lookup has answered. It is buffered, so nobody has to receive.
+	answered chan bool
 }
 
+// groups holds all running groups of the process, by their settings.
 var groups = struct {
 	sync.Mutex
 	all map[groupKey][]*group

@@ -44,7 +44,9 @@ type Mesh struct {
 	// that no secret reaches a proxy unasked.
 	HTTP *http.Client
 
-	Log *slog.Logger // slog.Default() if nil
+	// Log gets a line when a lookup begins to fail or to answer. If it is nil, a Watcher uses
+	// slog.Default.
+	Log *slog.Logger
 }
 
 // Watcher follows the lookups of a Mesh. Watchers with the same settings share one request for up to 50 topics.
@@ -65,18 +67,29 @@ type Watcher struct {
 	// Tried is closed once a lookup has answered or all have failed.
 	Tried chan struct{}
 
-	mesh      Mesh
-	lookups   []*url.URL
-	topic     string // the only one of interest, or empty; nodes that accept publishes are always reported
-	onReport  func(*Report)
+	mesh    Mesh
+	lookups []*url.URL
+
+	// topic is the watched topic, or empty if only the nodes that accept publishes are of interest.
+	topic string
+
+	onReport func(*Report)
+
+	// markTried closes Tried. Only its first call counts.
 	markTried func()
 
-	group *group // nil unless it is running; guarded by groups
+	// group is nil unless the watcher is running. The lock of groups guards it.
+	group *group
 }
 
 var plainClient = &http.Client{Transport: &http.Transport{IdleConnTimeout: 90 * time.Second, ForceAttemptHTTP2: true}}
 
-// New returns a Watcher that calls onReport with every update about a topic and about the nodes that accept publishes.
+// New returns a Watcher that calls onReport with every update about a topic and about the nodes that
+// accept publishes. A publisher leaves topic empty. Nothing happens until [Watcher.Run] or
+// [Watcher.Start].
+//
+// Watchers that share a request get the same reports, one after another. So onReport should return
+// soon, and must not change its report.
 func New(m Mesh, topic string, onReport func(*Report)) (*Watcher, error) {
 	m.HTTP, m.Log = cmp.Or(m.HTTP, plainClient), cmp.Or(m.Log, slog.Default())
 	w := &Watcher{Poll: time.Minute, Jitter: 0.3, Timeout: time.Minute, Tried: make(chan struct{}), mesh: m, topic: topic, onReport: onReport}

@@ -13,10 +13,17 @@ var errReport = errors.New("not an answer to a watch")
 
 // Report is one answer of a lookup.
 type Report struct {
-	Token      string  `json:"token"`
-	Snapshot   bool    `json:"snapshot"` // the complete state, not a delta
-	Topics     []Topic `json:"topics"`
-	Publishers []Node  `json:"publishers"` // nodes that accept publishes; nil if unchanged
+	// Token names the lookup's state, from which the Watcher resumes. It is empty if Stock is set.
+	Token string `json:"token"`
+
+	// Snapshot is set if the report has the complete state, and not only the changes.
+	Snapshot bool `json:"snapshot"`
+
+	// Topics may also hold the topics of other watchers. Use [Report.Find] to get one.
+	Topics []Topic `json:"topics"`
+
+	// Publishers lists the nodes that accept publishes. It is nil if the report has no news of them.
+	Publishers []Node `json:"publishers"`
 
 	// Stock is set for a lookup without /watch. It may not know all nodes, so that a missing one means nothing.
 	Stock bool `json:"-"`
@@ -24,8 +31,13 @@ type Report struct {
 
 // Topic says which nodes have a topic.
 type Topic struct {
-	Topic     string `json:"topic"`
-	Deleted   bool   `json:"deleted"`
+	Topic string `json:"topic"`
+
+	// Deleted is set if the topic no longer exists. A consumer should not subscribe again, because
+	// that would create it.
+	Deleted bool `json:"deleted"`
+
+	// Producers lists all nodes that a consumer of the topic should connect to.
 	Producers []Node `json:"producers"`
 }
 
@@ -33,8 +45,10 @@ type Topic struct {
 type Node struct {
 	BroadcastAddress string `json:"broadcast_address"`
 	TCPPort          int    `json:"tcp_port"`
-	Zone             string `json:"topology_zone"`
-	Region           string `json:"topology_region"`
+
+	// Zone and Region are the node's --topology-zone and --topology-region, which may be empty.
+	Zone   string `json:"topology_zone"`
+	Region string `json:"topology_region"`
 }
 
 // Address returns the TCP address of the node.

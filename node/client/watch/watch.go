@@ -17,11 +17,19 @@ import (
 )
 
 const (
-	pollWait         = 10 * time.Second      // for updates; an empty answer shows that the lookup is alive
-	minAnswerTimeout = 3 * time.Second       // for a lookup to answer; doubled while none does
-	minPause         = 50 * time.Millisecond // before the next request; doubled while no lookup answers
-	maxPause         = 5 * time.Second
-	maxReport        = 16 << 20 // bounds what a lookup can make a client keep
+	// pollWait is how long a long poll waits for updates. An empty answer then shows that the lookup
+	// is alive.
+	pollWait = 10 * time.Second
+
+	// minAnswerTimeout is the time that a lookup gets to answer at first. It doubles while none does.
+	minAnswerTimeout = 3 * time.Second
+
+	// minPause is the pause before the next request. It doubles up to maxPause while no lookup answers.
+	minPause = 50 * time.Millisecond
+	maxPause = 5 * time.Second
+
+	// maxReport limits the bytes that are read of an answer.
+	maxReport = 16 << 20
 )
 
 var (
@@ -29,11 +37,18 @@ var (
 	errNotFound = errors.New("not found")
 )
 
+// lookup is the state of one lookup address of a group.
 type lookup struct {
-	url         *url.URL
-	failed      bool // its last request failed, and that was logged
-	hasAnswered bool // it has answered
-	stock       bool // it has no /watch
+	url *url.URL
+
+	// failed is set if the last request has failed, and that was logged.
+	failed bool
+
+	// hasAnswered is set for good after the first answer, which is logged.
+	hasAnswered bool
+
+	// stock is set if the lookup has no /watch, and so must be polled.
+	stock bool
 }
 
 // run queries the lookups for a group of watchers until ctx ends. Each round fetches the state, and then long-polls or
