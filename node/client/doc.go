@@ -14,8 +14,12 @@
 //
 // A [Worker] does jobs until its context ends. It is built on a Consumer, which has the methods of go-nsq's.
 //
-// A [Consumer] connects to a node as soon as it has the topic, and serves every node that has messages. Set Config.MaxInFlight to at
-// least twice the number of handlers. No more messages than that wait for handlers, and they do not time out while they wait.
+// A [Consumer] connects to a node as soon as it has the topic, and serves every node that has messages.
+// Set Config.MaxInFlight to the number of handlers. Raise it only if jobs take a few milliseconds or
+// less, so that handlers would wait for the network: prefetched messages wait here although other
+// consumers are idle. The number is divided among the nodes, so multiply it by their number if they
+// do not relay, as with stock nsqd or relay=false. No more messages than that wait for handlers, and
+// they do not time out while they wait. A Worker needs no such setting.
 //
 // All may be used from several goroutines. docs/appendix/go-client.md lists the differences from go-nsq. For tests, package
 // cmd/server/servertest starts a node or a mesh in one line.
