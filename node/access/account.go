@@ -102,7 +102,7 @@ func (a *Account) setGrants(grants []Grant) {
 		if g.hasRights() {
 			a.grants = append(a.grants, g)
 		} else {
-			a.connections = g.connections
+			a.maxConnections = g.maxConnections
 		}
 	}
 }

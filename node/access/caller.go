@@ -8,12 +8,12 @@ import (
 // Caller identifies the sender of an HTTP request, for a handler that checks needs by itself. own is nil without valid
 // credentials; all has the rights of own and of an anonymous client. The only error is ErrTooManyConnections.
 func (g *Gate) Caller(req *http.Request) (all Principal, own *Principal, err error) {
-	stranger := g.Stranger(req)
+	anonymous := g.Stranger(req)
 	own, unidentified := g.authenticate(req)
 	if unidentified != nil {
-		return stranger, nil, nil
+		return anonymous, nil, nil
 	}
-	all = Principal{Name: own.Name, Role: own.Role, grants: []grant{rightsOf{*own}, rightsOf{stranger}}}
+	all = Principal{Name: own.Name, Role: own.Role, grants: []grant{rightsOf{*own}, rightsOf{anonymous}}}
 	return all, own, g.countConnection(req.Context(), HTTP, req.RemoteAddr, own)
 }
 

@@ -34,10 +34,10 @@ type Options struct {
 
 // Gate authenticates and authorizes the clients on all ports of a node.
 type Gate struct {
-	opts     Options
-	stranger Principal // a client of HTTP who does not say who she is
-	logLimit loglimit.Limiter
-	seats    seats
+	opts        Options
+	anonymous   Principal // a client of HTTP who does not say who she is
+	logLimit    loglimit.Limiter
+	connections connectionCounts
 
 	mu       sync.Mutex
 	refusals map[Refused]uint64
@@ -60,13 +60,13 @@ func NewGate(o Options) *Gate {
 	}
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	return &Gate{
-		opts: o, stranger: Principal{Role: Admin}.Without(needLogin), seats: seats{taken: map[string]int{}},
+		opts: o, anonymous: Principal{Role: Admin}.Without(needLogin), connections: connectionCounts{byUser: map[string]int{}},
 		refusals: map[Refused]uint64{}, answers: map[Credentials]*Principal{},
 	}
 }
 
 // Open reports whether anonymous HTTP clients may do everything, except at restricted ports.
-func (g *Gate) Open() bool { return g.stranger.withheld == 0 && !g.opts.CertificateOnTCP }
+func (g *Gate) Open() bool { return g.anonymous.withheld == 0 && !g.opts.CertificateOnTCP }
 
 // Stranger returns the rights that a request has without credentials, or the principal that As has given it. If nsqd's
 // ports require a client certificate, other ports must not be a way around that: a request without one may not consume.
@@ -75,7 +75,7 @@ func (g *Gate) Stranger(req *http.Request) Principal {
 	if p := identified(req); p != nil {
 		return *p
 	}
-	p := g.stranger
+	p := g.anonymous
 	p.limit = LimitOf(req.Context())
 	hasCertificate := req.TLS != nil && len(req.TLS.PeerCertificates) > 0
 	if !g.opts.CertificateOnTCP || hasCertificate {
@@ -152,13 +152,13 @@ func (g *Gate) builtInUser(c Credentials) *Principal {
 // Admit authorizes an HTTP request, and returns nil, a *Refusal or ErrTooManyConnections. Everybody has the rights of
 // an anonymous client, so credentials are checked only for what goes beyond those.
 func (g *Gate) Admit(req *http.Request, needs ...Need) error {
-	stranger := g.Stranger(req)
-	if stranger.May(needs...) {
+	anonymous := g.Stranger(req)
+	if anonymous.May(needs...) {
 		return nil
 	}
 	p, cause := g.authenticate(req)
 	for _, n := range needs {
-		if n.Rights = stranger.lacks(n); n.Rights == 0 {
+		if n.Rights = anonymous.lacks(n); n.Rights == 0 {
 			continue
 		}
 		if cause != nil {

@@ -14,7 +14,7 @@ type Grant struct {
 	kind           string
 	rights         Rights
 	topic, channel string // patterns, as those of policies; an empty channel is all of them, and the topic itself
-	connections    int
+	maxConnections int
 }
 
 // MaxConnections is the kind of grant that has a number in the place of a pattern.
@@ -32,7 +32,7 @@ func ParseGrant(kind, pattern string) (Grant, error) {
 		if err != nil || n < 1 {
 			return Grant{}, errors.New(kind + " must be a number above 0")
 		}
-		return Grant{kind: kind, connections: n}, nil
+		return Grant{kind: kind, maxConnections: n}, nil
 	}
 	topic, channel, ofChannel := strings.Cut(pattern, ":")
 	g := Grant{kind: kind, rights: grantRights[kind], topic: topic, channel: channel}
@@ -53,7 +53,7 @@ func ParseGrant(kind, pattern string) (Grant, error) {
 // String returns the grant as the users file has it: consume=orders*:billing.
 func (g Grant) String() string {
 	if !g.hasRights() {
-		return g.kind + "=" + strconv.Itoa(g.connections)
+		return g.kind + "=" + strconv.Itoa(g.maxConnections)
 	}
 	return g.kind + "=" + g.pattern()
 }

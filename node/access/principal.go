@@ -13,10 +13,10 @@ type Principal struct {
 	URL  string // where an authorization server says more about her
 	Role Role
 
-	grants      []grant
-	withheld    Rights
-	limit       Limit
-	connections int // that she may have on a node; 0 is any number
+	grants         []grant
+	withheld       Rights
+	limit          Limit
+	maxConnections int // that she may have on a node; 0 is any number
 
 	roster  *roster   // the version of the accounts that she is from, if any
 	expires time.Time // of an authorization server's answer

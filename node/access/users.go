@@ -26,8 +26,8 @@ type Users struct {
 	opened  time.Time
 	barrier loginBarrier
 
-	inForce atomic.Pointer[roster]
-	due     atomic.Int64 // nanoseconds after opened at which the file is read again
+	inForce    atomic.Pointer[roster]
+	nextReload atomic.Int64 // nanoseconds after opened at which the file is read again
 
 	mu      sync.Mutex // guards what follows
 	mesh    map[string]*Account
@@ -39,7 +39,7 @@ type Users struct {
 // OpenUsers reads a users file, which must exist.
 func OpenUsers(path string, log *slog.Logger) (*Users, error) {
 	u := &Users{path: path, log: log, opened: time.Now()}
-	u.due.Store(int64(ReloadInterval))
+	u.nextReload.Store(int64(ReloadInterval))
 	if _, err := u.load(); err != nil {
 		return nil, err
 	}
@@ -119,16 +119,16 @@ func (u *Users) reload() {
 		u.log.Info("users file reloaded", "file", u.path, "accounts", len(u.file.accounts))
 	}
 	u.failure = failure
-	u.due.Store(int64(time.Since(u.opened) + ReloadInterval))
+	u.nextReload.Store(int64(time.Since(u.opened) + ReloadInterval))
 }
 
 // rosterAt returns the accounts in force, after reloading the file if that is due at now. Every publish calls it, so it locks
 // only for a reload. Other callers wait for the reload, because on an idle node the loaded file may be hours old.
 func (u *Users) rosterAt(now time.Time) *roster {
-	if age := int64(now.Sub(u.opened)); age > u.due.Load() {
+	if age := int64(now.Sub(u.opened)); age > u.nextReload.Load() {
 		u.mu.Lock()
 		defer u.mu.Unlock()
-		if age > u.due.Load() {
+		if age > u.nextReload.Load() {
 			u.reload()
 		}
 	}

@@ -220,7 +220,7 @@ func lowestFormat(lines []string) string {
 	for _, line := range lines {
 		switch a := accountOf(line); {
 		case a == nil:
-		case a.connections > 0:
+		case a.maxConnections > 0:
 			return "3"
 		case len(a.Grants) > 0:
 			format = "2"

@@ -28,7 +28,7 @@ func TestUsersReloadFailureIsLoggedOnce(t *testing.T) {
 		t.Fatal(err)
 	}
 	look := func() []*Account {
-		u.due.Store(0)
+		u.nextReload.Store(0)
 		return u.List()
 	}
 	for _, step := range []struct {
