@@ -14,9 +14,15 @@ import (
 // Account is a user or a token, of the users file or of the mesh. It does not change.
 type Account struct {
 	Principal
+
+	// Grants holds all grants as they were given, including max-connections.
 	Grants []Grant
-	Token  bool
-	hash   string
+
+	// Token is set if the account logs in with a token, and not by its name.
+	Token bool
+
+	// hash is the SHA-256 of the token in hex, the bcrypt hash of the password, or noPassword.
+	hash string
 }
 
 // Passwordless reports whether the user can log in only through a proxy or with a certificate.
@@ -29,10 +35,13 @@ func (p Principal) IsAdmin() bool { return p.May(ToManageUsers) }
 const (
 	WithPassword = "password"
 	WithToken    = "token"
-	WithProxy    = "proxy" // or with a certificate
+
+	// WithProxy is for a user whom a trusted proxy or a client certificate identifies.
+	WithProxy = "proxy"
 )
 
-// Login says how an account is recognized. Only a hash of its password or token is kept.
+// Login says how an account is recognized. Way is WithPassword, WithToken or WithProxy. Hash is that
+// of the password or token, which itself is never kept.
 type Login struct{ Way, Hash string }
 
 // Login returns how the account is recognized.

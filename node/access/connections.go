@@ -10,8 +10,11 @@ import (
 // ErrTooManyConnections refuses a connection of a user who has as many as she may.
 var ErrTooManyConnections = errors.New("too many connections")
 
-// Seat counts one connection for the user who last logged in on it. The zero value counts for nobody. One goroutine uses it at a time.
+// Seat is a connection slot: it counts one connection against the max-connections of the user who
+// last logged in on it. The zero value counts for nobody. One goroutine uses it at a time.
 type Seat struct {
+	// counts is the table in which the connection is counted for user. It is nil while it counts for
+	// nobody.
 	counts *connectionCounts
 	user   string
 }
@@ -49,10 +52,13 @@ func (g *Gate) countConnection(ctx context.Context, entry Door, from string, p *
 
 // connectionCounts counts the connections of all users, because one without a limit may get one.
 type connectionCounts struct {
-	mu     sync.Mutex
+	mu sync.Mutex
+
+	// byUser maps a user's name to her open connections. A user without any has no entry.
 	byUser map[string]int
 }
 
+// acquire counts another connection of a user, or returns ErrTooManyConnections if she is at her limit.
 func (s *connectionCounts) acquire(p *Principal) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

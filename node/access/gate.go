@@ -19,14 +19,21 @@ import (
 
 // Options says what guards a node.
 type Options struct {
-	Users   *Users   // nil without a users file
-	Servers *Servers // nil without authorization servers
+	// Users holds the built-in accounts. It is nil without a users file.
+	Users *Users
 
-	Changes bool // every change by HTTP needs a user
-	Clients bool // every client needs one, on TCP and HTTP; only lookups and health checks are open
+	// Servers is nil without authorization servers.
+	Servers *Servers
 
-	// The node's own ports refuse clients without a certificate: that of the TCP protocol, and that of nsqd's HTTP API. The lookup port and
-	// the pages, which a stock nsqd does not have, must not be a way around them.
+	// Changes requires a login for every HTTP request that does more than view.
+	Changes bool
+
+	// Clients requires a login of every client, on TCP and HTTP. Only lookups and health checks stay open.
+	Clients bool
+
+	// CertificateOnTCP and CertificateOnHTTP say that the TCP port, or nsqd's HTTP port, refuses
+	// clients without a certificate. The lookup port and the web UI, which a stock nsqd does not
+	// have, must not be a way around that.
 	CertificateOnTCP, CertificateOnHTTP bool
 
 	Log *slog.Logger
@@ -34,14 +41,26 @@ type Options struct {
 
 // Gate authenticates and authorizes the clients on all ports of a node.
 type Gate struct {
-	opts        Options
-	anonymous   Principal // a client of HTTP who does not say who she is
-	logLimit    loglimit.Limiter
+	opts Options
+
+	// anonymous has the rights of an HTTP client without credentials, before its port restricts them
+	// further.
+	anonymous Principal
+
+	// logLimit keeps repeated refusals from flooding the log.
+	logLimit loglimit.Limiter
+
 	connections connectionCounts
 
-	mu       sync.Mutex
+	// mu guards refusals and answers.
+	mu sync.Mutex
+
+	// refusals counts the refusals of each kind since the start.
 	refusals map[Refused]uint64
-	answers  map[Credentials]*Principal // of authorization servers, for HTTP, where no connection keeps them
+
+	// answers caches the answers of authorization servers for HTTP clients, which have no connection
+	// to keep them in. It is cleared when it has maxAnswers.
+	answers map[Credentials]*Principal
 }
 
 // NewGate returns the Gate that checks all clients of a node. The strictest option decides which rights anonymous HTTP
@@ -68,9 +87,12 @@ func NewGate(o Options) *Gate {
 // Open reports whether anonymous HTTP clients may do everything, except at restricted ports.
 func (g *Gate) Open() bool { return g.anonymous.withheld == 0 && !g.opts.CertificateOnTCP }
 
-// Stranger returns the rights that a request has without credentials, or the principal that As has given it. If nsqd's
-// ports require a client certificate, other ports must not be a way around that: a request without one may not consume.
-// If even nsqd's HTTP port requires one, such a request from another machine may only view.
+// Stranger returns the anonymous principal of a request, which has the rights that need no
+// credentials, or else the principal that As has given it.
+//
+// If nsqd's ports require a client certificate, other ports must not be a way around that: a request
+// without one may not consume. If even nsqd's HTTP port requires one, such a request from another
+// machine may only view.
 func (g *Gate) Stranger(req *http.Request) Principal {
 	if p := identified(req); p != nil {
 		return *p
@@ -87,13 +109,21 @@ func (g *Gate) Stranger(req *http.Request) Principal {
 	return p.Without(Consume)
 }
 
-// Credentials is what a client has shown.
+// Credentials holds all that may identify a client.
 type Credentials struct {
-	RemoteIP   string // empty on a Unix socket
-	TLS        bool
-	CommonName string // of the client's certificate, if it showed one
-	Verified   bool   // one of our authorities signed that certificate
-	Secret     string // the body of AUTH, or a bearer token
+	// RemoteIP is empty on a Unix socket.
+	RemoteIP string
+
+	TLS bool
+
+	// CommonName comes from the client's certificate, and is empty without one.
+	CommonName string
+
+	// Verified is set if a CA that the node trusts has signed that certificate.
+	Verified bool
+
+	// Secret is the body of AUTH, or a bearer token.
+	Secret string
 }
 
 // NewCredentials returns the credentials of a connection. state is nil without TLS.
@@ -258,11 +288,16 @@ func (g *Gate) Check(entry Door, from string, p *Principal, needs ...Need) error
 
 // Refusal says which right is missing.
 type Refusal struct {
-	Who      string
-	Stranger bool // she sent no credentials, or unknown ones
-	Need     Need // with the missing rights only
+	// Who is the name of the refused user. It is empty if there is none.
+	Who string
 
-	// Unchecked says that a stranger's token may be valid, but no authorization server has answered.
+	// Stranger is set if the client is anonymous: it sent no credentials, or unknown ones.
+	Stranger bool
+
+	// Need holds only the rights that are missing.
+	Need Need
+
+	// Unchecked is set with Stranger if the token may be valid, but no authorization server has answered.
 	Unchecked bool
 }
 
@@ -276,14 +311,18 @@ func (r *Refusal) Error() string {
 	return r.Who + " lacks " + r.Need.String()
 }
 
-// Door is an entry point of a node.
+// Door is an entry point of a node. It labels refusals in metrics and logs.
 type Door string
 
 // The entry points.
 const (
-	TCP   Door = "tcp"
-	HTTP  Door = "http"  // of nsqd and of lookups
-	Pages Door = "admin" // and their API
+	TCP Door = "tcp"
+
+	// HTTP stands for the APIs of both nsqd and nsqlookupd.
+	HTTP Door = "http"
+
+	// Pages stands for the web UI and the admin API.
+	Pages Door = "admin"
 )
 
 // Refused is a kind of refusal: where, and the right that was missing, "login" or "connection".
@@ -299,7 +338,8 @@ func (g *Gate) Refusals() map[Refused]uint64 {
 	return maps.Clone(g.refusals)
 }
 
-// RecordStranger counts and logs that somebody was refused for want of valid credentials.
+// RecordStranger counts and logs that an anonymous client was refused, because it had no valid
+// credentials.
 func (g *Gate) RecordStranger(entry Door, from string, why error) {
 	g.record(Refused{entry, "login"}, from, "", why)
 }

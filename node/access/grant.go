@@ -9,11 +9,19 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Grant gives a user of the users file rights to the topics that match a pattern, or a number of connections.
+// Grant gives a built-in user rights to the topics that match a pattern, or limits her connections.
 type Grant struct {
-	kind           string
-	rights         Rights
-	topic, channel string // patterns, as those of policies; an empty channel is all of them, and the topic itself
+	// kind is the word before the equals sign, such as "consume" or MaxConnections.
+	kind string
+
+	// rights is 0 only for the kind MaxConnections.
+	rights Rights
+
+	// topic and channel are patterns, as in policies. An empty channel stands for all channels and
+	// the topic itself.
+	topic, channel string
+
+	// maxConnections is the limit of the kind MaxConnections, and 0 for all others.
 	maxConnections int
 }
 

@@ -7,16 +7,23 @@ import (
 	"strings"
 )
 
-// Limit is the most that a port offers to a stranger, whatever else the Gate would give her. It keeps the ports and
-// routes that NSQ does not have from leading around the way in which an nsqd is guarded. It takes nothing from a user.
+// Limit is the most that a port offers to an anonymous client, whatever else the Gate would give it.
+// It keeps the ports and routes that NSQ does not have from leading around the way in which an nsqd
+// is guarded. It takes nothing from a user.
 type Limit int
 
 // The limits, from the widest to the narrowest.
 const (
-	NoLimit      Limit = iota
-	LikeNsqd           // anything but reading messages
-	LikeNsqadmin       // viewing; creating, pausing, emptying and deleting topics and channels
-	LikeLookupd        // viewing, creating names and setting tombstones
+	NoLimit Limit = iota
+
+	// LikeNsqd allows anything but reading messages.
+	LikeNsqd
+
+	// LikeNsqadmin allows viewing, and creating, pausing, emptying and deleting topics and channels.
+	LikeNsqadmin
+
+	// LikeLookupd allows viewing, creating names and setting tombstones.
+	LikeLookupd
 )
 
 // allows returns the most rights that a restricted port gives an anonymous client for a request. They mirror what the
@@ -37,9 +44,14 @@ func (l Limit) allows(n Need) Rights {
 
 type limitKey struct{}
 
+// limitValue is the context value of a request that has come through a restricted port.
 type limitValue struct {
 	Limit
-	unlimited Principal // the stranger at a port without the limit
+
+	// unlimited has the rights that the same anonymous request would have without the limit.
+	unlimited Principal
+
+	// elsewhere is the URL of the same request at an unrestricted port, or empty.
 	elsewhere string
 }
 

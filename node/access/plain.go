@@ -8,9 +8,14 @@ import (
 
 // PlainPort says what an HTTP port without TLS leaves to HTTPS. The zero value leaves nothing.
 type PlainPort struct {
-	NoBodies bool // the node requires TLS, so this port shows no message to anybody
-	BodiesAt int  // the HTTPS port that does; 0 if there is none
-	LoginAt  int  // the HTTPS port of the same API, if a certificate logs in there
+	// NoBodies is set if the node requires TLS, so that this port shows no message to anybody.
+	NoBodies bool
+
+	// BodiesAt is the HTTPS port that does show messages, or 0 if there is none.
+	BodiesAt int
+
+	// LoginAt is the HTTPS port of the same API if a certificate logs in there, and otherwise 0.
+	LoginAt int
 }
 
 type plainPortKey struct{}

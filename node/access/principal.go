@@ -10,16 +10,30 @@ import (
 // Gate returns a new one.
 type Principal struct {
 	Name string
-	URL  string // where an authorization server says more about her
+
+	// URL is the identity_url of an authorization server's answer, if any.
+	URL string
+
 	Role Role
 
-	grants         []grant
-	withheld       Rights
-	limit          Limit
-	maxConnections int // that she may have on a node; 0 is any number
+	// grants give rights to some topics, in addition to those that Role gives to all.
+	grants []grant
 
-	roster  *roster   // the version of the accounts that she is from, if any
-	expires time.Time // of an authorization server's answer
+	// withheld holds the rights that Without has taken away, whatever the role and the grants say.
+	withheld Rights
+
+	// limit is the restriction of the port through which an anonymous client has come. Users have NoLimit.
+	limit Limit
+
+	// maxConnections limits the user's connections to each node. Zero means no limit.
+	maxConnections int
+
+	// roster is the version of the accounts that a built-in user comes from, and nil for any other
+	// principal. She expires when another version is in force.
+	roster *roster
+
+	// expires is when an authorization server's answer ends. It does not apply to built-in users.
+	expires time.Time
 }
 
 // grant gives rights to some topics.

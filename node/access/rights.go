@@ -14,15 +14,33 @@ type Rights uint
 
 // The rights. Requeue and Move are apart from Pause and Manage because no stock client uses them, so a users file alone can guard them.
 const (
-	View    Rights = 1 << iota // names and numbers
-	Publish                    // messages
-	Consume                    // messages, or see their bodies in any other way
-	Pause                      // and unpause
-	Requeue                    // messages in flight, send dead letters back, disconnect clients
-	Move                       // or drop chosen messages, replay a channel
-	Manage                     // create, delete, empty, tombstone; for the whole mesh also policies, nodes and options
-	Profile                    // the process
-	Audit                      // read a node's own log of actions
+	// View allows reading names and statistics.
+	View Rights = 1 << iota
+
+	// Publish allows publishing messages.
+	Publish
+
+	// Consume allows consuming messages, and seeing their bodies in any other way.
+	Consume
+
+	// Pause allows pausing and resuming topics and channels.
+	Pause
+
+	// Requeue allows requeuing messages in flight, sending dead letters back, and disconnecting clients.
+	Requeue
+
+	// Move allows moving or dropping chosen messages, and replaying a channel.
+	Move
+
+	// Manage allows creates, deletes, empties and tombstones. For the whole mesh, it also allows
+	// changing policies, nodes and options.
+	Manage
+
+	// Profile allows reading Go's profiles of the process.
+	Profile
+
+	// Audit allows reading a node's own log of actions.
+	Audit
 
 	AllRights = Audit<<1 - 1
 )
@@ -78,9 +96,13 @@ func ParseRole(word string) (Role, error) {
 
 // Need is a question: may somebody do this to that topic and channel? A name that is left out asks for more, never for less.
 type Need struct {
-	Rights  Rights
-	Topic   string // a name or a pattern; empty is the whole mesh
-	Channel string // empty is the topic itself
+	Rights Rights
+
+	// Topic is a name or a pattern. If it is empty, the rights are needed for the whole mesh.
+	Topic string
+
+	// Channel is empty for the topic itself.
+	Channel string
 
 	// SomeTopic makes the rights to any one topic enough. Whoever asks so must leave the other topics out of the answer.
 	SomeTopic bool
@@ -125,7 +147,7 @@ func (n Need) String() string {
 	case aChannel:
 		on += ":" + n.Channel
 	}
-	const longest = 2*64 + 1 // of a valid TOPIC:CHANNEL; a request may name anything, and refusals are logged
+	const longest = 2*64 + 1 // no valid TOPIC:CHANNEL is longer; a request may name anything, and refusals are logged
 	return "the right to " + n.Rights.String() + " on " + on[:min(len(on), longest)]
 }
 

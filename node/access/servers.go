@@ -23,14 +23,25 @@ import (
 
 // ServerOptions configures Servers.
 type ServerOptions struct {
-	Addresses      []string // host:port, or a URL that is used as it is
-	Post           bool     // send the query as JSON in a POST; otherwise in the URL of a GET
-	ConnectTimeout time.Duration
-	RequestTimeout time.Duration // for one server, connecting included
-	TLS            *tls.Config   // nil trusts the system's authorities
-	Log            *slog.Logger
+	// Addresses holds each server as host:port, which is asked at /auth, or as a URL that is used as
+	// it is.
+	Addresses []string
 
-	Secure func(*http.Transport) // lets the authorities of TLS change later; may be nil
+	// Post sends the query as JSON in a POST, instead of in the URL of a GET.
+	Post bool
+
+	ConnectTimeout time.Duration
+
+	// RequestTimeout limits each request to a server, including the time to connect.
+	RequestTimeout time.Duration
+
+	// TLS may be nil, which trusts the system's CAs.
+	TLS *tls.Config
+
+	Log *slog.Logger
+
+	// Secure adapts the transport, so that it uses CAs that are reloaded later. It may be nil.
+	Secure func(*http.Transport)
 }
 
 // maxAuthAnswer limits the size of an answer. It is larger than any sensible list of authorizations.
@@ -119,6 +130,8 @@ func (s *Servers) ask(ctx context.Context, server string, params url.Values) (*P
 	return nil, fmt.Errorf("got status %d", status)
 }
 
+// send sends one query to a server, and returns the answer whatever its status. Its errors leave out
+// the URL, which may hold the client's secret.
 func (s *Servers) send(ctx context.Context, server string, params url.Values) (status int, body []byte, err error) {
 	method, target, payload := http.MethodGet, server+"?"+params.Encode(), []byte(nil)
 	if s.post {
@@ -215,7 +228,9 @@ func (g *serverGrant) covers(topic string) bool {
 
 // authAnswer is the JSON of an authorization server.
 type authAnswer struct {
-	TTL            int64       `json:"ttl"` // seconds
+	// TTL says for how many seconds the answer is valid.
+	TTL int64 `json:"ttl"`
+
 	Identity       string      `json:"identity"`
 	IdentityURL    string      `json:"identity_url"`
 	Authorizations []authEntry `json:"authorizations"`
@@ -253,6 +268,8 @@ func ParseAuthorization(body []byte, now time.Time) (*Principal, error) {
 	return a, nil
 }
 
+// grant converts an entry to rights and compiled patterns. It fails for an unknown permission or a
+// bad pattern.
 func (e authEntry) grant() (g *serverGrant, err error) {
 	g = new(serverGrant)
 	for _, permission := range e.Permissions {

@@ -21,19 +21,32 @@ const ReloadInterval = 2 * time.Second
 
 // Users holds the accounts in force: those of a users file, which is reloaded when it changes, and those of the mesh.
 type Users struct {
-	path    string
-	log     *slog.Logger
-	opened  time.Time
+	path string
+	log  *slog.Logger
+
+	// opened is the moment from which nextReload counts, on the monotonic clock.
+	opened time.Time
+
 	barrier loginBarrier
 
-	inForce    atomic.Pointer[roster]
-	nextReload atomic.Int64 // nanoseconds after opened at which the file is read again
+	// inForce holds the merged accounts. It is replaced under mu, and read without it.
+	inForce atomic.Pointer[roster]
 
-	mu      sync.Mutex // guards what follows
-	mesh    map[string]*Account
-	file    *usersFile
-	text    []byte // of file
-	failure string // of the last attempt to read it
+	// nextReload is the time after which the next use reads the file again, in nanoseconds since opened.
+	nextReload atomic.Int64
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// mesh holds the accounts of the mesh by name. A nil account is one that the mesh has deleted.
+	mesh map[string]*Account
+
+	// file is the last valid version of the users file, and text its contents.
+	file *usersFile
+	text []byte
+
+	// failure says why the last reload has failed, and is empty if it succeeded.
+	failure string
 }
 
 // OpenUsers reads a users file, which must exist.
@@ -106,6 +119,8 @@ func (u *Users) Reload() {
 	u.reload()
 }
 
+// reload reads the file and sets the time of the next check. It logs a change or a recovery, and a
+// failure unless it repeats the last one. u.mu is held.
 func (u *Users) reload() {
 	changed, err := u.load()
 	failure := ""

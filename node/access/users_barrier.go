@@ -4,8 +4,13 @@ import "sync"
 
 // loginBarrier makes logins wait while a node learns what has happened to the users in its absence.
 type loginBarrier struct {
-	once   sync.Once
-	ended  chan struct{} // nil unless Hold was called
+	// once makes only the first Release count.
+	once sync.Once
+
+	// ended is closed by Release. It is nil unless Hold was called.
+	ended chan struct{}
+
+	// learnt is set if the node has got the mesh's users. It may be read once ended is closed.
 	learnt bool
 }
 

@@ -26,7 +26,9 @@ const (
 	usersFormat = 3
 	noPassword  = "-"
 
-	nodeName = "a node" // no account can have it
+	// nodeName is the name under which nodes call each other. No account can have it, because of its
+	// space.
+	nodeName = "a node"
 )
 
 // MaxNameLength is the length of the longest name of an account.
@@ -64,6 +66,8 @@ func parseUsers(b []byte) (*usersFile, error) {
 	return f, nil
 }
 
+// parseLine adds the secret or account in a line to f. It skips empty lines and comments, but refuses
+// the header of a newer format.
 func (f *usersFile) parseLine(line string) error {
 	words := strings.Fields(line)
 	format, isHead := strings.CutPrefix(line, usersHead)
@@ -97,7 +101,7 @@ func parseAccount(words []string) (*Account, error) {
 	}
 	a := &Account{Principal: Principal{Name: words[1], Role: role}, Token: words[0] == "token", hash: words[3]}
 	a.setGrants(grants)
-	if a.Count() == 0 { // neither a role nor a grant
+	if a.Count() == 0 { // it has neither a role nor a grant
 		return nil, ErrBadRole
 	}
 	return a, nil

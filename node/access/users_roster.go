@@ -10,15 +10,30 @@ import (
 // The mesh decides about each name that it has or has removed, so an old users file brings nobody back. The admins of the file are the
 // exception: whatever happens to the mesh, they can log in.
 type roster struct {
-	users  *Users // which has the present version
+	// users is the owner of this roster, which knows whether it is still in force.
+	users *Users
+
+	// secret comes from the users file. It signs sessions, the digest and the token of nodes.
 	secret string
+
+	// digest caches the result of computeDigest.
 	digest string
 
-	accounts  []*Account
-	byName    map[string]*Account // users
-	byHash    map[string]*Account // tokens, that of nodes included
-	sources   map[string]Source   // by name
-	overruled []string            // names in the file about which the mesh decides
+	// accounts lists those of the file in its order, and then those of the mesh by name.
+	accounts []*Account
+
+	// byName holds the accounts that are not tokens.
+	byName map[string]*Account
+
+	// byHash holds the tokens by their hashes, including the one that nodes use among themselves.
+	byHash map[string]*Account
+
+	// sources says where the account with each name comes from.
+	sources map[string]Source
+
+	// overruled names the accounts of the file that are ignored, because the mesh has replaced or
+	// deleted them.
+	overruled []string
 }
 
 // Source says where the account with a name comes from.
@@ -29,7 +44,9 @@ const (
 	Nowhere Source = iota
 	TheMesh
 	TheFile
-	AdminOfFile // the mesh cannot change her
+
+	// AdminOfFile marks an admin of the users file, whom the mesh cannot change.
+	AdminOfFile
 )
 
 // newRoster merges the accounts of the users file and of the mesh, where nil is a deleted user, and adds the nodes' own
