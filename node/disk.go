@@ -10,8 +10,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/journal"
 )
 
-// Disk is the keeper of a node's disk, which decides who may write when free space is short.
-type Disk = diskspace.Keeper
+// Disk is the manager of a node's disk, which decides who may write when free space is short.
+type Disk = diskspace.Manager
 
 // KeepDisk returns a Disk, which refuses writes when space runs short. measure returns bytes, or -1 if they are
 // unknown.

@@ -13,9 +13,9 @@ var limitsCall = peers.Call[limits.Updates, peers.None]{
 	Name: "limits", Question: peers.JSON[limits.Updates](limits.MaxBytes), Answer: peers.Nothing,
 }
 
-// newLimits returns the Keeper that divides each channel's max-rate and max-in-flight among the
+// newLimits returns the Manager that divides each channel's max-rate and max-in-flight among the
 // nodes, and registers the call by which it receives the updates of other nodes.
-func (n *Node) newLimits() *limits.Keeper {
+func (n *Node) newLimits() *limits.Manager {
 	k := limits.New(limits.Options{
 		Self: n.registry.ID(), Mesh: n.meshForLimits, Holders: n.mayDeliver,
 		Alone: func() bool { return n.o.Mesh == nil || n.o.LiveNodes() == 0 },

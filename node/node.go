@@ -124,7 +124,7 @@ type Mesh = peers.Mesh
 // Each part guards its own state.
 type Node struct {
 	// Users shares the mesh's users with the other nodes.
-	Users *users.Keeper
+	Users *users.Replicator
 
 	// Replication keeps this node's replicas of journals. It is never nil.
 	Replication *Replication
@@ -167,7 +167,7 @@ type Node struct {
 	homes *homes.Homes
 
 	// limits divides the max-rate and max-in-flight of channels among the nodes.
-	limits *limits.Keeper
+	limits *limits.Manager
 
 	// mover moves stored messages to other journals and nodes.
 	mover *move.Mover

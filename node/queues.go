@@ -115,7 +115,7 @@ func (h *queueHooks) creating(topic, channel string) error {
 	return nil
 }
 
-func (h *queueHooks) limits() *limits.Keeper         { return h.node.Load().limits }
+func (h *queueHooks) limits() *limits.Manager        { return h.node.Load().limits }
 func (h *queueHooks) channels(topic string) []string { return h.node.Load().Channels(topic) }
 func (h *queueHooks) republish(a queue.Again) error  { return h.node.Load().republish(a) }
 

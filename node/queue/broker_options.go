@@ -131,7 +131,7 @@ type Options struct {
 
 	// Limits returns what leases this node its part of max-rate and max-in-flight. It is called with
 	// a channel locked. With nil, each channel has its whole limit.
-	Limits func() *limits.Keeper
+	Limits func() *limits.Manager
 
 	// Deprecated: Share is ignored.
 	Share func(topic string) Share
@@ -217,7 +217,7 @@ func (o Options) withDefaults() Options {
 		o.Relayed = func(string) bool { return false }
 	}
 	if o.Limits == nil {
-		o.Limits = func() *limits.Keeper { return nil }
+		o.Limits = func() *limits.Manager { return nil }
 	}
 	if o.Journals == nil {
 		o.Journals = noJournals{}

@@ -145,11 +145,11 @@ func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (catchingUp 
 		clear(mg.since)
 	}
 	if to := mg.g.drainSuccessor(st, nodes); to != "" {
-		mg.transferLeadership(ctx, to, mg.g.waitForConsumers(nodes))
+		mg.transferLeadership(ctx, to, mg.g.answerTimeout(nodes))
 		return false
 	}
 	if to := mg.successor(st, nodes); to != "" {
-		mg.transferLeadership(ctx, to, mg.g.waitForConsumers(nodes))
+		mg.transferLeadership(ctx, to, mg.g.answerTimeout(nodes))
 		return false
 	}
 	s := mg.g.membership()
@@ -322,9 +322,9 @@ func (g *group) canYield() bool {
 	return m != nil && m.Leads() && g.drainSuccessor(m.Status(), g.r.nodes()) != ""
 }
 
-// waitForConsumers returns how long a transfer of the leadership waits for consumers' answers. A home waits only
+// answerTimeout returns how long a transfer of the leadership waits for consumers' answers. A home waits only
 // for a moment, unless this node leaves for good, after which the next leader cannot ask it for them.
-func (g *group) waitForConsumers(nodes map[string]Node) time.Duration {
+func (g *group) answerTimeout(nodes map[string]Node) time.Duration {
 	if g.r.isHome(g.id) && !nodes[g.o.Node].leavesForGood() {
 		return homePause
 	}

@@ -7,30 +7,30 @@ import (
 	"time"
 )
 
-// others holds the last reading of each neighbour's clock. The monotonic clock carries them forward, so they stay right
+// neighbourClocks holds the last reading of each neighbour's clock. The monotonic clock carries them forward, so they stay right
 // when this node's clock is set, and for a while after a neighbour has gone.
-type others struct {
+type neighbourClocks struct {
 	mu   sync.Mutex
-	last map[string]sighting
+	last map[string]sample
 }
 
-type sighting struct {
+type sample struct {
 	showed int64
 	at     time.Time
 }
 
-func (o *others) saw(member string, showed int64) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	maps.DeleteFunc(o.last, func(_ string, s sighting) bool { return time.Since(s.at) >= trustAfter })
-	o.last[member] = sighting{showed, time.Now()}
+func (n *neighbourClocks) record(member string, showed int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	maps.DeleteFunc(n.last, func(_ string, s sample) bool { return time.Since(s.at) >= trustAfter })
+	n.last[member] = sample{showed, time.Now()}
 }
 
 // now returns what the neighbours' clocks show.
-func (o *others) now() (all []int64) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, s := range o.last {
+func (n *neighbourClocks) now() (all []int64) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	for _, s := range n.last {
 		if age := time.Since(s.at); age < trustAfter {
 			all = append(all, s.showed+int64(age))
 		}
@@ -41,7 +41,7 @@ func (o *others) now() (all []int64) {
 // Agreed returns the latest time that most clocks have reached, of this node and its neighbours. One fast clock never
 // hastens it, and one slow clock delays it only in a mesh of two.
 func (w *Watch) Agreed() time.Time {
-	all := append(w.others.now(), w.clock.Now())
+	all := append(w.neighbours.now(), w.clock.Now())
 	slices.Sort(all)
 	return time.Unix(0, all[(len(all)-1)/2])
 }

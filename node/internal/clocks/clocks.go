@@ -42,7 +42,7 @@ type Watch struct {
 	began time.Time
 	wake  chan struct{}
 
-	others others
+	neighbours neighbourClocks
 
 	ahead    atomic.Pointer[map[string]time.Duration] // by the id of each member whose clock differs
 	compared atomic.Pointer[[]string]                 // the ids of the members that have answered in the last round
@@ -52,7 +52,7 @@ type Watch struct {
 // New returns a Watch, which detects clock skew, and lets other nodes read this clock. Nothing expires until Load.
 func New(clock *message.Clock, p *peers.Peers, file *File, log *slog.Logger) *Watch {
 	w := &Watch{clock: clock, peers: p, file: file, log: log, began: time.Now(), wake: make(chan struct{}, 1)}
-	w.others.last = map[string]sighting{}
+	w.neighbours.last = map[string]sample{}
 	w.ahead.Store(&map[string]time.Duration{})
 	w.compared.Store(new([]string))
 	clock.AddSkew(message.Skew{}) // takes the first reading, against which later steps of the clock are detected
@@ -105,10 +105,10 @@ func (w *Watch) answer(ctx context.Context, asker reading) (reading, error) {
 }
 
 // Run regularly compares this node's clock with its neighbours' until ctx is done. Until one has answered, it also
-// tries whenever the channel from news closes, which means that there may be new members.
-func (w *Watch) Run(ctx context.Context, news func() <-chan struct{}) {
+// tries whenever the channel from changes closes, which means that there may be new members.
+func (w *Watch) Run(ctx context.Context, changes func() <-chan struct{}) {
 	for ctx.Err() == nil {
-		changed, offset := news(), w.wallOffset()
+		changed, offset := changes(), w.wallOffset()
 		w.Compare(ctx)
 		w.file.refresh(w.clock.State())
 		if w.answered.Load() {
@@ -164,7 +164,7 @@ func (w *Watch) Compare(ctx context.Context) {
 	var compared []string
 	for _, a := range answers {
 		compared = append(compared, a.From.ID)
-		w.others.saw(a.From.ID, min(max(received, a.Value.Now), a.Value.Now+int64(time.Since(began)))) // equal within the round trip
+		w.neighbours.record(a.From.ID, min(max(received, a.Value.Now), a.Value.Now+int64(time.Since(began)))) // equal within the round trip
 		// The neighbour's messages may move here, so its skews apply here too. The round trip is subtracted, so that
 		// a skew neither grows nor lasts longer by being passed back and forth.
 		for _, skew := range a.Value.Skews {

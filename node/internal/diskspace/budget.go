@@ -20,12 +20,12 @@ type account struct {
 
 // AdmitWithin returns queue.ErrFull if a publish would exceed max-bytes. Bytes admitted since the last measurement may
 // have been consumed already, so they only trigger a new measurement, and never a refusal.
-func (k *Keeper) AdmitWithin(b policy.Budget, bytes int64) error {
-	r := k.ledger.recent()
-	a := r.account(b.Pattern, k.ledger.budgetOf)
+func (m *Manager) AdmitWithin(b policy.Budget, bytes int64) error {
+	r := m.usage.recent()
+	a := r.account(b.Pattern, m.usage.budgetOf)
 	tolerated := b.Bytes / overdraftShare // so that a nearly full topic is not measured at each publish
 	if unmeasured := a.admitted.Load(); unmeasured > tolerated && a.measured+unmeasured+bytes > b.Bytes {
-		a = k.ledger.renew(r).account(b.Pattern, k.ledger.budgetOf)
+		a = m.usage.renew(r).account(b.Pattern, m.usage.budgetOf)
 	}
 	if a.measured+bytes > b.Bytes {
 		return fmt.Errorf("%w: the topics of %s may hold %s on this node (%s)", queue.ErrFull, b.Pattern, typed.FormatSize(b.Bytes), policy.MaxBytes)
@@ -52,10 +52,10 @@ func (r *measurement) account(pattern string, budgetOf func(topic string) string
 }
 
 // Budgets returns how many bytes the topics of each max-bytes limit use on this node.
-func (k *Keeper) Budgets() map[policy.Budget]int64 {
+func (m *Manager) Budgets() map[policy.Budget]int64 {
 	all := map[policy.Budget]int64{}
-	for _, b := range k.ledger.rules().Budgets() {
-		all[b] = k.ledger.recent().account(b.Pattern, k.ledger.budgetOf).measured
+	for _, b := range m.usage.rules().Budgets() {
+		all[b] = m.usage.recent().account(b.Pattern, m.usage.budgetOf).measured
 	}
 	return all
 }

@@ -41,17 +41,17 @@ func (h *history) add(topic string, messages int64) {
 }
 
 // Removed counts the retained messages that were removed early because the disk was nearly full.
-func (k *Keeper) Removed() int64 {
-	k.history.mu.Lock()
-	defer k.history.mu.Unlock()
-	return k.history.removed
+func (m *Manager) Removed() int64 {
+	m.history.mu.Lock()
+	defer m.history.mu.Unlock()
+	return m.history.removed
 }
 
 // TakeRemoved returns how many retained messages each topic has lost early since the last call.
-func (k *Keeper) TakeRemoved() map[string]int64 {
-	k.history.mu.Lock()
-	defer k.history.mu.Unlock()
-	removed := k.history.unreported
-	k.history.unreported = nil
+func (m *Manager) TakeRemoved() map[string]int64 {
+	m.history.mu.Lock()
+	defer m.history.mu.Unlock()
+	removed := m.history.unreported
+	m.history.unreported = nil
 	return removed
 }

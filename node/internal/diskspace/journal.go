@@ -11,10 +11,10 @@ type Replicas interface {
 	Lacking() int64
 }
 
-// ForJournal returns the keeper as one journal sees it. replicas is nil for a local journal.
-func (k *Keeper) ForJournal(replicas Replicas) journal.Space {
-	k.hasJournal.Store(true)
-	return &journalSpace{k, replicas}
+// ForJournal returns the manager as one journal sees it. replicas is nil for a local journal.
+func (m *Manager) ForJournal(replicas Replicas) journal.Space {
+	m.hasJournal.Store(true)
+	return &journalSpace{m, replicas}
 }
 
 // smallWrite is the most bytes that a follower stores on the word of HasRoom. It is far less than the
@@ -23,12 +23,12 @@ const smallWrite = 64 << 10
 
 // ForFollower wraps mayStore, which measures the disk to decide whether a follower takes more bytes
 // from its leader. Small writes skip that system call while the disk has its reserve.
-func ForFollower(k *Keeper, mayStore func(bytes int64) bool) func(bytes int64) bool {
-	return func(bytes int64) bool { return (bytes <= smallWrite && k.HasRoom()) || mayStore(bytes) }
+func ForFollower(m *Manager, mayStore func(bytes int64) bool) func(bytes int64) bool {
+	return func(bytes int64) bool { return (bytes <= smallWrite && m.HasRoom()) || mayStore(bytes) }
 }
 
 type journalSpace struct {
-	*Keeper
+	*Manager
 	replicas Replicas
 }
 
@@ -37,14 +37,14 @@ func (s *journalSpace) Free() int64 {
 	return free
 }
 
-// cramped reports whether most replicas of the journal are on nearly full disks.
-func (s *journalSpace) cramped() bool { return s.replicas != nil && s.replicas.Cramped() }
+// replicasAreLow reports whether most replicas of the journal are on nearly full disks.
+func (s *journalSpace) replicasAreLow() bool { return s.replicas != nil && s.replicas.Cramped() }
 
 // sharedSpace returns the disk's free bytes and the reserve that should stay free. If most replicas of the journal are
 // short of space, it pretends that this disk is too, so that the leader refuses large topics for them.
 func (s *journalSpace) sharedSpace() (free, reserve int64) {
 	free, reserve = s.Space()
-	if s.cramped() && free >= reserve {
+	if s.replicasAreLow() && free >= reserve {
 		// The other disks may differ in size and topics, so their numbers do not apply here. This value lies midway
 		// between the reserve, where refusals begin, and half of it, where all topics are refused.
 		free = reserve * 3 / 4
@@ -54,7 +54,7 @@ func (s *journalSpace) sharedSpace() (free, reserve int64) {
 
 // Admit returns journal.ErrFull if a topic must not grow, for lack of space here or on most replicas.
 func (s *journalSpace) Admit(topic string) error {
-	if !s.cramped() && s.HasRoom() {
+	if !s.replicasAreLow() && s.HasRoom() {
 		return nil
 	}
 	free, reserve := s.sharedSpace()
@@ -76,7 +76,7 @@ func (s *journalSpace) Lacking() int64 {
 // Expendable returns a test for the topics that may lose retained messages on a nearly full disk: only those that are
 // large enough to be refused. Otherwise one growing backlog would cost all topics theirs.
 func (s *journalSpace) Expendable() func(topic string) bool {
-	use, limit := s.ledger.recent(), s.refusedFrom(s.sharedSpace())
+	use, limit := s.usage.recent(), s.refusedFrom(s.sharedSpace())
 	return func(topic string) bool { return use.OnDisk[topic] >= limit }
 }
 

@@ -26,8 +26,8 @@ import (
 // harmlessSize returns how many bytes the disk queues of a topic may always have: refusing so few would gain nothing.
 func harmlessSize(reserve int64) int64 { return reserve / 64 }
 
-// Keeper is the keeper of one disk. It has no goroutine: it measures when somebody asks.
-type Keeper struct {
+// Manager is the manager of one disk. It has no goroutine: it measures when somebody asks.
+type Manager struct {
 	size       func() (free, total int64)
 	log        *slog.Logger
 	started    time.Time
@@ -35,21 +35,21 @@ type Keeper struct {
 	hasJournal atomic.Bool
 	refusals   atomic.Int64
 	logLimit   loglimit.Limiter
-	ledger     ledger
+	usage      usageCache
 	history    history
 }
 
-// New returns a Keeper, which refuses writes when a disk runs short. size measures the disk in bytes, -1 if unknown.
-func New(size func() (free, total int64), log *slog.Logger) *Keeper {
-	return &Keeper{size: size, log: cmp.Or(log, slog.New(slog.DiscardHandler)), started: time.Now()}
+// New returns a Manager, which refuses writes when a disk runs short. size measures the disk in bytes, -1 if unknown.
+func New(size func() (free, total int64), log *slog.Logger) *Manager {
+	return &Manager{size: size, log: cmp.Or(log, slog.New(slog.DiscardHandler)), started: time.Now()}
 }
 
 // Watch sets the callbacks that measure the topics and give their policies. Until then every topic counts as empty.
-func (k *Keeper) Watch(u Users) { k.ledger.users.Store(&u) }
+func (m *Manager) Watch(u Users) { m.usage.users.Store(&u) }
 
 // Space returns the free bytes of the disk, and how many of them are its reserve. A disk of unknown size is never short.
-func (k *Keeper) Space() (free, reserve int64) {
-	free, total := k.size()
+func (m *Manager) Space() (free, reserve int64) {
+	free, total := m.size()
 	if free < 0 {
 		return math.MaxInt64 / 2, 0
 	}
@@ -57,31 +57,31 @@ func (k *Keeper) Space() (free, reserve int64) {
 }
 
 // Size returns the available and total bytes of the disk, or -1.
-func (k *Keeper) Size() (free, total int64) { return k.size() }
+func (m *Manager) Size() (free, total int64) { return m.size() }
 
 // HasRoom reports whether the free space is at least the reserve. Every publish asks, so it caches a yes for as long as
 // the fastest writer would need to use up the difference.
-func (k *Keeper) HasRoom() bool {
+func (m *Manager) HasRoom() bool {
 	const bytesPerNanosecond, longest = 20, 100 * time.Millisecond // no node writes that fast
-	now := time.Since(k.started)
-	if now < time.Duration(k.roomUntil.Load()) {
+	now := time.Since(m.started)
+	if now < time.Duration(m.roomUntil.Load()) {
 		return true
 	}
-	free, reserve := k.Space()
-	k.roomUntil.Store(int64(now + min(time.Duration((free-reserve)/bytesPerNanosecond), longest)))
+	free, reserve := m.Space()
+	m.roomUntil.Store(int64(now + min(time.Duration((free-reserve)/bytesPerNanosecond), longest)))
 	return free >= reserve
 }
 
 // Shortage returns the bytes that the disk lacks of its reserve.
-func (k *Keeper) Shortage() int64 {
-	free, reserve := k.Space()
+func (m *Manager) Shortage() int64 {
+	free, reserve := m.Space()
 	return max(0, reserve-free)
 }
 
 // refusedFrom returns the size from which a topic's publishes are refused. As free space falls from the reserve to half
 // of it, that size falls from the largest topic's to 0, so large topics are stopped first. A topic smaller than the
 // space above that half is never refused.
-func (k *Keeper) refusedFrom(free, reserve int64) int64 {
+func (m *Manager) refusedFrom(free, reserve int64) int64 {
 	floor := reserve / 2
 	switch {
 	case free >= reserve:
@@ -90,26 +90,26 @@ func (k *Keeper) refusedFrom(free, reserve int64) int64 {
 		return 0
 	}
 	left := float64(free-floor) / float64(reserve-floor)
-	return max(int64(left*float64(k.ledger.recent().largest)), free-floor)
+	return max(int64(left*float64(m.usage.recent().largest)), free-floor)
 }
 
 // AdmitQueued returns journal.ErrFull if the disk queues of a topic have to leave the remaining space to the journals.
 // A node without durable topics needs no reserve, and admits all.
-func (k *Keeper) AdmitQueued(topic string) error {
-	if !k.hasJournal.Load() || k.HasRoom() {
+func (m *Manager) AdmitQueued(topic string) error {
+	if !m.hasJournal.Load() || m.HasRoom() {
 		return nil
 	}
-	free, reserve := k.Space()
-	use := k.ledger.recent()
+	free, reserve := m.Space()
+	use := m.usage.recent()
 	if !use.Durable || use.OnDisk[topic] < harmlessSize(reserve) {
 		return nil
 	}
-	return k.admit(topic, free, reserve)
+	return m.admit(topic, free, reserve)
 }
 
 // admit returns journal.ErrFull if a topic is too large to grow with this little free space.
-func (k *Keeper) admit(topic string, free, reserve int64) error {
-	used, limit := k.ledger.recent().OnDisk[topic], k.refusedFrom(free, reserve)
+func (m *Manager) admit(topic string, free, reserve int64) error {
+	used, limit := m.usage.recent().OnDisk[topic], m.refusedFrom(free, reserve)
 	if used < limit {
 		return nil
 	}
@@ -120,28 +120,28 @@ func (k *Keeper) admit(topic string, free, reserve int64) error {
 }
 
 // Bytes returns what a topic takes of the disk.
-func (k *Keeper) Bytes(topic string) int64 { return k.ledger.recent().OnDisk[topic] }
+func (m *Manager) Bytes(topic string) int64 { return m.usage.recent().OnDisk[topic] }
 
 // Refuses reports whether the disk is too full for a durable topic, and if so the topic's size.
-func (k *Keeper) Refuses(topic string) (bytes int64, refused bool) {
-	if k.HasRoom() {
+func (m *Manager) Refuses(topic string) (bytes int64, refused bool) {
+	if m.HasRoom() {
 		return 0, false
 	}
-	bytes = k.ledger.recent().OnDisk[topic]
-	return bytes, bytes >= k.refusedFrom(k.Space())
+	bytes = m.usage.recent().OnDisk[topic]
+	return bytes, bytes >= m.refusedFrom(m.Space())
 }
 
 // Largest returns up to n of the topics that AdmitQueued refuses because the disk is nearly full, the largest first.
-func (k *Keeper) Largest(n int) (topics []string) {
-	if !k.hasJournal.Load() || k.HasRoom() {
+func (m *Manager) Largest(n int) (topics []string) {
+	if !m.hasJournal.Load() || m.HasRoom() {
 		return nil
 	}
-	free, reserve := k.Space()
-	use := k.ledger.recent()
+	free, reserve := m.Space()
+	use := m.usage.recent()
 	if !use.Durable {
 		return nil
 	}
-	limit := max(k.refusedFrom(free, reserve), harmlessSize(reserve))
+	limit := max(m.refusedFrom(free, reserve), harmlessSize(reserve))
 	for topic, bytes := range use.OnDisk {
 		if bytes >= limit {
 			topics = append(topics, topic)
@@ -152,18 +152,18 @@ func (k *Keeper) Largest(n int) (topics []string) {
 }
 
 // NoteRefusal counts and logs a publish that was refused for lack of space. Admit does not, because forecasts call it too.
-func (k *Keeper) NoteRefusal(topic string, err error) {
+func (m *Manager) NoteRefusal(topic string, err error) {
 	if !errors.Is(err, journal.ErrFull) {
 		return
 	}
-	k.refusals.Add(1)
-	if repeated, ok := k.logLimit.Allow(topic); ok {
-		if callbacks := k.ledger.users.Load(); callbacks != nil && callbacks.Refused != nil {
+	m.refusals.Add(1)
+	if repeated, ok := m.logLimit.Allow(topic); ok {
+		if callbacks := m.usage.users.Load(); callbacks != nil && callbacks.Refused != nil {
 			callbacks.Refused(topic)
 		}
-		k.log.Warn("publish refused, because the disk is nearly full", "topic", topic, "used_bytes", k.ledger.recent().OnDisk[topic], "repeated", repeated)
+		m.log.Warn("publish refused, because the disk is nearly full", "topic", topic, "used_bytes", m.usage.recent().OnDisk[topic], "repeated", repeated)
 	}
 }
 
 // Refusals counts the publishes that were refused for lack of room.
-func (k *Keeper) Refusals() int64 { return k.refusals.Load() }
+func (m *Manager) Refusals() int64 { return m.refusals.Load() }

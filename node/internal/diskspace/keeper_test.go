@@ -17,7 +17,7 @@ import (
 const mb = 1 << 20
 
 // keeperOf returns the keeper of a disk with a reserve of 1,024 MB.
-func keeperOf(free int64, use Use, rules ...policy.Rule) *Keeper {
+func keeperOf(free int64, use Use, rules ...policy.Rule) *Manager {
 	k := New(func() (int64, int64) { return free * mb, 100 << 30 }, nil)
 	k.Watch(Users{
 		Measure:  func() (Use, error) { return Use{maps.Clone(use.OnDisk), use.InMemory, use.Durable}, nil },

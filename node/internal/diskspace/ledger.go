@@ -29,8 +29,8 @@ const (
 	lifeFactor   = 20 // times as long as it took
 )
 
-// ledger has the latest measurement of the users.
-type ledger struct {
+// usageCache has the latest measurement of the users.
+type usageCache struct {
 	users     atomic.Pointer[Users]
 	last      atomic.Pointer[measurement]
 	measuring sleep.Mutex
@@ -47,10 +47,10 @@ type measurement struct {
 
 // recent returns the cached disk usage. When it is stale one caller measures again, and others wait only if it is very
 // old.
-func (l *ledger) recent() *measurement {
-	r := l.last.Load()
+func (c *usageCache) recent() *measurement {
+	r := c.last.Load()
 	if r == nil {
-		return l.renew(r)
+		return c.renew(r)
 	}
 	overdue := time.Since(r.until)
 	if overdue < 0 {
@@ -58,19 +58,19 @@ func (l *ledger) recent() *measurement {
 	}
 	first := !r.renewing.Swap(true)
 	if first || overdue > time.Second {
-		return l.renew(r)
+		return c.renew(r)
 	}
 	return r
 }
 
 // renew measures the disk usage, unless another caller has replaced old meanwhile.
-func (l *ledger) renew(old *measurement) *measurement {
-	l.measuring.Lock()
-	defer l.measuring.Unlock()
-	if r := l.last.Load(); r != old {
+func (c *usageCache) renew(old *measurement) *measurement {
+	c.measuring.Lock()
+	defer c.measuring.Unlock()
+	if r := c.last.Load(); r != old {
 		return r
 	}
-	users, begin := l.users.Load(), time.Now()
+	users, begin := c.users.Load(), time.Now()
 	if users == nil {
 		return &measurement{}
 	}
@@ -82,18 +82,18 @@ func (l *ledger) renew(old *measurement) *measurement {
 	for _, bytes := range use.OnDisk {
 		r.largest = max(r.largest, bytes)
 	}
-	l.last.Store(r)
+	c.last.Store(r)
 	return r
 }
 
-func (l *ledger) rules() policy.Rules {
-	if users := l.users.Load(); users != nil {
+func (c *usageCache) rules() policy.Rules {
+	if users := c.users.Load(); users != nil {
 		return users.Rules()
 	}
 	return nil
 }
 
 // budgetOf returns the pattern of the max-bytes that applies to a measured topic.
-func (l *ledger) budgetOf(topic string) (pattern string) {
-	return l.users.Load().PolicyOf(topic).Budget.Pattern
+func (c *usageCache) budgetOf(topic string) (pattern string) {
+	return c.users.Load().PolicyOf(topic).Budget.Pattern
 }

@@ -105,7 +105,7 @@ func (f *Fences) beginWrite(w writer, e Epoch) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	// The producer may have begun a later epoch at another node, such as the home's last leader.
-	for _, heard := range f.gossip.news() {
+	for _, heard := range f.gossip.changedEpochs() {
 		if heard.Number > f.latestOf(heard.Producer).number {
 			f.remember(heard.Producer, latest{number: heard.Number})
 		}

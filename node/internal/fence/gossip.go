@@ -39,8 +39,8 @@ func (g *gossip) announce(e Epoch) {
 	g.board.Announce(formatNote(g.own))
 }
 
-// news returns the epochs of the notes that have changed since the last call.
-func (g *gossip) news() (epochs []Epoch) {
+// changedEpochs returns the epochs of the notes that have changed since the last call.
+func (g *gossip) changedEpochs() (epochs []Epoch) {
 	version := g.board.Version()
 	if version == g.version {
 		return nil

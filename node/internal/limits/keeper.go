@@ -16,19 +16,19 @@ const (
 	pollPeriod = 200 * time.Millisecond // between two looks at the members, while some channel has a limit
 )
 
-// Options configures a Keeper.
+// Options configures a Manager.
 type Options struct {
 	Self    string
 	Mesh    func() Mesh
 	Alone   func() bool                 // no other member is up; it is called with a channel locked
 	Holders func(topic string) []string // the live nodes that may have a topic
 
-	// Send passes updates to Keeper.Receive on another node.
+	// Send passes updates to Manager.Receive on another node.
 	Send func(ctx context.Context, to string, updates Updates) error
 }
 
-// Keeper keeps the leases of a node's channels, and the ledgers of the topics that the node coordinates.
-type Keeper struct {
+// Manager keeps the leases of a node's channels, and the ledgers of the topics that the node coordinates.
+type Manager struct {
 	o         Options
 	began     time.Time
 	transport transport
@@ -47,196 +47,196 @@ type Keeper struct {
 	local    []update  // from this node to itself
 }
 
-// New returns a Keeper. It grants nothing before Run, unless the node is alone.
-func New(o Options) *Keeper {
-	k := &Keeper{
+// New returns a Manager. It grants nothing before Run, unless the node is alone.
+func New(o Options) *Manager {
+	m := &Manager{
 		o: o, began: time.Now(), wake: make(chan struct{}, 1), leases: map[Name]*Lease{}, ledgers: map[Name]*ledger{},
 	}
-	k.transport = transport{keeper: k, boxes: map[string]*outbox{}}
-	return k
+	m.transport = transport{manager: m, boxes: map[string]*outbox{}}
+	return m
 }
 
-// Open returns a lease for a channel, which is locked. If k is nil, the lease always has the whole limit.
-func (k *Keeper) Open(name Name, c Channel, limit Limit) *Lease {
-	l := &Lease{keeper: k, name: name, channel: c, limit: limit.bounded()}
-	if k == nil {
-		l.fix(time.Now())
+// Open returns a lease for a channel, which is locked. If m is nil, the lease always has the whole limit.
+func (m *Manager) Open(name Name, c Channel, limit Limit) *Lease {
+	l := &Lease{manager: m, name: name, channel: c, limit: limit.bounded()}
+	if m == nil {
+		l.makeStandalone(time.Now())
 		return l
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.leases[name] = l
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.leases[name] = l
 	return l
 }
 
 // Receive takes the updates of another node. It does not block.
-func (k *Keeper) Receive(from string, updates Updates) error {
+func (m *Manager) Receive(from string, updates Updates) error {
 	for _, in := range updates {
 		if err := in.check(); err != nil {
 			return err
 		}
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, in := range updates[:min(len(updates), max(maxUpdates-len(k.tasks), 0))] {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, in := range updates[:min(len(updates), max(maxUpdates-len(m.tasks), 0))] {
 		in.from = from
-		k.tasks = append(k.tasks, func() { k.read(in) })
+		m.tasks = append(m.tasks, func() { m.read(in) })
 	}
-	sleep.Signal(k.wake)
+	sleep.Signal(m.wake)
 	return nil
 }
 
 // MeshChanged says that members may have come or gone.
-func (k *Keeper) MeshChanged() {
-	if k.hasLeases() {
-		k.changed.Store(true)
-		sleep.Signal(k.wake)
+func (m *Manager) MeshChanged() {
+	if m.hasLeases() {
+		m.changed.Store(true)
+		sleep.Signal(m.wake)
 	}
 }
 
-func (k *Keeper) hasLeases() bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return len(k.leases) > 0
+func (m *Manager) hasLeases() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.leases) > 0
 }
 
 // enqueue makes the loop call a function.
-func (k *Keeper) enqueue(task func()) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.tasks = append(k.tasks, task)
-	sleep.Signal(k.wake)
+func (m *Manager) enqueue(task func()) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.tasks = append(m.tasks, task)
+	sleep.Signal(m.wake)
 }
 
 // Run renews leases and answers other nodes until ctx is done. While no channel has a limit, it sleeps.
-func (k *Keeper) Run(ctx context.Context) {
-	k.transport.ctx = ctx
-	defer k.transport.senders.Wait()
+func (m *Manager) Run(ctx context.Context) {
+	m.transport.ctx = ctx
+	defer m.transport.senders.Wait()
 	for {
 		var poll <-chan time.Time
-		if len(k.ledgers) > 0 || k.hasLeases() {
+		if len(m.ledgers) > 0 || m.hasLeases() {
 			poll = time.After(pollPeriod)
 		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-k.wake:
+		case <-m.wake:
 		case <-poll:
 		}
-		k.round()
+		m.round()
 		sleep.For(ctx, pace)
 	}
 }
 
 // round does all that has become due, and what follows from it on this node.
-func (k *Keeper) round() {
-	k.followMesh()
-	k.mu.Lock()
-	tasks := k.tasks
-	k.tasks = nil
-	k.mu.Unlock()
+func (m *Manager) round() {
+	m.followMesh()
+	m.mu.Lock()
+	tasks := m.tasks
+	m.tasks = nil
+	m.mu.Unlock()
 	for _, task := range tasks {
 		task()
 	}
-	for len(k.local)+len(k.stale) > 0 {
-		updates := k.local
-		k.local = nil
+	for len(m.local)+len(m.stale) > 0 {
+		updates := m.local
+		m.local = nil
 		for _, in := range updates {
-			k.read(in)
+			m.read(in)
 		}
-		stale := k.stale
-		k.stale = nil
+		stale := m.stale
+		m.stale = nil
 		for _, l := range stale {
 			l.stale = false
-			if k.ledgers[l.name] == l && !l.plan(time.Now()) {
-				k.discard(l)
+			if m.ledgers[l.name] == l && !l.plan(time.Now()) {
+				m.discard(l)
 			}
 		}
 	}
 }
 
 // followMesh looks at the members, and at all leases and ledgers if those have changed.
-func (k *Keeper) followMesh() {
-	now, signalled := time.Now(), k.changed.Swap(false)
-	if !signalled && now.Sub(k.polledAt) < pollPeriod {
+func (m *Manager) followMesh() {
+	now, signalled := time.Now(), m.changed.Swap(false)
+	if !signalled && now.Sub(m.polledAt) < pollPeriod {
 		return
 	}
-	before := k.mesh
-	k.mesh, k.polledAt = k.o.Mesh(), now
-	if slices.Equal(k.mesh.Live, before.Live) {
+	before := m.mesh
+	m.mesh, m.polledAt = m.o.Mesh(), now
+	if slices.Equal(m.mesh.Live, before.Live) {
 		return
 	}
-	for _, l := range k.ledgers {
-		if k.isAlone() || k.mesh.coordinator(l.name.Topic, nil) != l.coordinator {
-			k.discard(l)
+	for _, l := range m.ledgers {
+		if m.isAlone() || m.mesh.coordinator(l.name.Topic, nil) != l.coordinator {
+			m.discard(l)
 		}
-		k.replan(l)
+		m.replan(l)
 	}
-	k.mu.Lock()
-	leases := slices.Collect(maps.Values(k.leases))
-	k.mu.Unlock()
+	m.mu.Lock()
+	leases := slices.Collect(maps.Values(m.leases))
+	m.mu.Unlock()
 	for _, l := range leases {
-		k.visit(l, nil)
+		m.visit(l, nil)
 	}
 }
 
-func (k *Keeper) isAlone() bool { return len(k.mesh.Live) <= 1 }
+func (m *Manager) isAlone() bool { return len(m.mesh.Live) <= 1 }
 
 // read handles an update.
-func (k *Keeper) read(in update) {
+func (m *Manager) read(in update) {
 	if in.Report != nil {
-		k.record(in)
+		m.record(in)
 		return
 	}
-	k.mu.Lock()
-	l := k.leases[in.Name]
-	k.mu.Unlock()
+	m.mu.Lock()
+	l := m.leases[in.Name]
+	m.mu.Unlock()
 	if l != nil {
-		k.visit(l, &in)
+		m.visit(l, &in)
 		return
 	}
 	var nothing report
 	if in.Grant != nil {
 		nothing.Term, nothing.Seq = in.Grant.Term, in.Grant.Seq
 	}
-	k.transport.send(in.from, update{Name: in.Name, Report: &nothing})
+	m.transport.send(in.from, update{Name: in.Name, Report: &nothing})
 }
 
 // record enters a report in its ledger. A node keeps one for whoever asks, even if it does not rank first itself,
 // because the asker may be unable to reach the one that does.
-func (k *Keeper) record(in update) {
-	l, now := k.ledgers[in.Name], time.Now()
-	if l == nil && (k.isAlone() || in.Report.isEmpty()) {
+func (m *Manager) record(in update) {
+	l, now := m.ledgers[in.Name], time.Now()
+	if l == nil && (m.isAlone() || in.Report.isEmpty()) {
 		return
 	}
 	if l == nil {
-		l = newLedger(k, in.Name, now)
-		k.ledgers[in.Name] = l
+		l = newLedger(m, in.Name, now)
+		m.ledgers[in.Name] = l
 	}
 	l.receive(in.from, *in.Report, now)
-	k.replan(l)
+	m.replan(l)
 }
 
-func (k *Keeper) replan(l *ledger) {
+func (m *Manager) replan(l *ledger) {
 	if !l.stale {
-		l.stale, k.stale = true, append(k.stale, l)
+		l.stale, m.stale = true, append(m.stale, l)
 	}
 }
 
-func (k *Keeper) discard(l *ledger) {
-	l.alarm.stop()
-	delete(k.ledgers, l.name)
+func (m *Manager) discard(l *ledger) {
+	l.timer.stop()
+	delete(m.ledgers, l.name)
 }
 
 // visit locks a lease's channel, and brings the lease up to date. in may be nil.
-func (k *Keeper) visit(l *Lease, in *update) {
+func (m *Manager) visit(l *Lease, in *update) {
 	l.channel.Visit(func(u Use) bool {
 		now := time.Now()
 		if in == nil {
 			l.queued = false
 		}
 		if l.closed {
-			k.remove(l, now)
+			m.remove(l, now)
 			return false
 		}
 		before := l.allowance(u.InFlight, now)
@@ -247,14 +247,14 @@ func (k *Keeper) visit(l *Lease, in *update) {
 }
 
 // remove forgets a lease that is closed, and tells the coordinator.
-func (k *Keeper) remove(l *Lease, now time.Time) {
-	l.alarm.stop()
-	k.mu.Lock()
-	current := k.leases[l.name] == l
+func (m *Manager) remove(l *Lease, now time.Time) {
+	l.timer.stop()
+	m.mu.Lock()
+	current := m.leases[l.name] == l
 	if current {
-		delete(k.leases, l.name)
+		delete(m.leases, l.name)
 	}
-	k.mu.Unlock()
+	m.mu.Unlock()
 	if current && !l.reported.isEmpty() {
 		l.release(now)
 		l.send(report{Term: l.term, Seq: l.seq}, l.coordinator, now)

@@ -7,20 +7,20 @@ import (
 
 // Lease is this node's part of one channel's limits. The channel's lock guards it.
 type Lease struct {
-	keeper  *Keeper // nil if the lease always has the whole limit
+	manager *Manager // nil if the lease always has the whole limit
 	name    Name
 	channel Channel
 	limit   Limit
-	queued  bool // for a visit of the keeper
+	queued  bool // for a visit of the manager
 	closed  bool
 
 	// What the node holds.
-	slots    int
-	tokens   float64
-	sole     bool      // tokens accrue here, and do not come from the coordinator
-	filledAt time.Time // when tokens was computed
-	fixed    bool      // no coordinator has a say, because the node is alone
-	expires  time.Time // unless it is fixed
+	slots      int
+	tokens     float64
+	sole       bool      // tokens accrue here, and do not come from the coordinator
+	filledAt   time.Time // when tokens was computed
+	standalone bool      // no coordinator has a say, because the node is alone
+	expires    time.Time // unless it is fixed
 
 	// How the node uses it.
 	spent       bool // since the last call of Allow
@@ -35,7 +35,7 @@ type Lease struct {
 	returned    float64 // tokens that the next report gives back
 	reported    report
 	reportedAt  time.Time
-	alarm       alarm
+	timer       earliestTimer
 }
 
 // Allowance says how many messages a channel may deliver now, and why not more.
@@ -56,8 +56,8 @@ func (l *Lease) SetLimit(limit Limit) {
 		l.tokens = 1
 	}
 	l.limit = limit
-	if l.keeper == nil {
-		l.fix(time.Now())
+	if l.manager == nil {
+		l.makeStandalone(time.Now())
 	}
 	l.Changed()
 }
@@ -71,17 +71,17 @@ func (l *Lease) Allow(inFlight int, waiting bool) Allowance {
 	}
 	switch dormant := l.isDormant(); {
 	case dormant && !waiting && inFlight == 0:
-	case dormant && waiting && !l.queued && l.keeper.o.Alone():
-		l.fix(now)
+	case dormant && waiting && !l.queued && l.manager.o.Alone():
+		l.makeStandalone(now)
 		l.Changed()
-	case !l.fixed && !l.hasAll(now):
+	case !l.standalone && !l.hasAll(now):
 		l.Changed()
 	}
 	return l.allowance(inFlight, now)
 }
 
 // isDormant reports whether the node holds nothing, and has asked for nothing.
-func (l *Lease) isDormant() bool { return !l.fixed && l.reported.isEmpty() }
+func (l *Lease) isDormant() bool { return !l.standalone && l.reported.isEmpty() }
 
 // hasAll reports whether the node holds the whole limit, so that the coordinator need not hear how it is used.
 func (l *Lease) hasAll(now time.Time) bool {
@@ -89,7 +89,7 @@ func (l *Lease) hasAll(now time.Time) bool {
 }
 
 func (l *Lease) allowance(inFlight int, now time.Time) Allowance {
-	a := Allowance{Count: math.MaxInt32, Binds: l.fixed || l.reported.Wanted > 0}
+	a := Allowance{Count: math.MaxInt32, Binds: l.standalone || l.reported.Wanted > 0}
 	if l.limit.InFlight > 0 {
 		a.Count = max(min(l.slots, l.limit.InFlight)-inFlight, 0)
 	}
@@ -100,7 +100,7 @@ func (l *Lease) allowance(inFlight int, now time.Time) Allowance {
 			a.Wait = time.Duration((1-l.tokens)/l.limit.Rate*float64(time.Second)) + 1 // rounded up
 		}
 	}
-	if !l.fixed && !now.Before(l.expires) {
+	if !l.standalone && !now.Before(l.expires) {
 		a.Count, a.Wait = 0, 0
 	}
 	return a
@@ -124,17 +124,17 @@ func (l *Lease) Spend(n int) {
 
 // Strand gives up the slots of n deliveries that have just become strays. They would otherwise be used again at once.
 func (l *Lease) Strand(n int) {
-	if l.keeper != nil {
+	if l.manager != nil {
 		l.slots = max(l.slots-n, 0)
 		l.Changed()
 	}
 }
 
-// Changed makes the keeper visit the channel soon. Allow calls it where necessary, but does not see strays.
+// Changed makes the manager visit the channel soon. Allow calls it where necessary, but does not see strays.
 func (l *Lease) Changed() {
-	if l.keeper != nil && !l.queued {
+	if l.manager != nil && !l.queued {
 		l.queued = true
-		l.keeper.enqueue(func() { l.keeper.visit(l, nil) })
+		l.manager.enqueue(func() { l.manager.visit(l, nil) })
 	}
 }
 
@@ -144,18 +144,18 @@ func (l *Lease) Close() {
 	l.Changed()
 }
 
-// fix makes the node hold the whole limit without a coordinator.
-func (l *Lease) fix(now time.Time) {
+// makeStandalone makes the node hold the whole limit without a coordinator.
+func (l *Lease) makeStandalone(now time.Time) {
 	l.fill(now)
 	if !l.sole {
 		l.tokens = max(l.tokens, min(1, now.Sub(l.deliveredAt).Seconds()*l.limit.Rate))
 	}
-	l.fixed, l.slots, l.sole, l.reported = true, l.limit.InFlight, true, report{}
+	l.standalone, l.slots, l.sole, l.reported = true, l.limit.InFlight, true, report{}
 }
 
 // apply takes what a grant gives or leaves. A grant that is repeated only renews the lease.
 func (l *Lease) apply(g grant, now time.Time) {
-	l.expires = l.keeper.began.Add(min(g.Answers, now.Sub(l.keeper.began)) + leaseTime)
+	l.expires = l.manager.began.Add(min(g.ReportAt, now.Sub(l.manager.began)) + leaseTime)
 	if g.Term == l.term && g.Seq <= l.seq {
 		return
 	}
@@ -223,8 +223,8 @@ func (l *Lease) wanted(u Use, stalled bool) int {
 	return min(u.Waiting, room, enough, maxCount)
 }
 
-// isNews reports whether a report must go to the coordinator.
-func (l *Lease) isNews(r report, now time.Time) bool {
+// mustReport reports whether a report must go to the coordinator.
+func (l *Lease) mustReport(r report, now time.Time) bool {
 	last := l.reported
 	switch {
 	case l.returned > 0:
@@ -241,25 +241,25 @@ func (l *Lease) isNews(r report, now time.Time) bool {
 func (l *Lease) send(r report, to string, now time.Time) {
 	l.reported, l.reportedAt = r, now
 	r.Returned, l.returned = l.returned, 0
-	r.At, r.Rested = now.Sub(l.keeper.began), now.Sub(l.deliveredAt)
-	l.keeper.transport.send(to, update{Name: l.name, Report: &r})
+	r.At, r.SinceDelivery = now.Sub(l.manager.began), now.Sub(l.deliveredAt)
+	l.manager.transport.send(to, update{Name: l.name, Report: &r})
 }
 
 // follow brings the lease up to date with the channel's use, the members and an update from another node, which may be
 // nil. It reports to the coordinator if necessary.
 func (l *Lease) follow(u Use, in *update, now time.Time) {
-	k := l.keeper
-	if k.isAlone() {
+	m := l.manager
+	if m.isAlone() {
 		if !l.isDormant() || u.Waiting+u.InFlight+u.Strays > 0 { // a node that is joining only seems alone
-			l.fix(now)
+			l.makeStandalone(now)
 			l.slots = max(l.slots-max(u.Strays-u.Adopted, 0), 0)
 		}
 		return
 	}
-	if l.fixed { // the coordinator will confirm what the node holds, or take it away
-		l.fixed, l.expires = false, now.Add(leaseTime)
+	if l.standalone { // the coordinator will confirm what the node holds, or take it away
+		l.standalone, l.expires = false, now.Add(leaseTime)
 	}
-	coordinator := k.mesh.coordinator(l.name.Topic, k.transport.isUnreachable)
+	coordinator := m.mesh.coordinator(l.name.Topic, m.transport.isUnreachable)
 	if coordinator != l.coordinator {
 		l.coordinator, l.reportedAt = coordinator, time.Time{}
 	}
@@ -275,10 +275,10 @@ func (l *Lease) follow(u Use, in *update, now time.Time) {
 	case in.Grant == nil && r.isEmpty() && l.reported.isEmpty():
 		l.send(r, in.from, now) // a node that holds or wants something answers only its own coordinator
 	}
-	if l.isNews(r, now) {
+	if l.mustReport(r, now) {
 		l.send(r, coordinator, now)
 	}
 	if !r.isEmpty() {
-		l.alarm.set(now, l.reportedAt.Add(renewPeriod), func() { k.enqueue(func() { k.visit(l, nil) }) })
+		l.timer.set(now, l.reportedAt.Add(renewPeriod), func() { m.enqueue(func() { m.visit(l, nil) }) })
 	}
 }

@@ -12,9 +12,9 @@ const (
 	ledgerLife = 10 * time.Minute       // without holders; the next request then has to wait for all nodes of the topic
 )
 
-// ledger is the coordinator's account of one channel's limits. Only the keeper's loop uses it.
+// ledger is the coordinator's account of one channel's limits. Only the manager's loop uses it.
 type ledger struct {
-	keeper      *Keeper
+	manager     *Manager
 	name        Name
 	term        uint64 // tells its grants from those of other ledgers
 	seq         uint64 // of the last grant
@@ -23,8 +23,8 @@ type ledger struct {
 	holders     []*holder
 	usedAt      time.Time
 	bucket      bucket
-	stale       bool // it is in Keeper.stale
-	alarm       alarm
+	stale       bool // it is in Manager.stale
+	timer       earliestTimer
 
 	// The census, during which nothing more is granted.
 	unheard   []string // the nodes that have yet to say what they hold
@@ -44,14 +44,14 @@ type holder struct {
 	sentAt  time.Time
 	next    grant // what plan is working out
 
-	turnSeq uint64 // of the grant with which its turn began
-	turnAt  time.Time
-	fedSeq  uint64 // of the last grant with tokens
+	turnSeq   uint64 // of the grant with which its turn began
+	turnAt    time.Time
+	refillSeq uint64 // of the last grant with tokens
 }
 
-func newLedger(k *Keeper, name Name, now time.Time) *ledger {
+func newLedger(m *Manager, name Name, now time.Time) *ledger {
 	l := &ledger{
-		keeper: k, name: name, term: rand.Uint64() | 1, coordinator: k.mesh.coordinator(name.Topic, nil),
+		manager: m, name: name, term: rand.Uint64() | 1, coordinator: m.mesh.coordinator(name.Topic, nil),
 		bucket: bucket{tokens: 1, filledAt: now},
 	}
 	l.beginCensus(now)
@@ -60,9 +60,9 @@ func newLedger(k *Keeper, name Name, now time.Time) *ledger {
 
 // beginCensus asks the topic's nodes what they hold from other coordinators.
 func (l *ledger) beginCensus(now time.Time) {
-	k := l.keeper
-	l.unheard, l.askedAt = slices.Clone(k.o.Holders(l.name.Topic)), time.Time{}
-	l.censusEnd, l.holdUntil = now.Add(patience), k.mesh.settledAt()
+	m := l.manager
+	l.unheard, l.askedAt = slices.Clone(m.o.Holders(l.name.Topic)), time.Time{}
+	l.censusEnd, l.holdUntil = now.Add(patience), m.mesh.settledAt()
 }
 
 // receive records a node's report.
@@ -114,8 +114,8 @@ func (l *ledger) plan(now time.Time) bool {
 func stricter[T int | float64](a, b T) T { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
 func (l *ledger) planAt(now, at time.Time) {
-	k := l.keeper
-	l.alarm.set(now, at, func() { k.enqueue(func() { k.replan(l) }) })
+	m := l.manager
+	l.timer.set(now, at, func() { m.enqueue(func() { m.replan(l) }) })
 }
 
 // isGone reports whether a node holds and wants nothing, or has lost its lease.
@@ -123,7 +123,7 @@ func (l *ledger) isGone(h *holder, now time.Time) bool {
 	if (h.report.isEmpty() && !h.pending) || now.Sub(h.heardAt) >= silenceTime {
 		return true
 	}
-	end, ended := l.keeper.mesh.end(h.id)
+	end, ended := l.manager.mesh.end(h.id)
 	if !ended || end.Clean {
 		return ended
 	}
@@ -137,13 +137,13 @@ func (l *ledger) isGone(h *holder, now time.Time) bool {
 
 // continueCensus asks the nodes that have not answered, and reports whether the ledger knows all that is held.
 func (l *ledger) continueCensus(now time.Time) (complete bool) {
-	k := l.keeper
+	m := l.manager
 	l.unheard = slices.DeleteFunc(l.unheard, func(id string) bool {
-		_, ended := k.mesh.end(id)
+		_, ended := m.mesh.end(id)
 		if ended {
-			l.holdUntil = k.mesh.settledAt()
+			l.holdUntil = m.mesh.settledAt()
 		}
-		return ended || k.transport.isUnreachable(id) || !now.Before(l.censusEnd)
+		return ended || m.transport.isUnreachable(id) || !now.Before(l.censusEnd)
 	})
 	if len(l.unheard) == 0 {
 		return true
@@ -151,7 +151,7 @@ func (l *ledger) continueCensus(now time.Time) (complete bool) {
 	if now.Sub(l.askedAt) >= askPeriod {
 		l.askedAt = now
 		for _, id := range l.unheard {
-			k.transport.send(id, update{Name: l.name})
+			m.transport.send(id, update{Name: l.name})
 		}
 	}
 	l.planAt(now, l.askedAt.Add(askPeriod))
@@ -172,16 +172,16 @@ func (l *ledger) send(h *holder, now time.Time) {
 			h.turnSeq, h.turnAt = g.Seq, now
 		}
 		if g.Tokens > 0 {
-			h.fedSeq = g.Seq
+			h.refillSeq = g.Seq
 		}
 	case asked:
 		g = h.grant
 	default:
 		return
 	}
-	g.Answers = r.At
+	g.ReportAt = r.At
 	h.grant, h.pending, h.sentAt = g, true, now
-	l.keeper.transport.send(h.id, update{Name: l.name, Grant: &g})
+	l.manager.transport.send(h.id, update{Name: l.name, Grant: &g})
 }
 
 // slots returns the most slots that the node may have. Like tokens and isSole, it allows for a grant on its way.

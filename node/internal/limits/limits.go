@@ -8,7 +8,7 @@
 //
 //	lease.go      what a node holds of one channel's limits
 //	ledger.go     what the coordinator knows of all holders; slots.go and tokens.go divide the two limits
-//	keeper.go     runs the leases and ledgers of a node
+//	manager.go     runs the leases and ledgers of a node
 //	mesh.go       the members, and which of them is the coordinator
 //	transport.go  the updates that nodes send each other
 //
@@ -70,8 +70,8 @@ const (
 // burst returns how many tokens a rate may save up if deliveries can be that late.
 func burst(rate float64, late time.Duration) float64 { return 1 + rate*late.Seconds() }
 
-// deal divides total as evenly as the needs allow. The first ones get the remainder of an uneven division.
-func deal(total int, needs []int) []int {
+// divide divides total as evenly as the needs allow. The first ones get the remainder of an uneven division.
+func divide(total int, needs []int) []int {
 	parts := make([]int, len(needs))
 	for total > 0 {
 		unmet := 0
@@ -93,13 +93,13 @@ func deal(total int, needs []int) []int {
 	return parts
 }
 
-// alarm calls a function at the earliest of the times that it was set to since it last did.
-type alarm struct {
+// earliestTimer calls a function at the earliest of the times that it was set to since it last did.
+type earliestTimer struct {
 	timer *time.Timer
 	at    time.Time
 }
 
-func (a *alarm) set(now, at time.Time, fire func()) {
+func (a *earliestTimer) set(now, at time.Time, fire func()) {
 	if a.at.After(now) && !at.Before(a.at) {
 		return
 	}
@@ -107,7 +107,7 @@ func (a *alarm) set(now, at time.Time, fire func()) {
 	a.at, a.timer = at, time.AfterFunc(at.Sub(now), fire)
 }
 
-func (a *alarm) stop() {
+func (a *earliestTimer) stop() {
 	if a.timer != nil {
 		a.timer.Stop()
 	}

@@ -33,7 +33,7 @@ type testMesh struct {
 type testNode struct {
 	mesh   *testMesh
 	id     string
-	keeper *Keeper
+	keeper *Manager
 	lease  *Lease
 	stop   context.CancelFunc
 	ctx    context.Context
@@ -42,7 +42,7 @@ type testNode struct {
 	work    time.Duration
 	workers int
 	done    int
-	wait    alarm
+	wait    earliestTimer
 }
 
 var testName = Name{"t", "c"}

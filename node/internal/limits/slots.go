@@ -57,11 +57,11 @@ func (l *ledger) fairParts(total int) []int {
 			spares[i] = total
 		}
 	}
-	parts := deal(total, needs)
+	parts := divide(total, needs)
 	for _, n := range parts {
 		total -= n
 	}
-	for i, n := range deal(total, spares) {
+	for i, n := range divide(total, spares) {
 		parts[i] += n
 	}
 	return parts
@@ -97,7 +97,7 @@ func (l *ledger) grow(free int, lacking []int) {
 			free--
 		}
 	}
-	for i, n := range deal(free, lacking) {
+	for i, n := range divide(free, lacking) {
 		l.holders[i].next.Slots += n
 	}
 }

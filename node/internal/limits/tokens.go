@@ -22,13 +22,13 @@ func (b *bucket) learn(r report) {
 	case r.Sole:
 		b.tokens = 0
 	case r.Limit.Rate > 0:
-		b.tokens = min(b.tokens, r.Rested.Seconds()*r.Limit.Rate)
+		b.tokens = min(b.tokens, r.SinceDelivery.Seconds()*r.Limit.Rate)
 	}
 }
 
 // burst returns how many tokens may exist. They have to last until a node has reported and got new ones.
 func (l *ledger) burst() float64 {
-	return min(burst(l.limit.Rate, burstTime+2*min(l.keeper.mesh.RoundTrip, maxRoundTrip)), maxCount)
+	return min(burst(l.limit.Rate, burstTime+2*min(l.manager.mesh.RoundTrip, maxRoundTrip)), maxCount)
 }
 
 // timeFor returns how long tokens take to accrue.
@@ -92,23 +92,23 @@ func (l *ledger) planTokens(now time.Time) {
 		}
 		others = nil
 	}
-	if l.feed(users, func(h *holder) int { return min(part, max(h.report.Wanted, spare)) }) {
-		l.feed(others, func(*holder) int { return spare })
+	if l.refill(users, func(h *holder) int { return min(part, max(h.report.Wanted, spare)) }) {
+		l.refill(others, func(*holder) int { return spare })
 	} else if l.bucket.tokens < 1 {
 		l.planAt(now, now.Add(l.timeFor(1-l.bucket.tokens)))
 	}
 }
 
-// feed fills up the tokens of some nodes from the bucket, first of those that have waited longest. It reports whether
+// refill fills up the tokens of some nodes from the bucket, first of those that have waited longest. It reports whether
 // there were enough.
-func (l *ledger) feed(nodes []*holder, stock func(*holder) int) (enough bool) {
-	slices.SortStableFunc(nodes, func(a, b *holder) int { return cmp.Compare(a.fedSeq, b.fedSeq) })
+func (l *ledger) refill(nodes []*holder, stock func(*holder) int) (enough bool) {
+	slices.SortStableFunc(nodes, func(a, b *holder) int { return cmp.Compare(a.refillSeq, b.refillSeq) })
 	lacking := make([]int, len(nodes))
 	for i, h := range nodes {
 		lacking[i] = stock(h) - h.next.Keep
 	}
 	enough = true
-	for i, n := range deal(int(l.bucket.tokens), lacking) {
+	for i, n := range divide(int(l.bucket.tokens), lacking) {
 		enough = enough && n >= lacking[i]
 		if h := nodes[i]; !h.pending { // otherwise its tokens stay in the bucket until it has answered
 			h.next.Tokens, h.next.Keep = float64(n), h.next.Keep+n

@@ -36,11 +36,11 @@ type report struct {
 	Sole     bool    `json:"sole,omitempty"`
 	Returned float64 `json:"returned,omitempty"` // tokens that it gives back with this report
 
-	InFlight int           `json:"in_flight,omitempty"`
-	Wanted   int           `json:"wanted,omitempty"`  // further deliveries
-	Served   bool          `json:"served,omitempty"`  // it has made use of its turn, or is stalled
-	Stalled  bool          `json:"stalled,omitempty"` // no consumer takes what the lease allows
-	Rested   time.Duration `json:"rested"`            // since its last delivery
+	InFlight      int           `json:"in_flight,omitempty"`
+	Wanted        int           `json:"wanted,omitempty"`  // further deliveries
+	Served        bool          `json:"served,omitempty"`  // it has made use of its turn, or is stalled
+	Stalled       bool          `json:"stalled,omitempty"` // no consumer takes what the lease allows
+	SinceDelivery time.Duration `json:"rested"`            // since its last delivery
 
 	Strays     int  `json:"strays,omitempty"` // see Use for these three
 	Adopted    int  `json:"adopted,omitempty"`
@@ -54,9 +54,9 @@ func (r report) isEmpty() bool {
 
 // grant tells a node what it may hold.
 type grant struct {
-	Term    uint64        `json:"term"`
-	Seq     uint64        `json:"seq"`
-	Answers time.Duration `json:"answers"` // report.At, from which the lease runs, so that a late grant cannot extend it
+	Term     uint64        `json:"term"`
+	Seq      uint64        `json:"seq"`
+	ReportAt time.Duration `json:"answers"` // report.At, from which the lease runs, so that a late grant cannot extend it
 
 	Slots  int     `json:"slots,omitempty"`  // in all
 	Tokens float64 `json:"tokens,omitempty"` // in addition to those that it has
@@ -88,7 +88,7 @@ func (u update) check() error {
 const (
 	sendTimeout   = 2 * time.Second
 	updatesAtOnce = 1000    // fit into MaxBytes
-	maxUpdates    = 100_000 // that wait for one node, or for the keeper; further ones are lost
+	maxUpdates    = 100_000 // that wait for one node, or for the manager; further ones are lost
 
 	// MaxBytes bounds the JSON of the Updates of one call of Options.Send.
 	MaxBytes = 1 << 20
@@ -96,7 +96,7 @@ const (
 
 // transport sends updates in order. All that wait for a node go in one call.
 type transport struct {
-	keeper  *Keeper
+	manager *Manager
 	ctx     context.Context // of Run
 	senders sync.WaitGroup
 
@@ -110,9 +110,9 @@ type outbox struct {
 }
 
 func (t *transport) send(to string, u update) {
-	if k := t.keeper; to == k.o.Self {
+	if m := t.manager; to == m.o.Self {
 		u.from = to
-		k.local = append(k.local, u)
+		m.local = append(m.local, u)
 		return
 	}
 	t.mu.Lock()
@@ -145,9 +145,9 @@ func (t *transport) flush(to string, box *outbox) {
 
 		began := time.Now()
 		ctx, cancel := context.WithTimeout(t.ctx, sendTimeout)
-		err := t.keeper.o.Send(ctx, to, updates)
+		err := t.manager.o.Send(ctx, to, updates)
 		cancel()
-		failing := err != nil && slices.ContainsFunc(t.keeper.o.Mesh().Live, func(m Member) bool { return m.ID == to })
+		failing := err != nil && slices.ContainsFunc(t.manager.o.Mesh().Live, func(m Member) bool { return m.ID == to })
 
 		t.mu.Lock()
 		switch {

@@ -36,7 +36,7 @@ type Budget struct {
 	indexes   atomic.Int64 // the part of used that is in indexes
 	ephemeral atomic.Int64 // see SetEphemeral
 	untracked atomic.Int64 // see ObserveHeap
-	line      line
+	turns     turnQueue
 }
 
 // New returns the budget of a node that may use limit bytes in all, or nil if limit is 0.
@@ -45,7 +45,7 @@ func New(limit int64) *Budget {
 		return nil
 	}
 	size := limit / 4
-	return &Budget{limit: limit, size: size, slack: min(size>>14, 16<<10), line: line{size: size / 8}}
+	return &Budget{limit: limit, size: size, slack: min(size>>14, 16<<10), turns: turnQueue{size: size / 8}}
 }
 
 // Limit returns the bytes that the whole node may use, or 0.
@@ -74,7 +74,7 @@ func (b *Budget) Used() int64 {
 
 // IsEmpty reports whether no account holds anything, and nobody has a turn.
 func (b *Budget) IsEmpty() bool {
-	return b == nil || (b.used.Load() == 0 && b.ephemeral.Load() == 0 && b.line.isEmpty())
+	return b == nil || (b.used.Load() == 0 && b.ephemeral.Load() == 0 && b.turns.isEmpty())
 }
 
 // Left returns the bytes that are free below a level. It is negative above the level.

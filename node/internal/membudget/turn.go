@@ -5,9 +5,9 @@ import (
 	"sync"
 )
 
-// line lends some bytes beyond all levels, first come, first served. So a holder whose share is too small for a single
+// turnQueue lends some bytes beyond all levels, first come, first served. So a holder whose share is too small for a single
 // piece of work waits only for those that asked before it, whatever fills the budget.
-type line struct {
+type turnQueue struct {
 	size int64
 
 	mu      sync.Mutex // also guards its turns
@@ -15,54 +15,54 @@ type line struct {
 	waiting []*Turn
 }
 
-// Turn is a place in the line, and then the right to hold some bytes until End.
+// Turn is a place in the queue, and then the right to hold some bytes until End.
 type Turn struct {
-	line    *line
+	queue   *turnQueue
 	bytes   int64
 	hasCome bool
 }
 
 // Enqueue asks for a turn to hold some bytes. b is not nil.
 func (b *Budget) Enqueue(bytes int64) *Turn {
-	l := &b.line
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	t := &Turn{line: l, bytes: min(bytes, l.size)}
-	l.waiting = append(l.waiting, t)
-	l.advance()
+	q := &b.turns
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	t := &Turn{queue: q, bytes: min(bytes, q.size)}
+	q.waiting = append(q.waiting, t)
+	q.advance()
 	return t
 }
 
 // HasCome reports whether the bytes may be taken.
 func (t *Turn) HasCome() bool {
-	t.line.mu.Lock()
-	defer t.line.mu.Unlock()
+	t.queue.mu.Lock()
+	defer t.queue.mu.Unlock()
 	return t.hasCome
 }
 
-// End gives back the bytes, or the place in the line. It is called once.
+// End gives back the bytes, or the place in the queue. It is called once.
 func (t *Turn) End() {
-	l := t.line
-	l.mu.Lock()
-	defer l.mu.Unlock()
+	q := t.queue
+	q.mu.Lock()
+	defer q.mu.Unlock()
 	if t.hasCome {
-		l.lent -= t.bytes
+		q.lent -= t.bytes
 	} else {
-		l.waiting = slices.DeleteFunc(l.waiting, func(other *Turn) bool { return other == t })
+		q.waiting = slices.DeleteFunc(q.waiting, func(other *Turn) bool { return other == t })
 	}
-	l.advance()
+	q.advance()
 }
 
-func (l *line) advance() {
-	for len(l.waiting) > 0 && l.lent+l.waiting[0].bytes <= l.size {
-		l.lent += l.waiting[0].bytes
-		l.waiting[0].hasCome = true
-		l.waiting = l.waiting[1:]
+func (q *turnQueue) advance() {
+	for len(q.waiting) > 0 && q.lent+q.waiting[0].bytes <= q.size {
+		q.lent += q.waiting[0].bytes
+		q.waiting[0].hasCome = true
+		q.waiting = q.waiting[1:]
 	}
 }
 
-func (l *line) isEmpty() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.lent == 0
+func (q *turnQueue) isEmpty() bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.lent == 0
 }

@@ -137,8 +137,8 @@ func (p *Store) warnOf(rule policy.Rule) {
 		p.o.Log.Warn("policy has settings that this release ignores: upgrade the node, or unset them",
 			"pattern", rule.Pattern, "settings", ignored)
 	}
-	for _, doubt := range p.now.Load().Doubts(rule) {
-		p.o.Log.Warn("policy has a doubtful setting", "pattern", rule.Pattern, "effect", doubt)
+	for _, warning := range p.now.Load().Doubts(rule) {
+		p.o.Log.Warn("policy has a doubtful setting", "pattern", rule.Pattern, "effect", warning)
 	}
 }
 

@@ -30,7 +30,7 @@ import (
 const (
 	warnAfter     = 10 * time.Second      // longer than a failover takes
 	handoverPause = 50 * time.Millisecond // between two looks, so that a new home publishes a tick before the next is due
-	lookJobs      = 200                   // with each such number of jobs, a look without a known reason comes a second later
+	checkJobs     = 200                   // with each such number of jobs, a look without a known reason comes a second later
 )
 
 // Options configures a Scheduler.
@@ -113,7 +113,7 @@ func (s *Scheduler) Run(ctx context.Context) {
 	for {
 		checked, now := s.o.Clocks.Checked(), s.o.Clocks.Agreed()
 		if checked {
-			s.look(changes.Take(), now, time.Since(handedOver) < 2*time.Second, &visits)
+			s.check(changes.Take(), now, time.Since(handedOver) < 2*time.Second, &visits)
 		}
 		if slices.ContainsFunc(s.o.Journals.HiddenTopics(), func(topic string) bool { return s.o.Policies.Schedule(topic) != "" }) {
 			handedOver = time.Now()
@@ -133,21 +133,21 @@ func (s *Scheduler) Run(ctx context.Context) {
 
 func secondAfter(t time.Time) time.Time { return t.Truncate(time.Second).Add(time.Second) }
 
-// look starts the visits that are due. It checks the topics whose policies have changed, and all
+// check starts the visits that are due. It checks the topics whose policies have changed, and all
 // others unless things are calm.
-func (s *Scheduler) look(changed []string, now time.Time, handsOver bool, visits *sync.WaitGroup) {
+func (s *Scheduler) check(changed []string, now time.Time, handsOver bool, visits *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.follow(changed, now)
 	led := s.o.Journals.Led()
 	topics := slices.Values(changed)
-	isCalm := len(s.jobs) >= lookJobs && !now.Before(s.calmFrom) && now.Before(s.calmUntil)
+	isCalm := len(s.jobs) >= checkJobs && !now.Before(s.calmFrom) && now.Before(s.calmUntil)
 	if !isCalm || handsOver || led != s.led {
 		if s.unswept || led != s.led {
 			s.unswept = !s.closeEnded(visits)
 		}
 		topics = maps.Keys(s.jobs)
-		s.calmFrom, s.calmUntil = now, now.Truncate(time.Second).Add(time.Duration(len(s.jobs)/lookJobs)*time.Second)
+		s.calmFrom, s.calmUntil = now, now.Truncate(time.Second).Add(time.Duration(len(s.jobs)/checkJobs)*time.Second)
 	}
 	s.led = led
 	if s.unswept {

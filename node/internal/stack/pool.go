@@ -22,11 +22,11 @@ func (p *Pool) Go(task func()) {
 		p.tasks, p.next = p.tasks[:waiting], 0
 	}
 	p.tasks = append(p.tasks, task)
-	p.reinforce()
+	p.ensureWorker()
 }
 
-// reinforce starts a goroutine if tasks wait and none is on its way. p.mu is held.
-func (p *Pool) reinforce() {
+// ensureWorker starts a goroutine if tasks wait and none is on its way. p.mu is held.
+func (p *Pool) ensureWorker() {
 	if p.next < len(p.tasks) && !p.starting {
 		p.starting = true
 		go p.work()
@@ -58,6 +58,6 @@ func (p *Pool) take(isFirst bool) (task func()) {
 		task, p.tasks[p.next] = p.tasks[p.next], nil
 		p.next++
 	}
-	p.reinforce() // because the task may block
+	p.ensureWorker() // because the task may block
 	return task
 }

@@ -24,27 +24,27 @@ var (
 
 // Change changes a user on all nodes, and says which of them lack the change. This node must have a users file. After an error the
 // change is not in force.
-func (k *Keeper) Change(ctx context.Context, c api.UserChange) (*api.UserChanged, error) {
+func (rep *Replicator) Change(ctx context.Context, c api.UserChange) (*api.UserChanged, error) {
 	switch {
 	case !access.ValidName(c.Name):
 		return nil, access.ErrBadName
-	case !k.o.Synced(ctx.Done()):
+	case !rep.o.Synced(ctx.Done()):
 		return nil, ctx.Err()
-	case k.shares():
-		k.catchUp(ctx)
-	case len(k.o.Peers.WithLeavers()) > 1: // there are other nodes, but no protected links to send users over
+	case rep.shares():
+		rep.catchUp(ctx)
+	case len(rep.o.Peers.WithLeavers()) > 1: // there are other nodes, but no protected links to send users over
 		return nil, errOpenLinks
 	}
-	source := k.o.Users.Source(c.Name)
-	r, err := k.ledger.edit(c.Name, func(old record) (record, error) { return old.after(c, source) })
+	source := rep.o.Users.Source(c.Name)
+	r, err := rep.store.edit(c.Name, func(old record) (record, error) { return old.after(c, source) })
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", c.Name, err)
 	}
-	answers, missing := k.tell(context.WithoutCancel(ctx), r)
+	answers, missing := rep.broadcast(context.WithoutCancel(ctx), r)
 	for _, a := range answers {
-		k.ledger.merge(a.Value.Record)
+		rep.store.merge(a.Value.Record)
 	}
-	if k.ledger.get(c.Name).beats(r) {
+	if rep.store.get(c.Name).beats(r) {
 		return nil, fmt.Errorf("%s: %w", c.Name, errOvertaken)
 	}
 	report := reportOf(answers, missing)

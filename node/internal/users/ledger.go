@@ -14,25 +14,25 @@ import (
 )
 
 const (
-	ledgerFile   = "nsqmesh.mesh-users"
-	ledgerFormat = 1
+	storeFile   = "nsqmesh.mesh-users"
+	storeFormat = 1
 )
 
-type savedLedger struct {
+type savedRecords struct {
 	Format  int      `json:"format"`
 	Records []record `json:"records"`
 }
 
-func ledgerFileIn(disk files.Volume, dir string) files.StateFile[savedLedger] {
-	return files.StateFile[savedLedger]{
-		Disk: disk, Path: filepath.Join(dir, ledgerFile), Format: ledgerFormat,
+func storeFileIn(disk files.Volume, dir string) files.StateFile[savedRecords] {
+	return files.StateFile[savedRecords]{
+		Disk: disk, Path: filepath.Join(dir, storeFile), Format: storeFormat,
 		OnDamage: files.Rebuild, Effect: "this node takes the users of the mesh from other nodes",
 	}
 }
 
-// ledger holds this node's copy of the records, keeps them in force and saves them. Without any it has no file.
-type ledger struct {
-	file     files.StateFile[savedLedger]
+// store holds this node's copy of the records, keeps them in force and saves them. Without any it has no file.
+type store struct {
+	file     files.StateFile[savedRecords]
 	inForce  *access.Users
 	announce func(digest string)
 	log      *slog.Logger
@@ -43,98 +43,98 @@ type ledger struct {
 }
 
 // load reads the file. A damaged one stays until other nodes have sent the records.
-func (l *ledger) load() error {
-	saved, err := l.file.Load(l.log)
+func (s *store) load() error {
+	saved, err := s.file.Load(s.log)
 	if err != nil {
 		return err
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.mergeInMemory(saved.Value.Records)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.mergeInMemory(saved.Value.Records)
 	return nil
 }
 
-func (l *ledger) get(name string) record {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.records[name]
+func (s *store) get(name string) record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.records[name]
 }
 
-func (l *ledger) all() []record {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.sorted()
+func (s *store) all() []record {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.sorted()
 }
 
-// sorted returns the records by name. The caller holds l.mu.
-func (l *ledger) sorted() (all []record) {
-	for _, name := range slices.Sorted(maps.Keys(l.records)) {
-		all = append(all, l.records[name])
+// sorted returns the records by name. The caller holds s.mu.
+func (s *store) sorted() (all []record) {
+	for _, name := range slices.Sorted(maps.Keys(s.records)) {
+		all = append(all, s.records[name])
 	}
 	return all
 }
 
-func (l *ledger) edit(name string, next func(record) (record, error)) (record, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	r, err := next(l.records[name])
+func (s *store) edit(name string, next func(record) (record, error)) (record, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r, err := next(s.records[name])
 	if err != nil {
 		return r, err
 	}
-	l.mergeInMemory([]record{r})
-	l.save()
+	s.mergeInMemory([]record{r})
+	s.save()
 	return r, nil
 }
 
 // merge adopts and saves the user records that are newer than this node's. They are in force even if the disk fails.
-func (l *ledger) merge(records ...record) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	changed := l.mergeInMemory(records)
+func (s *store) merge(records ...record) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	changed := s.mergeInMemory(records)
 	if changed {
-		l.save()
+		s.save()
 	}
 }
 
 // flush writes the file if that has failed before.
-func (l *ledger) flush() error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.unsaved != nil {
-		l.save()
+func (s *store) flush() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.unsaved != nil {
+		s.save()
 	}
-	return l.unsaved
+	return s.unsaved
 }
 
 // mergeInMemory adopts the user records that are newer than this node's, and puts their accounts in force. It announces
-// a hash of all records, by which other nodes notice that they differ. The caller holds l.mu.
-func (l *ledger) mergeInMemory(records []record) (changed bool) {
+// a hash of all records, by which other nodes notice that they differ. The caller holds s.mu.
+func (s *store) mergeInMemory(records []record) (changed bool) {
 	for _, r := range records {
-		if access.ValidName(r.Name) && r.beats(l.records[r.Name]) {
-			l.records[r.Name], changed = r, true
+		if access.ValidName(r.Name) && r.beats(s.records[r.Name]) {
+			s.records[r.Name], changed = r, true
 		}
 	}
 	if !changed {
 		return false
 	}
 	accounts, digest := map[string]*access.Account{}, sha256.New()
-	for _, r := range l.sorted() {
+	for _, r := range s.sorted() {
 		digest.Write(r.text())
 		accounts[r.Name] = nil // marks a removed user
 		if r.exists() {
 			accounts[r.Name], _ = r.account() // nil, so no login, if a grant is known only to a later release
 		}
 	}
-	l.inForce.SetMesh(accounts)
-	l.announce(hex.EncodeToString(digest.Sum(nil)[:16]))
+	s.inForce.SetMesh(accounts)
+	s.announce(hex.EncodeToString(digest.Sum(nil)[:16]))
 	return true
 }
 
-// save needs l.mu. It keeps a failure in l.unsaved, so that flush tries again.
-func (l *ledger) save() {
-	err := l.file.Save(savedLedger{ledgerFormat, l.sorted()})
-	if err != nil && l.unsaved == nil {
-		l.log.Error("failed to save the users of the mesh, retrying", "file", l.file.Path, "err", err)
+// save needs s.mu. It keeps a failure in s.unsaved, so that flush tries again.
+func (s *store) save() {
+	err := s.file.Save(savedRecords{storeFormat, s.sorted()})
+	if err != nil && s.unsaved == nil {
+		s.log.Error("failed to save the users of the mesh, retrying", "file", s.file.Path, "err", err)
 	}
-	l.unsaved = err
+	s.unsaved = err
 }

@@ -1,7 +1,7 @@
 // Package users keeps the users of the mesh the same on all nodes. Package access combines them with those of a node's users file.
 //
 //	record.go    what is known about a name, and which of two records counts
-//	ledger.go    this node's records, in force and on disk
+//	store.go     this node's records, in force and on disk
 //	change.go    an admin's change, which goes to all nodes at once
 //	exchange.go  the calls, and catching up with a node that announces other records
 //
@@ -19,7 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// Options configures a Keeper.
+// Options configures a Replicator.
 type Options struct {
 	Users     *access.Users // nil without a users file; then the node only says so to others
 	Protected bool          // a key or certificates protect the links
@@ -31,49 +31,49 @@ type Options struct {
 	Log       *slog.Logger
 }
 
-// Keeper keeps the users of the mesh on one node.
-type Keeper struct {
-	o      Options
-	ledger ledger
+// Replicator keeps the users of the mesh on one node.
+type Replicator struct {
+	o     Options
+	store store
 
 	catchingUp sleep.Mutex
-	merged     map[string]bool // the announced digests whose records the ledger has got
+	merged     map[string]bool // the announced digests whose records the store has got
 }
 
-// New returns a Keeper, which replicates the users of the mesh, and registers its calls for other nodes.
-func New(o Options) *Keeper {
-	k := &Keeper{o: o, ledger: ledger{
-		file: ledgerFileIn(o.Disk, o.Dir), inForce: o.Users, log: o.Log, records: map[string]record{},
+// New returns a Replicator, which replicates the users of the mesh, and registers its calls for other nodes.
+func New(o Options) *Replicator {
+	rep := &Replicator{o: o, store: store{
+		file: storeFileIn(o.Disk, o.Dir), inForce: o.Users, log: o.Log, records: map[string]record{},
 		announce: func(digest string) { o.Registry.SetNote(registry.UsersNote, []byte(digest)) },
 	}}
-	fetchCall.Handle(o.Peers, k.answerFetch)
-	tellCall.Handle(o.Peers, k.answerTell)
-	return k
+	fetchCall.Handle(o.Peers, rep.answerFetch)
+	pushCall.Handle(o.Peers, rep.answerPush)
+	return rep
 }
 
 // Load puts the saved users in force. A damaged file is no error.
-func (k *Keeper) Load() error {
-	if k.o.Users == nil {
+func (rep *Replicator) Load() error {
+	if rep.o.Users == nil {
 		return nil
 	}
-	return k.ledger.load()
+	return rep.store.load()
 }
 
 // List returns the accounts that are in force on this node, which must have a users file.
-func (k *Keeper) List() *api.Users {
+func (rep *Replicator) List() *api.Users {
 	list := &api.Users{Users: []api.ListedUser{}, Notes: []string{}}
-	for _, a := range k.o.Users.List() {
-		source := k.o.Users.Source(a.Name)
+	for _, a := range rep.o.Users.List() {
+		source := rep.o.Users.Source(a.Name)
 		row := api.ListedUser{User: a.Describe(), Source: "file", Fixed: source == access.AdminOfFile}
 		if source == access.TheMesh {
 			row.Source = "mesh"
 		}
 		list.Users = append(list.Users, row)
-		if row.Fixed && k.ledger.get(a.Name).exists() {
+		if row.Fixed && rep.store.get(a.Name).exists() {
 			list.Notes = append(list.Notes, a.Name+" is an admin in the users file, which hides the user of the mesh with that name")
 		}
 	}
-	for _, name := range k.o.Users.Overruled() {
+	for _, name := range rep.o.Users.Overruled() {
 		list.Notes = append(list.Notes, name+" in the users file is ignored, because the mesh has deleted or replaced that user")
 	}
 	return list

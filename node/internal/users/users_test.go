@@ -18,7 +18,7 @@ import (
 )
 
 // alone returns the keeper of a node that reaches no other. Its users file has the admin root and the viewer vera.
-func alone(t testing.TB, dir string) *Keeper {
+func alone(t testing.TB, dir string) *Replicator {
 	log, file := slog.New(slog.DiscardHandler), filepath.Join(t.TempDir(), "users")
 	os.WriteFile(file, []byte("secret "+strings.Repeat("x", 32)+"\nuser root admin -\nuser vera viewer -\n"), 0o600)
 	inForce, err := access.OpenUsers(file, log)
@@ -39,7 +39,7 @@ func changeOf(verb, name string) (c api.UserChange, token string) {
 }
 
 // do makes changes of anna, and returns the token of the last one.
-func do(t *testing.T, k *Keeper, verbs string) (token string) {
+func do(t *testing.T, k *Replicator, verbs string) (token string) {
 	t.Helper()
 	for verb := range strings.FieldsSeq(verbs) {
 		var c api.UserChange
@@ -61,17 +61,17 @@ func TestEditsOnBothSidesOfASplit(t *testing.T) {
 	} {
 		a, b := alone(t, t.TempDir()), alone(t, t.TempDir())
 		do(t, a, c.before)
-		b.ledger.merge(a.ledger.all()...)
+		b.store.merge(a.store.all()...)
 		token := do(t, a, c.wins)
 		do(t, b, c.loses)
-		a.ledger.merge(b.ledger.all()...)
-		b.ledger.merge(a.ledger.all()...)
+		a.store.merge(b.store.all()...)
+		b.store.merge(a.store.all()...)
 		right := b.o.Users.ByToken(token) != nil
 		if strings.HasSuffix(c.wins, "delete") {
 			right = b.o.Users.Source("anna") == access.Nowhere
 		}
 		if !right || a.o.Users.Digest() != b.o.Users.Digest() {
-			t.Errorf("%+v: got %+v and %+v", c, a.ledger.all(), b.ledger.all())
+			t.Errorf("%+v: got %+v and %+v", c, a.store.all(), b.store.all())
 		}
 	}
 }
@@ -103,7 +103,7 @@ func TestAChangeThatCannotBeSavedIsInForceAndSavedLater(t *testing.T) {
 		t.Fatalf("got %+v, %v", report, err)
 	}
 	os.Mkdir(dir, 0o700)
-	k.ledger.flush()
+	k.store.flush()
 	restarted := alone(t, dir)
 	if err := restarted.Load(); err != nil || restarted.o.Users.ByName("vera") != nil {
 		t.Errorf("she is back after a restart: %v", err)
@@ -113,7 +113,7 @@ func TestAChangeThatCannotBeSavedIsInForceAndSavedLater(t *testing.T) {
 func TestOnlyTheFileOfALaterReleaseStopsAStart(t *testing.T) {
 	for content, stops := range map[string]bool{`{"format":2,"records":7}`: true, `{"form`: false} {
 		k := alone(t, t.TempDir())
-		os.WriteFile(k.ledger.file.Path, []byte(content), 0o600)
+		os.WriteFile(k.store.file.Path, []byte(content), 0o600)
 		if err := k.Load(); (err != nil) != stops {
 			t.Errorf("%s: got %v", content, err)
 		}
@@ -124,9 +124,9 @@ func TestNothingTravelsOverOpenLinks(t *testing.T) {
 	k := alone(t, t.TempDir())
 	do(t, k, "create")
 	records, _ := k.answerFetch(t.Context(), peers.None{})
-	k.answerTell(t.Context(), record{User: api.User{Name: "bob", Role: "admin", Login: "proxy"}})
+	k.answerPush(t.Context(), record{User: api.User{Name: "bob", Role: "admin", Login: "proxy"}})
 	if records != nil || k.o.Users.ByName("bob") != nil {
-		t.Errorf("it gave %v, and has %v", records, k.ledger.all())
+		t.Errorf("it gave %v, and has %v", records, k.store.all())
 	}
 }
 
@@ -135,8 +135,8 @@ const storedRecord = `{"name":"a","role":"viewer","login":"token","grants":["vie
 func TestUsersKeepTheirFormat(t *testing.T) {
 	r := record{api.User{Name: "a", Role: "viewer", Login: "token", Grants: []string{"view=b"}}, "c", 1, true, 2, 3}
 	wiretest.JSON(t, ack{r, "d"}, `{"record":`+storedRecord+`,"problem":"d"}`)
-	wiretest.JSON(t, savedLedger{1, []record{r}}, `{"format":1,"records":[`+storedRecord+`]}`)
-	wiretest.Constants(t, map[string]string{"users": fetchCall.Name, "user": tellCall.Name, "u": string(registry.UsersNote)})
+	wiretest.JSON(t, savedRecords{1, []record{r}}, `{"format":1,"records":[`+storedRecord+`]}`)
+	wiretest.Constants(t, map[string]string{"users": fetchCall.Name, "user": pushCall.Name, "u": string(registry.UsersNote)})
 }
 
 func FuzzRecords(f *testing.F) {

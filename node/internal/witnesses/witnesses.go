@@ -24,7 +24,7 @@ const (
 
 // In a flood of changes, only the first of each second wait for their witnesses. The others travel together.
 const (
-	toldAtOnce  = 10
+	sentAtOnce  = 10
 	gatherTime  = 200 * time.Millisecond
 	gatherBytes = 128 << 10
 )
@@ -87,7 +87,7 @@ func (w *Witnesses) gather(batch []byte) (due bool) {
 		w.second, w.events = time.Now(), 0
 	}
 	w.events++
-	due = w.events <= toldAtOnce || len(w.gathered) >= gatherBytes
+	due = w.events <= sentAtOnce || len(w.gathered) >= gatherBytes
 	if !due && w.gathered == nil {
 		time.AfterFunc(gatherTime, w.flush)
 	}
