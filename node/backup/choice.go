@@ -30,7 +30,7 @@ func choose(backup *Summary, wanted map[string]string) (*choice, error) {
 		case !chosen:
 			continue
 		case !names.ValidTopic(name) || names.Ephemeral(name):
-			return nil, fmt.Errorf("%q is not the name of a lasting topic", name)
+			return nil, fmt.Errorf("%q is not a valid topic name, or is ephemeral", name)
 		case c.oldName[name] != "":
 			return nil, fmt.Errorf("%s and %s cannot both become %s", c.oldName[name], t.Name, name)
 		}

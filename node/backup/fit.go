@@ -11,8 +11,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// needs compares what a restore takes with the limits and disks of the nodes.
-type needs struct {
+// capacityCheck compares what a restore takes with the limits and disks of the nodes.
+type capacityCheck struct {
 	rules   policy.Rules
 	mesh    *survey
 	largest int                // body
@@ -20,15 +20,15 @@ type needs struct {
 	used    []api.Disk         // of each node
 }
 
-func newNeeds(rules policy.Rules, s *survey) *needs {
-	return &needs{rules: rules, mesh: s, bytes: map[string][]int64{}, used: make([]api.Disk, len(s.nodes))}
+func newCapacityCheck(rules policy.Rules, s *survey) *capacityCheck {
+	return &capacityCheck{rules: rules, mesh: s, bytes: map[string][]int64{}, used: make([]api.Disk, len(s.nodes))}
 }
 
 // storedSize returns about how many bytes a journal takes for a record.
 func storedSize(r *Record) int64 { return 32 + int64(len(r.Body)) }
 
 // add counts records towards the disk space and the message size that a restore needs on a node.
-func (n *needs) add(topic string, node int, records []Record) {
+func (n *capacityCheck) add(topic string, node int, records []Record) {
 	if n.bytes[topic] == nil {
 		n.bytes[topic] = make([]int64, len(n.mesh.nodes))
 	}
@@ -39,7 +39,7 @@ func (n *needs) add(topic string, node int, records []Record) {
 }
 
 // measure asks the nodes how much disk space their topics use before the restore.
-func (n *needs) measure(ctx context.Context, m *Mesh) error {
+func (n *capacityCheck) measure(ctx context.Context, m *Mesh) error {
 	if len(n.mesh.topics()) == 0 {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (n *needs) measure(ctx context.Context, m *Mesh) error {
 
 // check returns an error if the restored topics exceed the nodes' options or disks. Exceeding a policy's max-topics or
 // max-bytes is an error only when single topics are restored, where it protects others. A full restore just warns.
-func (n *needs) check(c *choice, p *plan) error {
+func (n *capacityCheck) check(c *choice, p *plan) error {
 	for i := range n.mesh.nodes {
 		if err := n.checkOptions(c, i); err != nil {
 			return err
@@ -69,7 +69,7 @@ func (n *needs) check(c *choice, p *plan) error {
 }
 
 // checkOptions returns an error if the restore would exceed node i's limits on message size, topics or channels.
-func (n *needs) checkOptions(c *choice, i int) error {
+func (n *capacityCheck) checkOptions(c *choice, i int) error {
 	node := n.mesh.nodes[i]
 	if node.MaxMsgSize > 0 && int64(n.largest) > node.MaxMsgSize {
 		return fmt.Errorf("the backup has a message of %d bytes: raise --max-msg-size of %s, which is %d", n.largest, node.Name, node.MaxMsgSize)
@@ -92,7 +92,7 @@ func (n *needs) checkOptions(c *choice, i int) error {
 }
 
 // beyondMaxTopics returns a sentence for each pattern whose max-topics the restored topics would exceed.
-func (n *needs) beyondMaxTopics(c *choice) (all []string) {
+func (n *capacityCheck) beyondMaxTopics(c *choice) (all []string) {
 	topics, limits := map[string]bool{}, map[string]int{}
 	for _, t := range n.mesh.topics() {
 		topics[t.Name] = true
@@ -113,7 +113,7 @@ func (n *needs) beyondMaxTopics(c *choice) (all []string) {
 }
 
 // beyondMaxBytes returns a sentence for each max-bytes limit that the restore may exceed on some node.
-func (n *needs) beyondMaxBytes(c *choice) (all []string) {
+func (n *capacityCheck) beyondMaxBytes(c *choice) (all []string) {
 	for i, node := range n.mesh.nodes {
 		sums := map[policy.Budget]int64{}
 		for topic, sent := range n.bytes {
@@ -139,7 +139,7 @@ func (n *needs) beyondMaxBytes(c *choice) (all []string) {
 }
 
 // bytesOn returns the bytes of a topic that a node can expect. The mesh spreads homes and replicas by itself.
-func (n *needs) bytesOn(topic string, node int) int64 {
+func (n *capacityCheck) bytesOn(topic string, node int) int64 {
 	if limits := n.rules.For(topic); limits.Replicas > 1 || limits.Homed() {
 		return sum(n.bytes[topic]) * int64(max(limits.Replicas, 1)) / int64(len(n.mesh.nodes))
 	}
@@ -147,7 +147,7 @@ func (n *needs) bytesOn(topic string, node int) int64 {
 }
 
 // checkDisks returns an error if the messages cannot fit, however they are spread.
-func (n *needs) checkDisks(c *choice, p *plan) error {
+func (n *capacityCheck) checkDisks(c *choice, p *plan) error {
 	const ample = 1 << 50 // for a disk of unknown size, and so that sums do not overflow
 	freeBytes, needed := make([]int64, len(n.mesh.nodes)), make([]int64, len(n.mesh.nodes))
 	for i, node := range n.mesh.nodes {

@@ -35,7 +35,7 @@ func withoutMarks(rules []policy.Rule) policy.Rules {
 // marks holds the marks of one restore, and those that it has found in the mesh.
 type marks struct {
 	closed, claimed string
-	marker          string
+	legacyMarker    string
 	whole           bool
 	found           policy.Rules
 }
@@ -48,7 +48,7 @@ func newMarks(c *choice, s *survey) marks {
 		id += fmt.Sprintf("-%08x", crc32.ChecksumIEEE(fmt.Append(nil, c.newName))) // fmt sorts a map
 	}
 	return marks{
-		closed: id, claimed: fmt.Sprintf("%s/%d", id, len(s.nodes)), marker: markerPrefix + id, whole: c.whole, found: s.policies(),
+		closed: id, claimed: fmt.Sprintf("%s/%d", id, len(s.nodes)), legacyMarker: markerPrefix + id, whole: c.whole, found: s.policies(),
 	}
 }
 
@@ -137,7 +137,7 @@ func (r *Restorer) openTopics(ctx context.Context) error {
 		}
 	}
 	if r.marks.hasMarker() {
-		if err := r.changePolicy(ctx, policy.Change{Verb: policy.Delete, Pattern: r.marks.marker}); err != nil {
+		if err := r.changePolicy(ctx, policy.Change{Verb: policy.Delete, Pattern: r.marks.legacyMarker}); err != nil {
 			return err
 		}
 	}

@@ -25,7 +25,7 @@ const markerPrefix = "nsqmesh-restore-"
 func isMarker(r policy.Rule) bool { return strings.HasPrefix(r.Pattern, markerPrefix) }
 
 // hasMarker reports whether 0.3.0 has begun this restore and not finished it.
-func (m *marks) hasMarker() bool { return m.found.Of(m.marker) != nil }
+func (m *marks) hasMarker() bool { return m.found.Of(m.legacyMarker) != nil }
 
 // resembles guesses whether a backup of 0.3.0, which does not name its mesh, is of the same one.
 func (s *Summary) resembles(old *Summary) bool {

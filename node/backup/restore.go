@@ -78,7 +78,7 @@ type Restorer struct {
 	tallies map[string]*tally // of the topics whose stored records can be counted
 
 	maybeTwice int64
-	nodeOffset map[detour]int // from the planned node to the one that accepted the last batch
+	nodeOffset map[rerouteKey]int // from the planned node to the one that accepted the last batch
 }
 
 // Plan prepares the restore of a backup, whose summary Verify has returned. It changes nothing.
@@ -92,7 +92,7 @@ func Plan(ctx context.Context, m Mesh, backup *Summary, file io.ReadSeeker, o Op
 		return nil, err
 	}
 	before := all.without(isSidecar)
-	r := &Restorer{mesh: &m, file: file, backup: chosen, before: before, marks: newMarks(chosen, before), nodeOffset: map[detour]int{}}
+	r := &Restorer{mesh: &m, file: file, backup: chosen, before: before, marks: newMarks(chosen, before), nodeOffset: map[rerouteKey]int{}}
 	finished := chosen.names()[:r.marks.finished(chosen.names())] // by an interrupted run, which finishes topics in order
 	chosen.Topics = chosen.Topics[len(finished):]
 	chosen.addUp()
@@ -130,7 +130,7 @@ func (r *Restorer) planPolicies() (err error) {
 // dryRun reads the backup without storing anything. It finds out which topics can resume an interrupted restore, which
 // settings would drop restored messages, and whether everything fits on the nodes.
 func (r *Restorer) dryRun(ctx context.Context) error {
-	f, needs := newForecast(r.backup, r.plan, r.before), newNeeds(r.inForce, r.before)
+	f, needs := newForecast(r.backup, r.plan, r.before), newCapacityCheck(r.inForce, r.before)
 	err := r.walk(ctx, f.add, func(t Topic, to destination, records []Record) error {
 		needs.add(t.Name, to.node, records)
 		if counted := r.tallies[t.Name]; counted != nil {

@@ -100,8 +100,8 @@ func (r *Restorer) storeAll(ctx context.Context) error {
 	})
 }
 
-// detour identifies batches that a node other than the planned one accepts. topic is set only if the topic has a home.
-type detour struct {
+// rerouteKey identifies batches that a node other than the planned one accepts. topic is set only if the topic has a home.
+type rerouteKey struct {
 	topic string
 	node  int
 }
@@ -112,11 +112,11 @@ const attemptsAtOneNode = 20
 // store sends a batch to the planned node or, if that refuses, to the next ones. Later batches start at the one that
 // accepted.
 func (r *Restorer) store(ctx context.Context, to destination, b Batch) error {
-	nodes, key := r.before.nodes, detour{node: to.node}
+	nodes, key := r.before.nodes, rerouteKey{node: to.node}
 	if r.inForce.For(b.Topic).Homed() {
 		key.topic = b.Topic
 	}
-	s, attempts := &shipment{restorer: r, to: to, batch: b, encoded: b.Append(nil)}, 0
+	s, attempts := &pendingBatch{restorer: r, to: to, batch: b, encoded: b.Append(nil)}, 0
 	err := r.mesh.retry(ctx, func() (failed error) {
 		attempts++
 		for i := range nodes {
@@ -139,8 +139,8 @@ func (r *Restorer) store(ctx context.Context, to destination, b Batch) error {
 	return err
 }
 
-// shipment is a batch on its way.
-type shipment struct {
+// pendingBatch is a batch on its way.
+type pendingBatch struct {
 	restorer    *Restorer
 	to          destination
 	batch       Batch
@@ -150,7 +150,7 @@ type shipment struct {
 
 // offer sends the batch to a node, unless an earlier try turns out to have stored it. That can be checked only
 // for a durable topic, which has a tally of its stored records.
-func (s *shipment) offer(ctx context.Context, address string) error {
+func (s *pendingBatch) offer(ctx context.Context, address string) error {
 	r := s.restorer
 	if s.unconfirmed && r.tallies[s.batch.Topic] != nil {
 		if arrived, err := r.hasArrived(ctx, s.batch.Topic, len(s.batch.Records)); arrived || err != nil {

@@ -26,15 +26,15 @@ type stream struct {
 
 // readAll writes the messages of the wanted topics, up to where a survey saw their streams end. It returns why streams
 // could not be read, and stops at the first of them unless the backup accepts gaps.
-func (t *taker) readAll(ctx context.Context, s *survey, wanted func(topic string) bool) (obstacles []string, err error) {
-	t.locate(s)
-	for _, topic := range slices.Sorted(maps.Keys(t.streams)) {
+func (run *backupRun) readAll(ctx context.Context, s *survey, wanted func(topic string) bool) (obstacles []string, err error) {
+	run.locate(s)
+	for _, topic := range slices.Sorted(maps.Keys(run.streams)) {
 		if !wanted(topic) {
 			continue
 		}
-		unread, err := t.readTopic(ctx, topic)
+		unread, err := run.readTopic(ctx, topic)
 		obstacles = append(obstacles, unread...)
-		if err != nil || (len(obstacles) > 0 && !t.acceptsGaps) {
+		if err != nil || (len(obstacles) > 0 && !run.acceptsGaps) {
 			return obstacles, err
 		}
 	}
@@ -43,19 +43,19 @@ func (t *taker) readAll(ctx context.Context, s *survey, wanted func(topic string
 
 // locate notes which node serves each stream, a topic's messages in one journal, and where it ends according to s. Read
 // positions are kept, so the next read gets only what was added.
-func (t *taker) locate(s *survey) {
-	for _, streams := range t.streams {
+func (run *backupRun) locate(s *survey) {
+	for _, streams := range run.streams {
 		for _, one := range streams {
 			one.node = nil
 		}
 	}
 	for n := range s.nodes {
 		for _, now := range s.nodes[n].Streams {
-			streams := t.streams[now.Topic]
+			streams := run.streams[now.Topic]
 			i := slices.IndexFunc(streams, func(one *stream) bool { return one.Journal == now.Journal && one.Name == now.Name })
 			if i < 0 {
 				i, streams = len(streams), append(streams, &stream{})
-				t.streams[now.Topic] = streams
+				run.streams[now.Topic] = streams
 			}
 			if streams[i].next == 0 || streams[i].next > now.Last+1 { // it is new, or has been removed and begun again
 				streams[i].next = 1
@@ -67,22 +67,22 @@ func (t *taker) locate(s *survey) {
 
 // readTopic writes a topic's messages from all journals to the backup, merged by time so that they are in order even if
 // restored on fewer nodes. obstacles names the nodes that failed. After the first pass a failing sidecar is skipped.
-func (t *taker) readTopic(ctx context.Context, topic string) (obstacles []string, err error) {
-	streams := t.streams[topic]
+func (run *backupRun) readTopic(ctx context.Context, topic string) (obstacles []string, err error) {
+	streams := run.streams[topic]
 	pageBytes := max(min(mergeBytes/len(streams), batchBytes), minPageBytes)
 	batch, size := Batch{Topic: topic}, 0
 	for {
 		var first *stream
 		for _, s := range streams {
-			switch err := t.fetch(ctx, s, pageBytes); {
+			switch err := run.fetch(ctx, s, pageBytes); {
 			case err == nil:
-			case s.node.Sidecar && t.startedOver:
-				t.summary.missSidecars(s.node.Name)
+			case s.node.Sidecar && run.startedOver:
+				run.summary.missSidecars(s.node.Name)
 				s.node = nil
 			default:
 				obstacles = append(obstacles, fmt.Sprintf("%s cannot read topic %s: %v", s.node.Name, topic, err))
-				if !t.acceptsGaps {
-					return obstacles, t.write(batch)
+				if !run.acceptsGaps {
+					return obstacles, run.write(batch)
 				}
 				s.node = nil
 			}
@@ -90,15 +90,15 @@ func (t *taker) readTopic(ctx context.Context, topic string) (obstacles []string
 				first = s
 			}
 		}
-		if err := t.checkDamage(); err != nil || first == nil {
-			return obstacles, cmp.Or(err, t.write(batch))
+		if err := run.checkDamage(); err != nil || first == nil {
+			return obstacles, cmp.Or(err, run.write(batch))
 		}
 		record := first.fetched[0]
 		if first.fetched = first.fetched[1:]; len(first.fetched) == 0 {
 			first.fetched = nil // releases the page
 		}
 		if size += record.Size(); size > batchBytes {
-			if err := t.write(batch); err != nil {
+			if err := run.write(batch); err != nil {
 				return nil, err
 			}
 			batch.Records, size = batch.Records[:0], record.Size()
@@ -113,19 +113,19 @@ func (r *Record) precedes(other *Record) bool {
 
 // fetch refills the buffer of a stream, one topic's messages in one journal, if it is empty. It tags the records with a
 // number for their journal, by which a restore keeps them together and in order.
-func (t *taker) fetch(ctx context.Context, s *stream, bytes int) error {
+func (run *backupRun) fetch(ctx context.Context, s *stream, bytes int) error {
 	for len(s.fetched) == 0 && s.node != nil && s.next <= s.Last {
-		page, err := t.mesh.readPage(ctx, s, bytes)
+		page, err := run.mesh.readPage(ctx, s, bytes)
 		if err != nil {
 			return err
 		}
 		if page.Lost > 0 {
-			t.addGaps(fmt.Sprintf("messages of topic %s are damaged on the disk of %s", s.Topic, s.node.Name))
+			run.addGaps(fmt.Sprintf("messages of topic %s are damaged on the disk of %s", s.Topic, s.node.Name))
 		}
-		source, known := t.sources[s.Journal]
+		source, known := run.sources[s.Journal]
 		if !known {
-			source = uint32(len(t.sources))
-			t.sources[s.Journal] = source
+			source = uint32(len(run.sources))
+			run.sources[s.Journal] = source
 		}
 		for i := range page.Records {
 			page.Records[i].Source = source
@@ -152,21 +152,21 @@ func (m *Mesh) readPage(ctx context.Context, s *stream, bytes int) (Page, error)
 }
 
 // checkDamage fails at once if messages are damaged, because waiting does not help then.
-func (t *taker) checkDamage() error {
-	if gaps := t.summary.Gaps; len(gaps) > 0 && !t.partial {
+func (run *backupRun) checkDamage() error {
+	if gaps := run.summary.Gaps; len(gaps) > 0 && !run.partial {
 		return fmt.Errorf("%w: %s", ErrIncomplete, gaps[0])
 	}
 	return nil
 }
 
-func (t *taker) write(b Batch) error {
+func (run *backupRun) write(b Batch) error {
 	if len(b.Records) == 0 {
 		return nil
 	}
-	t.summary.count(b)
+	run.summary.count(b)
 	for i := range b.Records {
-		t.messages, t.bytes = t.messages+1, t.bytes+int64(len(b.Records[i].Body))
+		run.messages, run.bytes = run.messages+1, run.bytes+int64(len(b.Records[i].Body))
 	}
-	t.mesh.report(t.messages, t.bytes)
-	return t.file.write(kindBatch, b.Append)
+	run.mesh.report(run.messages, run.bytes)
+	return run.file.write(kindBatch, b.Append)
 }

@@ -33,29 +33,29 @@ var ErrIncomplete = errors.New("the backup cannot be complete")
 // Take writes a backup of a mesh. It holds every durable message that was acknowledged before the call and is unfinished when it returns.
 // After an error the output lacks its end, so Read refuses it. With partial, what cannot be reached in time is left out and named in Gaps.
 func Take(ctx context.Context, m Mesh, out io.Writer, partial bool) (*Summary, error) {
-	t := &taker{mesh: &m, partial: partial, sources: map[string]uint32{}, streams: map[string][]*stream{}}
-	t.summary.Head, t.retryBudget.mesh, t.lease = Head{Format: format, Began: time.Now().UTC()}, &m, newLease(m.Client)
-	defer t.lease.keep(ctx)()
-	s, err := t.lease.survey(ctx, t.mesh)
+	run := &backupRun{mesh: &m, partial: partial, sources: map[string]uint32{}, streams: map[string][]*stream{}}
+	run.summary.Head, run.retryBudget.mesh, run.lease = Head{Format: format, Began: time.Now().UTC()}, &m, newLease(m.Client)
+	defer run.lease.keep(ctx)()
+	s, err := run.lease.survey(ctx, run.mesh)
 	if err != nil {
 		return nil, err
 	}
-	t.summary.Mesh, t.summary.Node = s.nodes[0].Mesh, s.nodes[0].State.ID
-	if t.file, err = newWriter(out, t.summary.Head); err != nil {
+	run.summary.Mesh, run.summary.Node = s.nodes[0].Mesh, s.nodes[0].State.ID
+	if run.file, err = newWriter(out, run.summary.Head); err != nil {
 		return nil, err
 	}
-	if s, err = t.read(ctx, s); err != nil {
+	if s, err = run.read(ctx, s); err != nil {
 		return nil, err
 	}
-	t.summary.members = slices.Collect(maps.Keys(m.members))
-	t.summary.addresses = m.Addresses
-	c := &t.summary.Catalog
+	run.summary.members = slices.Collect(maps.Keys(m.members))
+	run.summary.addresses = m.Addresses
+	c := &run.summary.Catalog
 	c.Ended, c.Nodes, c.Policies, c.Topics = time.Now().UTC(), s.size(), s.policies(), s.topics()
-	t.summary.addUp()
-	return &t.summary, t.file.writeJSON(kindCatalog, c)
+	run.summary.addUp()
+	return &run.summary, run.file.writeJSON(kindCatalog, c)
 }
 
-type taker struct {
+type backupRun struct {
 	mesh        *Mesh
 	lease       *lease
 	file        *writer
@@ -75,45 +75,45 @@ const maxPasses = 4
 
 // read copies all durable messages into the backup, from snapshots between which none has moved to another node. If
 // some cannot be read it starts over, up to maxPasses times. It returns the last state of the mesh.
-func (t *taker) read(ctx context.Context, s *survey) (*survey, error) {
+func (run *backupRun) read(ctx context.Context, s *survey) (*survey, error) {
 	for pass := 1; ; pass++ {
-		stable, err := t.surveyUntilStable(ctx, s)
+		stable, err := run.surveyUntilStable(ctx, s)
 		if err != nil {
 			return nil, err
 		}
 		s = stable[len(stable)-1]
-		t.acceptsGaps = t.acceptsGaps || (t.partial && pass == maxPasses)
-		t.startedOver, t.summary.MissedSidecars = pass > 1, nil
+		run.acceptsGaps = run.acceptsGaps || (run.partial && pass == maxPasses)
+		run.startedOver, run.summary.MissedSidecars = pass > 1, nil
 		held := stable[1 : len(stable)-1] // the first and the last round only show that nothing moved
-		t.summary.missSidecars(held[0].missedSidecars()...)
-		unread, err := t.readHeld(ctx, held)
+		run.summary.missSidecars(held[0].missedSidecars()...)
+		unread, err := run.readHeld(ctx, held)
 		switch {
 		case err != nil || ctx.Err() != nil:
 			return nil, cmp.Or(err, ctx.Err())
-		case len(unread) == 0 || t.acceptsGaps:
-			t.addGaps(unread...)
+		case len(unread) == 0 || run.acceptsGaps:
+			run.addGaps(unread...)
 			return s, nil
 		case pass == maxPasses:
 			return nil, fmt.Errorf("%w: %s", ErrIncomplete, strings.Join(unread, "; "))
-		case t.mesh.Waiting != nil:
-			t.mesh.Waiting(unread[0] + "; beginning again")
+		case run.mesh.Waiting != nil:
+			run.mesh.Waiting(unread[0] + "; beginning again")
 		}
-		sleep.For(ctx, min(time.Duration(pass)*time.Second, t.mesh.Wait))
+		sleep.For(ctx, min(time.Duration(pass)*time.Second, run.mesh.Wait))
 	}
 }
 
 // readHeld writes all messages of the first round of snapshots to the backup, in place of any earlier attempt. From
 // later rounds it adds only new dead letters, which the first may have missed on their way between nodes.
-func (t *taker) readHeld(ctx context.Context, held []*survey) (unread []string, err error) {
-	if err := t.voidAll(); err != nil {
+func (run *backupRun) readHeld(ctx context.Context, held []*survey) (unread []string, err error) {
+	if err := run.voidAll(); err != nil {
 		return nil, err
 	}
 	var letters []string
 	for i, s := range held {
 		letters = append(letters, s.deadLetterTopics()...)
-		more, err := t.readAll(ctx, s, func(topic string) bool { return i == 0 || slices.Contains(letters, topic) })
+		more, err := run.readAll(ctx, s, func(topic string) bool { return i == 0 || slices.Contains(letters, topic) })
 		unread = append(unread, more...)
-		if err != nil || (len(unread) > 0 && !t.acceptsGaps) {
+		if err != nil || (len(unread) > 0 && !run.acceptsGaps) {
 			return unread, err
 		}
 	}
@@ -121,40 +121,40 @@ func (t *taker) readHeld(ctx context.Context, held []*survey) (unread []string, 
 }
 
 // voidAll lets the backup start over. It writes an empty batch for each topic, which cancels all earlier ones.
-func (t *taker) voidAll() error {
-	for _, topic := range slices.Sorted(maps.Keys(t.summary.Contents)) {
+func (run *backupRun) voidAll() error {
+	for _, topic := range slices.Sorted(maps.Keys(run.summary.Contents)) {
 		void := Batch{Topic: topic}
-		t.summary.count(void)
-		if err := t.file.write(kindBatch, void.Append); err != nil {
+		run.summary.count(void)
+		if err := run.file.write(kindBatch, void.Append); err != nil {
 			return err
 		}
 	}
-	clear(t.streams)
-	t.messages, t.bytes = 0, 0
+	clear(run.streams)
+	run.messages, run.bytes = 0, 0
 	return nil
 }
 
 // surveyUntilStable has all nodes snapshot their journals, round after round, until roundsNeeded rounds in a row are
 // usable and no message has moved between them. A moving message could be in no snapshot. It returns those rounds and
 // the next one, which confirms that nothing has moved.
-func (t *taker) surveyUntilStable(ctx context.Context, s *survey) (stable []*survey, err error) {
+func (run *backupRun) surveyUntilStable(ctx context.Context, s *survey) (stable []*survey, err error) {
 	stable = []*survey{s}
 	for moving := false; len(stable) <= s.roundsNeeded(); {
 		usable := false
 		if moving {
 			sleep.For(ctx, retryPause)
-		} else if usable, err = t.checkObstacles(ctx, s); err != nil {
+		} else if usable, err = run.checkObstacles(ctx, s); err != nil {
 			return nil, err
 		}
 		before := s
-		if err := t.mesh.retry(ctx, func() (err error) { s, err = t.lease.survey(ctx, t.mesh); return err }); err != nil {
+		if err := run.mesh.retry(ctx, func() (err error) { s, err = run.lease.survey(ctx, run.mesh); return err }); err != nil {
 			return nil, err
 		}
 		if moving = s.movedSince(before); moving {
-			t.noteMoves()
+			run.noteMoves()
 		}
 		now, then := s.without(isSidecarWithoutStreams), before.without(isSidecarWithoutStreams)
-		t.summary.Moved = t.summary.Moved || now.size() < then.size() // a node has been drained
+		run.summary.Moved = run.summary.Moved || now.size() < then.size() // a node has been drained
 		if !usable || moving || !now.hasNodesOf(then) {
 			stable = nil
 		}
@@ -164,38 +164,38 @@ func (t *taker) surveyUntilStable(ctx context.Context, s *survey) (stable []*sur
 }
 
 // noteMoves records that messages moved during the backup, and tells the user once. That restarts the retry timeout.
-func (t *taker) noteMoves() {
-	t.retryBudget.renew()
-	if !t.summary.Moved && t.mesh.Waiting != nil {
-		t.mesh.Waiting("a drain, a policy or a user is moving messages")
+func (run *backupRun) noteMoves() {
+	run.retryBudget.renew()
+	if !run.summary.Moved && run.mesh.Waiting != nil {
+		run.mesh.Waiting("a drain, a policy or a user is moving messages")
 	}
-	t.summary.Moved = true
+	run.summary.Moved = true
 }
 
 // checkObstacles reports whether the backup can use this state of the mesh. If messages are out of reach, it pauses for
 // a retry. When the time is up it fails or, if a partial backup is allowed, accepts gaps from then on.
-func (t *taker) checkObstacles(ctx context.Context, s *survey) (usable bool, err error) {
+func (run *backupRun) checkObstacles(ctx context.Context, s *survey) (usable bool, err error) {
 	obstacles := s.obstacles()
 	if len(obstacles) == 0 {
-		t.retryBudget.renew()
+		run.retryBudget.renew()
 	}
 	switch {
-	case len(obstacles) == 0, t.acceptsGaps:
-		t.addGaps(obstacles...)
+	case len(obstacles) == 0, run.acceptsGaps:
+		run.addGaps(obstacles...)
 		return true, nil
-	case t.retryBudget.wait(ctx, obstacles[0]), ctx.Err() != nil: // wait is true while there is time for a retry
+	case run.retryBudget.wait(ctx, obstacles[0]), ctx.Err() != nil: // wait is true while there is time for a retry
 		return false, ctx.Err()
-	case !t.partial:
+	case !run.partial:
 		return false, fmt.Errorf("%w: %s", ErrIncomplete, strings.Join(obstacles, "; "))
 	}
-	t.acceptsGaps = true
+	run.acceptsGaps = true
 	return false, nil
 }
 
-func (t *taker) addGaps(gaps ...string) {
+func (run *backupRun) addGaps(gaps ...string) {
 	for _, gap := range gaps {
-		if !slices.Contains(t.summary.Gaps, gap) {
-			t.summary.Gaps = append(t.summary.Gaps, gap)
+		if !slices.Contains(run.summary.Gaps, gap) {
+			run.summary.Gaps = append(run.summary.Gaps, gap)
 		}
 	}
 }

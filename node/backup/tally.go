@@ -20,11 +20,11 @@ type tally struct {
 
 	// If a node has lost records or has some twice, those that are stored are not the first ones of the file. The ends of the streams show
 	// that: each must be the end of a batch among the first ones, and one that of the last of these.
-	ends    []identity // that the dry run has not met yet
+	ends    []recordKey // that the dry run has not met yet
 	matches bool
 }
 
-type identity struct {
+type recordKey struct {
 	id        message.ID
 	timestamp int64
 }
@@ -38,7 +38,7 @@ func (t *tally) continues() bool { return t != nil && t.storedEarlier > 0 }
 func (t *tally) dryRun(batch []Record) {
 	t.walked += uint64(len(batch))
 	last := &batch[len(batch)-1]
-	if i := slices.Index(t.ends, identity{last.ID, last.Timestamp}); i >= 0 && t.walked <= t.storedEarlier {
+	if i := slices.Index(t.ends, recordKey{last.ID, last.Timestamp}); i >= 0 && t.walked <= t.storedEarlier {
 		t.ends = slices.Delete(t.ends, i, i+1)
 		t.matches = len(t.ends) == 0 && t.walked == t.storedEarlier
 	}
@@ -73,7 +73,7 @@ func (r *Restorer) readTallies(ctx context.Context, startOver bool) error {
 				return err
 			}
 			last = cmp.Or(last, &Record{}) // somebody has emptied the topic, so nothing matches
-			t.ends = append(t.ends, identity{last.ID, last.Timestamp})
+			t.ends = append(t.ends, recordKey{last.ID, last.Timestamp})
 		}
 	}
 	return nil

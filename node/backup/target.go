@@ -65,13 +65,15 @@ func (s *survey) checkLeaders() error {
 	return nil
 }
 
-// occupied is an ErrNotEmpty with a text of its own, because a restore of single topics needs no empty mesh.
-type occupied string
+// notEmptyError is an ErrNotEmpty with a text of its own, because a restore of single topics needs no empty mesh.
+type notEmptyError string
 
-func occupiedf(format string, args ...any) error { return occupied(fmt.Sprintf(format, args...)) }
+func notEmptyErrorf(format string, args ...any) error {
+	return notEmptyError(fmt.Sprintf(format, args...))
+}
 
-func (o occupied) Error() string { return string(o) }
-func (o occupied) Unwrap() error { return ErrNotEmpty }
+func (o notEmptyError) Error() string { return string(o) }
+func (o notEmptyError) Unwrap() error { return ErrNotEmpty }
 
 // checkTarget returns an error if another restore is unfinished, or if the topics hold messages that this one has not
 // stored. A rerun recognizes its own topics by their value of the setting restoring.
@@ -83,10 +85,10 @@ func (r *Restorer) checkTarget(ctx context.Context, all *survey, startOver bool)
 		mark := rule.Policy[policy.Restoring]
 		isMarked := func(t Topic) bool { return policy.Matches(rule.Pattern, t.Name) }
 		switch {
-		case isMarker(rule) && rule.Pattern != r.marks.marker:
-			return occupiedf("another restore has not finished, as the policy %s says", rule.Pattern)
+		case isMarker(rule) && rule.Pattern != r.marks.legacyMarker:
+			return notEmptyErrorf("another restore has not finished, as the policy %s says", rule.Pattern)
 		case mark != "" && !r.marks.isOurs(mark) && (r.backup.whole || slices.ContainsFunc(r.backup.Topics, isMarked)):
-			return occupiedf("another restore of %s has not finished. Repeat that command. "+
+			return notEmptyErrorf("another restore of %s has not finished. Repeat that command. "+
 				"To give it up, delete only the topics that it has created, and run nsqmesh policy unset '%[1]s' %s",
 				rule.Pattern, policy.Restoring)
 		}
@@ -133,7 +135,7 @@ func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
 				return err
 			}
 			if stored || t.InMemory > 0 {
-				return occupiedf("the topic %s has messages. Restore it under another name with --as", t.Name)
+				return notEmptyErrorf("the topic %s has messages. Restore it under another name with --as", t.Name)
 			}
 		}
 	}
