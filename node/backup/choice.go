@@ -34,7 +34,8 @@ func choose(backup *Summary, wanted map[string]string) (*choice, error) {
 		case c.oldName[name] != "":
 			return nil, fmt.Errorf("%s and %s cannot both become %s", c.oldName[name], t.Name, name)
 		}
-		c.newName[t.Name], c.oldName[name], c.Contents[name] = name, t.Name, backup.Contents[t.Name]
+		c.newName[t.Name], c.oldName[name] = name, t.Name
+		c.Contents[name] = backup.Contents[t.Name]
 		t.Name = name
 		c.Topics = append(c.Topics, t)
 	}

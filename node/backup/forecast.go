@@ -81,7 +81,8 @@ func (f *forecast) queue(at queueAt) *queueForecast {
 
 // add counts records towards the queues of the nodes that will get them.
 func (f *forecast) add(t Topic, records []Record) {
-	now, hasHome := time.Now().UnixNano(), f.queue(queueAt{topic: t.Name}).after.Homed()
+	now := time.Now().UnixNano()
+	hasHome := f.queue(queueAt{topic: t.Name}).after.Homed()
 	for i := range records {
 		receiver := nodeOf(t.Name, records[i].Source, len(f.nodeRules))
 		for node := range f.nodeRules {
@@ -192,7 +193,8 @@ func (f *forecast) applyTo(p *plan) {
 
 // turnOff disables a setting that has the given value, and adds a note with the command that enables it again.
 func (p *plan) turnOff(s setting, value string) {
-	why, undo := s.name+"="+value+" would drop restored messages", "unset '"+s.pattern+"' "+s.name
+	why := s.name + "=" + value + " would drop restored messages"
+	undo := "unset '" + s.pattern + "' " + s.name
 	if s.name == whenFull {
 		why = "a node now has more messages than max-depth"
 	}

@@ -174,7 +174,8 @@ func (m *Mesh) surveyWith(ctx context.Context, query url.Values) (*survey, error
 		switch member, node := members[id], states[id]; {
 		case node.State != nil:
 			member.HTTP = node.HTTP
-			s.nodes, m.Addresses = append(s.nodes, surveyed{member, node.State}), append(m.Addresses, node.HTTP)
+			s.nodes = append(s.nodes, surveyed{member, node.State})
+			m.Addresses = append(m.Addresses, node.HTTP)
 		case member.Sidecar:
 			s.skippedSidecars = append(s.skippedSidecars, member)
 		case !member.Alive:
@@ -243,7 +244,8 @@ func (s *survey) policies() policy.Rules {
 	for _, node := range s.nodes {
 		for _, rule := range node.Policies {
 			if key := [2]string{rule.Pattern, rule.Source}; !seen[key] {
-				all, seen[key] = append(all, rule), true
+				all = append(all, rule)
+				seen[key] = true
 			}
 		}
 	}

@@ -39,7 +39,8 @@ func newPlan(c *Catalog, s *survey) *plan {
 	p, original := &plan{}, withoutMarks(c.Policies)
 	fitted, forKeys := p.fitRules(original, s), map[string]policy.Policy{}
 	for _, rule := range slices.Backward(fitted) { // the most specific first, as in setPolicies
-		if forKeys[rule.Pattern] = takeKeySettings(rule.Policy); len(rule.Policy) == 0 {
+		forKeys[rule.Pattern] = takeKeySettings(rule.Policy)
+		if len(rule.Policy) == 0 {
 			continue
 		}
 		change := policy.Change{Verb: policy.Replace, Pattern: rule.Pattern, Set: rule.Policy}

@@ -130,7 +130,8 @@ func (r *Restorer) planPolicies() (err error) {
 // dryRun reads the backup without storing anything. It finds out which topics can resume an interrupted restore, which
 // settings would drop restored messages, and whether everything fits on the nodes.
 func (r *Restorer) dryRun(ctx context.Context) error {
-	f, needs := newForecast(r.backup, r.plan, r.before), newCapacityCheck(r.inForce, r.before)
+	f := newForecast(r.backup, r.plan, r.before)
+	needs := newCapacityCheck(r.inForce, r.before)
 	err := r.walk(ctx, f.add, func(t Topic, to destination, records []Record) error {
 		needs.add(t.Name, to.node, records)
 		if counted := r.tallies[t.Name]; counted != nil {

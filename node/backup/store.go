@@ -112,11 +112,13 @@ const attemptsAtOneNode = 20
 // store sends a batch to the planned node or, if that refuses, to the next ones. Later batches start at the one that
 // accepted.
 func (r *Restorer) store(ctx context.Context, to destination, b Batch) error {
-	nodes, key := r.before.nodes, rerouteKey{node: to.node}
+	nodes := r.before.nodes
+	key := rerouteKey{node: to.node}
 	if r.inForce.For(b.Topic).Homed() {
 		key.topic = b.Topic
 	}
-	s, attempts := &pendingBatch{restorer: r, to: to, batch: b, encoded: b.Append(nil)}, 0
+	s := &pendingBatch{restorer: r, to: to, batch: b, encoded: b.Append(nil)}
+	attempts := 0
 	err := r.mesh.retry(ctx, func() (failed error) {
 		attempts++
 		for i := range nodes {

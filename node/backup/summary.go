@@ -67,7 +67,8 @@ func (s *Summary) count(b Batch) {
 			due = max(due, p.Due)
 		}
 		if r.Waiting {
-			c.Waiting, due = c.Waiting+1, r.Due
+			c.Waiting++
+			due = r.Due
 		} else if len(r.Channels) == 0 {
 			c.Retained++
 		}

@@ -34,7 +34,9 @@ var ErrIncomplete = errors.New("the backup cannot be complete")
 // After an error the output lacks its end, so Read refuses it. With partial, what cannot be reached in time is left out and named in Gaps.
 func Take(ctx context.Context, m Mesh, out io.Writer, partial bool) (*Summary, error) {
 	run := &backupRun{mesh: &m, partial: partial, sources: map[string]uint32{}, streams: map[string][]*stream{}}
-	run.summary.Head, run.retryBudget.mesh, run.lease = Head{Format: format, Began: time.Now().UTC()}, &m, newLease(m.Client)
+	run.summary.Head = Head{Format: format, Began: time.Now().UTC()}
+	run.retryBudget.mesh = &m
+	run.lease = newLease(m.Client)
 	defer run.lease.keep(ctx)()
 	s, err := run.lease.survey(ctx, run.mesh)
 	if err != nil {
@@ -50,7 +52,10 @@ func Take(ctx context.Context, m Mesh, out io.Writer, partial bool) (*Summary, e
 	run.summary.members = slices.Collect(maps.Keys(m.members))
 	run.summary.addresses = m.Addresses
 	c := &run.summary.Catalog
-	c.Ended, c.Nodes, c.Policies, c.Topics = time.Now().UTC(), s.size(), s.policies(), s.topics()
+	c.Ended = time.Now().UTC()
+	c.Nodes = s.size()
+	c.Policies = s.policies()
+	c.Topics = s.topics()
 	run.summary.addUp()
 	return &run.summary, run.file.writeJSON(kindCatalog, c)
 }
@@ -83,7 +88,8 @@ func (run *backupRun) read(ctx context.Context, s *survey) (*survey, error) {
 		}
 		s = stable[len(stable)-1]
 		run.acceptsGaps = run.acceptsGaps || (run.partial && pass == maxPasses)
-		run.startedOver, run.summary.MissedSidecars = pass > 1, nil
+		run.startedOver = pass > 1
+		run.summary.MissedSidecars = nil
 		held := stable[1 : len(stable)-1] // the first and the last round only show that nothing moved
 		run.summary.missSidecars(held[0].missedSidecars()...)
 		unread, err := run.readHeld(ctx, held)
@@ -238,7 +244,9 @@ func (m Member) mayHaveLocalJournal() bool { return m.Local || m.Remembered }
 
 // obstacles returns why a backup of this state of the mesh might miss a durable message, or have one twice.
 func (s *survey) obstacles() []string {
-	all, rules, unreplicated := slices.Concat(s.unreachable, s.silentSidecars()), s.policies(), false
+	all := slices.Concat(s.unreachable, s.silentSidecars())
+	rules := s.policies()
+	unreplicated := false
 	for _, t := range s.without(isSidecar).topics() {
 		limits := rules.For(t.Name)
 		unreplicated = unreplicated || (limits.Durable() && limits.Replicas <= 1)

@@ -92,7 +92,8 @@ func (r *Restorer) chooseContinuedTopics() {
 		if t.matches {
 			continued = append(continued, topic)
 		} else if t.storedEarlier > 0 {
-			again, t.storedEarlier = append(again, topic), 0
+			again = append(again, topic)
+			t.storedEarlier = 0
 		}
 		t.walked = 0
 	}
