@@ -13,7 +13,12 @@ import (
 // choice is the part of a backup that is restored. Its topics and contents have their new names, and its policies the old ones.
 type choice struct {
 	Summary
-	whole   bool
+
+	// whole is set for a full restore, and unset if the user has named topics.
+	whole bool
+
+	// newName maps the name of each chosen topic in the backup to its name in the mesh, and oldName
+	// back. Most often they are the same.
 	newName map[string]string
 	oldName map[string]string
 }
@@ -71,6 +76,7 @@ func (c *choice) names() (all []string) {
 	return all
 }
 
+// index returns the position in c.Topics of the topic with a new name, and whether it is there.
 func (c *choice) index(name string) (int, bool) {
 	return slices.BinarySearchFunc(c.Topics, name, func(t Topic, name string) int { return strings.Compare(t.Name, name) })
 }

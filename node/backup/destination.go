@@ -12,10 +12,17 @@ import (
 
 // destination says where restored messages go. If only node is set, they are stored as if they were published there.
 type destination struct {
-	node    int
-	log     bool   // each is stored once, for the channels that its record names
-	channel string // gets them alone
-	history bool   // they are only retained
+	// node is an index into the permanent nodes of the mesh, which are sorted by id.
+	node int
+
+	// log stores each message once in a durable topic's journal, for the channels that its record names.
+	log bool
+
+	// channel, unless it is empty, is the only channel that gets the messages.
+	channel string
+
+	// history only retains the messages for replay, and gives them to no channel.
+	history bool
 }
 
 // query returns the arguments of POST /restore.
@@ -48,13 +55,24 @@ func (p destination) rank() int {
 
 // router finds the destinations of one topic's records, which it gets in the order of the file.
 type router struct {
-	topic  Topic
-	limits policy.Limits
-	nodes  int
-	exists map[string]bool // the channels
+	topic Topic
 
-	usesLog  bool            // records still go to the shared log of a durable topic
-	outlived map[string]bool // channels with a message in the log that has outlived the retention
+	// limits is the topic's policy after the restore.
+	limits policy.Limits
+
+	// nodes is the number of nodes over which the records are spread.
+	nodes int
+
+	// exists holds the topic's channels. A record's state in any other channel is ignored.
+	exists map[string]bool
+
+	// usesLog is set while records go to the shared log of a durable topic. It ends with the first
+	// record for the topic queue, which later ones must not overtake.
+	usesLog bool
+
+	// outlived holds the channels that have got a message through the log although its retention had
+	// ended; see bypassesLog.
+	outlived map[string]bool
 }
 
 func newRouter(t Topic, limits policy.Limits, nodes int) *router {

@@ -40,8 +40,12 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 type Head struct {
 	Format int       `json:"format"`
 	Began  time.Time `json:"began"`
-	Mesh   string    `json:"mesh,omitempty"` // its id; a node that has always been alone has none
-	Node   string    `json:"node,omitempty"` // the id of one member
+
+	// Mesh is the id of the mesh. A node that has always been alone has none.
+	Mesh string `json:"mesh,omitempty"`
+
+	// Node is the id of one member, by which a mesh without an id recognizes its own backups.
+	Node string `json:"node,omitempty"`
 }
 
 // Catalog ends a backup. It describes the mesh at the moment whose messages it has.
@@ -50,8 +54,13 @@ type Catalog struct {
 	Nodes    int           `json:"nodes"`
 	Policies []policy.Rule `json:"policies"`
 	Topics   []Topic       `json:"topics"`
-	Moved    bool          `json:"moved,omitempty"` // messages moved between nodes or journals meanwhile, so some may be there twice
-	Gaps     []string      `json:"gaps,omitempty"`  // why the backup is not complete
+
+	// Moved is set if messages moved between nodes or journals during the backup, so that it may have
+	// some twice.
+	Moved bool `json:"moved,omitempty"`
+
+	// Gaps says why the backup is incomplete. It is empty for a complete one.
+	Gaps []string `json:"gaps,omitempty"`
 
 	// MissedSidecars could not be read, and may have had durable messages. They are no gap.
 	MissedSidecars []string `json:"missed_sidecars,omitempty"`
@@ -62,7 +71,9 @@ type Topic struct {
 	Name     string    `json:"name"`
 	Paused   bool      `json:"paused,omitempty"`
 	Channels []Channel `json:"channels"`
-	InMemory int64     `json:"in_memory,omitempty"` // messages that are not durable, once for each channel; a backup leaves them out
+
+	// InMemory counts the messages that are not durable, once for each channel. A backup leaves them out.
+	InMemory int64 `json:"in_memory,omitempty"`
 }
 
 // Channel is a non-ephemeral channel.
@@ -73,8 +84,12 @@ type Channel struct {
 
 // writer writes the frames of a file.
 type writer struct {
-	out   io.Writer
-	sum   uint32
+	out io.Writer
+
+	// sum is the running checksum of all frames so far.
+	sum uint32
+
+	// frame is a buffer that each write reuses.
 	frame []byte
 }
 
@@ -139,16 +154,23 @@ func Read(in io.Reader, take func(Batch) error) (head Head, catalog Catalog, err
 	}
 }
 
+// reader reads and checks the frames of a file.
 type reader struct {
-	in         *bufio.Reader
-	sum        uint32
-	start, end int64 // of the last frame
+	in *bufio.Reader
+
+	// sum is the running checksum of all frames so far.
+	sum uint32
+
+	// start and end are the offsets of the last frame in the file, for error messages.
+	start, end int64
 }
 
 func (r *reader) damaged(why string) error {
 	return fmt.Errorf("%w after byte %d: %s", ErrDamaged, r.start, why)
 }
 
+// readHead checks the magic and returns the first frame. It refuses a format that is newer than this
+// release's.
 func (r *reader) readHead() (head Head, err error) {
 	first := make([]byte, len(magic))
 	n, err := io.ReadFull(r.in, first)
@@ -170,6 +192,7 @@ func (r *reader) readHead() (head Head, err error) {
 	return head, nil
 }
 
+// readCatalog decodes the last frame, and checks that nothing follows it.
 func (r *reader) readCatalog(payload []byte, into *Catalog) error {
 	if json.Unmarshal(payload, into) != nil {
 		return r.damaged("its catalog cannot be read")

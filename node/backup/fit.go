@@ -13,11 +13,19 @@ import (
 
 // capacityCheck compares what a restore takes with the limits and disks of the nodes.
 type capacityCheck struct {
-	rules   policy.Rules
-	mesh    *survey
-	largest int                // body
-	bytes   map[string][]int64 // that are sent to each node, by topic
-	used    []api.Disk         // of each node
+	// rules holds the policies that are in force after the restore.
+	rules policy.Rules
+
+	mesh *survey
+
+	// largest is the size of the largest body, in bytes.
+	largest int
+
+	// bytes holds for each topic the bytes that are sent to each node, in the order of mesh.nodes.
+	bytes map[string][]int64
+
+	// used holds each node's disk use before the restore, in the order of mesh.nodes.
+	used []api.Disk
 }
 
 func newCapacityCheck(rules policy.Rules, s *survey) *capacityCheck {
@@ -148,7 +156,7 @@ func (n *capacityCheck) bytesOn(topic string, node int) int64 {
 
 // checkDisks returns an error if the messages cannot fit, however they are spread.
 func (n *capacityCheck) checkDisks(c *choice, p *plan) error {
-	const ample = 1 << 50 // for a disk of unknown size, and so that sums do not overflow
+	const ample = 1 << 50 // this stands for a disk of unknown size, and keeps sums from overflowing
 	freeBytes, needed := make([]int64, len(n.mesh.nodes)), make([]int64, len(n.mesh.nodes))
 	for i, node := range n.mesh.nodes {
 		freeBytes[i] = min(node.Target.Room, ample)

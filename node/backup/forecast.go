@@ -24,16 +24,31 @@ var harmless = policy.Policy{whenFull: "refuse", messageTTL: "0", filter: "off",
 
 // forecast finds out what the policies will do to the restored messages.
 type forecast struct {
-	backup    *choice
-	original  policy.Rules
-	nodeRules []policy.Rules // after the restore
+	backup *choice
 
-	queues   map[queueAt]*queueForecast
-	retained map[queueAt]int64  // bytes
-	harmful  map[setting]string // with its value
-	dropped  map[setting]int64  // messages of a queue that the old mesh would drop too
-	full     map[string]bool    // topics that will refuse publishes
-	expiring map[string]bool    // topics that lose retained messages
+	// original holds the policies of the backup, which apply to the old names of topics.
+	original policy.Rules
+
+	// nodeRules holds each node's policies after the restore. Their config files may differ.
+	nodeRules []policy.Rules
+
+	queues map[queueAt]*queueForecast
+
+	// retained counts the bytes that a topic retains on a node, to compare them with retain-bytes.
+	retained map[queueAt]int64
+
+	// harmful holds the settings that must be turned off, each with its present value.
+	harmful map[setting]string
+
+	// dropped counts the messages of a queue that a setting will drop, and would have dropped in the
+	// old mesh too.
+	dropped map[setting]int64
+
+	// full holds the topics that will refuse publishes, because they exceed max-depth.
+	full map[string]bool
+
+	// expiring holds the topics that will lose retained messages.
+	expiring map[string]bool
 }
 
 // setting is one setting of the policy for a pattern.
@@ -49,10 +64,16 @@ type queueAt struct {
 	topic, channel string
 }
 
+// queueForecast is the prediction for one queue on one node.
 type queueForecast struct {
+	// before and after are the queue's policies in the backup and after the restore.
 	before, after policy.Limits
-	settings      []policy.Effective // those of after, each with the pattern that sets it
-	messages      int64              // unfinished, deferred ones too
+
+	// settings lists the settings of after, each with the pattern that sets it.
+	settings []policy.Effective
+
+	// messages counts the unfinished messages so far, including deferred ones.
+	messages int64
 }
 
 // newForecast returns an empty prediction of what each node's policies will do to the restored messages.

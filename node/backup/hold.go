@@ -22,12 +22,19 @@ const (
 
 const releaseTimeout = time.Second
 
-// lease keeps the holds of one backup alive.
+// lease keeps the snapshots alive that nodes hold for one backup.
 type lease struct {
-	client  Client
-	id      string
+	client Client
+
+	// id is random, and begins the name of each snapshot.
+	id string
+
+	// surveys counts the surveys so far. Their numbers end the names of the snapshots.
 	surveys int
-	nodes   sync.Map // whose keys are their addresses
+
+	// nodes has the HTTP addresses of all surveyed nodes as its keys. The goroutine that renews the
+	// snapshots reads it.
+	nodes sync.Map
 }
 
 // newLease returns the lease that keeps the nodes' snapshots for one backup alive.

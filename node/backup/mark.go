@@ -34,10 +34,17 @@ func withoutMarks(rules []policy.Rule) policy.Rules {
 
 // marks holds the marks of one restore, and those that it has found in the mesh.
 type marks struct {
+	// closed and claimed are this restore's values of the setting restoring, ID and ID/NODES.
 	closed, claimed string
-	legacyMarker    string
-	whole           bool
-	found           policy.Rules
+
+	// legacyMarker is the pattern by which release 0.3.0 would have marked this restore; see markerPrefix.
+	legacyMarker string
+
+	// whole is set for a full restore, which marks the pattern * instead of each topic.
+	whole bool
+
+	// found holds the mesh's policies before this run, with the marks of earlier ones.
+	found policy.Rules
 }
 
 // newMarks returns the values of the setting restoring for this restore: ID closes a topic, and ID/NODES says that it

@@ -19,43 +19,81 @@ import (
 
 // State is a node's answer to GET /backup.
 type State struct {
-	ID         string        `json:"id"`
-	Generation uint64        `json:"generation"`
-	Moves      uint64        `json:"moves"` // rises after messages were copied to another queue, before they leave the old one
-	Draining   bool          `json:"draining"`
-	MaxMsgSize int64         `json:"max_msg_size"`
-	Members    []Member      `json:"members"` // this node too
-	Policies   []policy.Rule `json:"policies"`
-	Topics     []Topic       `json:"topics"`  // of the whole mesh; InMemory is of this node
-	Copies     []string      `json:"copies"`  // the replicated journals of which this node has a replica
-	Leads      []string      `json:"leads"`   // those of them that it certainly leads
-	Streams    []Stream      `json:"streams"` // in these and in its local journals
+	ID string `json:"id"`
 
-	Mesh     string `json:"mesh,omitempty"`     // its id, if it has one
-	Unjoined bool   `json:"unjoined,omitempty"` // the node has seeds, and has never met another one
-	Holds    bool   `json:"holds,omitempty"`    // it keeps the streams as they are now, under the name that it was asked for
-	Loads    bool   `json:"loads,omitempty"`    // POST /restore knows the argument log
+	// Generation rises with each start of the node. Values of Moves can be compared only within one.
+	Generation uint64 `json:"generation"`
 
-	Target *Target `json:"target,omitempty"` // only in a survey without a hold
+	// Moves rises after messages were copied to another queue, and before they leave the old one.
+	Moves uint64 `json:"moves"`
+
+	Draining   bool  `json:"draining"`
+	MaxMsgSize int64 `json:"max_msg_size"`
+
+	// Members includes this node.
+	Members []Member `json:"members"`
+
+	Policies []policy.Rule `json:"policies"`
+
+	// Topics lists the topics of the whole mesh, but their InMemory counts only this node's messages.
+	Topics []Topic `json:"topics"`
+
+	// Copies names the replicated journals of which this node has a replica.
+	Copies []string `json:"copies"`
+
+	// Leads names the replicated journals that this node certainly leads.
+	Leads []string `json:"leads"`
+
+	// Streams lists the streams in the journals of Leads, and in the node's unreplicated journals.
+	Streams []Stream `json:"streams"`
+
+	// Mesh is the id of the mesh, if it has one.
+	Mesh string `json:"mesh,omitempty"`
+
+	// Unjoined is set if the node has seeds, but has never met another node.
+	Unjoined bool `json:"unjoined,omitempty"`
+
+	// Holds is set if the node keeps a snapshot of Streams, under the name that the request gave.
+	Holds bool `json:"holds,omitempty"`
+
+	// Loads is set if POST /restore knows the argument log, as it does since release 0.4.0.
+	Loads bool `json:"loads,omitempty"`
+
+	// Target is present only if the request asks for no snapshot, as in a restore.
+	Target *Target `json:"target,omitempty"`
 }
 
 // Target holds what the plan of a restore needs to know of a node.
 type Target struct {
-	Room             int64    `json:"room"`               // free bytes of its disk, less the reserve
-	MaxTopics        int      `json:"max_topics"`         // 0 is no limit
-	MaxTopicChannels int      `json:"max_topic_channels"` // 0 is no limit
-	Topics           []string `json:"topics"`             // that it has itself
-	Published        []string `json:"published"`          // those of them that got messages since it started
+	// Room is the free space of the node's disk less its reserve, in bytes.
+	Room int64 `json:"room"`
+
+	// MaxTopics and MaxTopicChannels are the node's options of those names. Zero means no limit.
+	MaxTopics        int `json:"max_topics"`
+	MaxTopicChannels int `json:"max_topic_channels"`
+
+	// Topics names the topics that exist on this node.
+	Topics []string `json:"topics"`
+
+	// Published names those of them that have got messages since the node started.
+	Published []string `json:"published"`
 }
 
 // Member is a node as another one knows it.
 type Member struct {
-	ID    string `json:"id"`
-	Name  string `json:"name"`
-	HTTP  string `json:"http"`
-	Alive bool   `json:"alive"`
-	Old   bool   `json:"old"`   // always false
-	Local bool   `json:"local"` // it has journals of which no other node has a replica
+	ID   string `json:"id"`
+	Name string `json:"name"`
+
+	// HTTP is the address of the node's nsqd HTTP API.
+	HTTP string `json:"http"`
+
+	Alive bool `json:"alive"`
+
+	// Old is always false. It remains because it was released.
+	Old bool `json:"old"`
+
+	// Local is set if the node has journals of which no other node has a replica.
+	Local bool `json:"local"`
 
 	// Remembered is set if the node knows only its id and name, as after a restart. It may have any messages.
 	Remembered bool `json:"remembered,omitempty"`
@@ -66,19 +104,32 @@ type Member struct {
 
 // Stream is a numbered sequence of a topic's messages in a journal.
 type Stream struct {
-	Journal string `json:"journal"` // unique in the mesh
-	Name    string `json:"name"`    // unique in the journal
-	Topic   string `json:"topic"`
-	Last    uint64 `json:"last"`
-	Hold    string `json:"hold,omitempty"` // the state to read it from; none is the current one
+	// Journal names the journal, and is unique in the mesh.
+	Journal string `json:"journal"`
 
-	Moving bool `json:"moving,omitempty"` // a move hides it, so another journal may have the same messages
+	// Name is unique in the journal.
+	Name string `json:"name"`
+
+	Topic string `json:"topic"`
+
+	// Last is the number of the newest message. Numbers begin at 1, so 0 means that there never was one.
+	Last uint64 `json:"last"`
+
+	// Hold names the snapshot to read from. If it is empty, the current state is read.
+	Hold string `json:"hold,omitempty"`
+
+	// Moving is set while a move hides the stream, so that another journal may have the same messages.
+	Moving bool `json:"moving,omitempty"`
 }
 
 // Page is a node's answer to GET /backup/messages: a part of a stream.
 type Page struct {
-	Next uint64 // number at which to continue
-	Lost uint64 // messages that were skipped because they are damaged
+	// Next is the number of the message with which the next page begins.
+	Next uint64
+
+	// Lost counts the messages that were skipped because they are damaged.
+	Lost uint64
+
 	Batch
 }
 
@@ -109,15 +160,22 @@ type CodedError interface {
 
 // Mesh is the mesh to back up, or to restore into.
 type Mesh struct {
-	Client    Client
-	Addresses []string      // of the nsqd HTTP APIs of some nodes, which name the others
-	Wait      time.Duration // for an obstacle to go away, such as a node that is down
+	Client Client
+
+	// Addresses holds the nsqd HTTP addresses of some nodes, which name the others. Each survey
+	// replaces them by those that have answered.
+	Addresses []string
+
+	// Wait limits how long an obstacle, such as a node that is down, is waited out.
+	Wait time.Duration
 
 	// Progress is called with the messages done so far and their bytes, and Waiting when an obstacle appears. Both may be nil.
 	Progress func(messages, bytes int64)
 	Waiting  func(obstacle string)
 
-	members map[string]Member // of the last survey
+	// members holds the members that the last survey found, by id. Later surveys use it to notice a
+	// foreign node at a known address.
+	members map[string]Member
 }
 
 const (
@@ -127,12 +185,21 @@ const (
 
 // survey holds what all nodes that could be reached say about themselves.
 type survey struct {
-	nodes           []surveyed // sorted by id
-	absent          []Member   // that all of them count as down
-	unreachable     []string   // why others have not answered
-	skippedSidecars []Member   // sidecars that have not answered; they are in neither of those lists
+	// nodes holds the nodes that have answered, sorted by id.
+	nodes []surveyed
+
+	// absent holds the members that all those nodes count as down.
+	absent []Member
+
+	// unreachable has a sentence for each live member that has not answered.
+	unreachable []string
+
+	// skippedSidecars holds the sidecars that have not answered. They are in neither absent nor
+	// unreachable.
+	skippedSidecars []Member
 }
 
+// surveyed is a node that has answered: how the mesh sees it, and its own report.
 type surveyed struct {
 	Member
 	*State
@@ -187,6 +254,7 @@ func (m *Mesh) surveyWith(ctx context.Context, query url.Values) (*survey, error
 	return s, nil
 }
 
+// size returns the number of members, without the sidecars that have not answered.
 func (s *survey) size() int { return len(s.nodes) + len(s.absent) + len(s.unreachable) }
 
 func unjoined(node string) string {
@@ -200,6 +268,8 @@ type stateAnswer struct {
 	err error
 }
 
+// askAll sends GET /backup to all addresses at once, and returns the answers in their order. A node
+// whose release is too old gets errOutdated.
 func (m *Mesh) askAll(ctx context.Context, addresses []string, query url.Values) []stateAnswer {
 	ctx, cancel := context.WithTimeout(ctx, surveyTimeout)
 	defer cancel()
@@ -281,8 +351,12 @@ func (s *survey) topics() []Topic {
 
 // retryBudget limits the retries for an obstacle to Mesh.Wait.
 type retryBudget struct {
-	mesh     *Mesh
-	since    time.Time // zero without an obstacle
+	mesh *Mesh
+
+	// since is when the present obstacle appeared. It is zero without one.
+	since time.Time
+
+	// reported is set once Mesh.Waiting has been told of the obstacle.
 	reported bool
 }
 

@@ -13,8 +13,11 @@ import (
 
 // plan holds the policies that a backup gets in a mesh.
 type plan struct {
-	rules policy.Rules // all that the mesh has in the end
-	notes []string     // how the mesh will differ from the backup
+	// rules holds all mesh-wide policies after the restore, without those of config files.
+	rules policy.Rules
+
+	// notes tells the user how the mesh will differ from the backup.
+	notes []string
 }
 
 func (p *plan) note(format string, args ...any) {
@@ -142,6 +145,7 @@ func (p *plan) fitReplicas(pattern string, settings policy.Policy, nodes int) {
 		pattern, instead, replicas)
 }
 
+// allHave reports whether every node that has answered has exactly this rule.
 func (s *survey) allHave(rule policy.Rule) bool {
 	return !slices.ContainsFunc(s.nodes, func(node surveyed) bool {
 		return !slices.ContainsFunc(node.Policies, func(r policy.Rule) bool {

@@ -12,17 +12,32 @@ import (
 
 // Record is a message, and what its topic still has to do with it.
 type Record struct {
-	ID        message.ID
-	Timestamp int64 // when it was published, in Unix nanoseconds
-	Body      string
-	Progress  // as it was published or moved here
+	ID message.ID
 
-	Waiting  bool      // it is in the topic queue, so all channels will get it
-	Retained bool      // it belongs to the topic's history
-	Channels []Pending // that have yet to finish it
-	Letter   *Letter   // nil unless it is a dead letter whose origin is known
+	// Timestamp is when the message was published, in Unix nanoseconds.
+	Timestamp int64
 
-	Source uint32 // records of one source were stored together, and keep their order
+	Body string
+
+	// Progress holds the attempts and the due time with which the message was published or moved to
+	// the topic.
+	Progress
+
+	// Waiting is set if the message is in the topic queue, so that all channels will get it.
+	Waiting bool
+
+	// Retained is set if the topic keeps the message for replay.
+	Retained bool
+
+	// Channels holds the message's state in each channel that has yet to finish it.
+	Channels []Pending
+
+	// Letter is nil unless the message is a dead letter whose origin is known.
+	Letter *Letter
+
+	// Source numbers the journal that the record was read from. A restore keeps a topic's records of
+	// one source together and in order.
+	Source uint32
 }
 
 // Progress holds how often a message was delivered, and the time in Unix nanoseconds before which it must not be. 0 is at once.
@@ -39,11 +54,18 @@ type Pending struct {
 
 // Letter says where a dead letter comes from.
 type Letter struct {
-	Topic, Channel  string
-	Original        message.ID // of the message that died; 0 is unknown
-	Attempts        uint16
-	Published, Died int64 // in Unix nanoseconds
-	TimedOut        bool  // its last delivery; otherwise that was requeued
+	Topic, Channel string
+
+	// Original is the id of the message that was given up, or 0 if that is unknown.
+	Original message.ID
+
+	Attempts uint16
+
+	// Published and Died are when that message was published and given up, in Unix nanoseconds.
+	Published, Died int64
+
+	// TimedOut is set if its last delivery timed out. Otherwise it is restored as requeued.
+	TimedOut bool
 }
 
 // Size returns about how many bytes the record takes.
@@ -105,6 +127,7 @@ func (b *Batch) Append(out []byte) []byte {
 	return out
 }
 
+// flags returns the first number of the encoded record, with a bit for each of its boolean facts.
 func (r *Record) flags() (flags uint64) {
 	if r.Waiting {
 		flags |= flagWaiting
@@ -144,11 +167,15 @@ func DecodeBatch(encoded []byte) (Batch, error) {
 	return b, nil
 }
 
+// decoder reads an encoded batch. Any malformed part sets Bad.
 type decoder struct {
 	message.Reader
+
+	// channels is the batch's table of channels, to which records refer by index.
 	channels []string
 }
 
+// record reads the next record. The result is valid only if d.Bad is still false.
 func (d *decoder) record() Record {
 	flags := d.below(flagsEnd)
 	r := Record{
@@ -174,6 +201,7 @@ func (d *decoder) progress() Progress {
 	return Progress{uint16(d.below(math.MaxUint16 + 1)), int64(d.Uint())}
 }
 
+// below reads a number that must be less than limit.
 func (d *decoder) below(limit uint64) uint64 {
 	n := d.Uint()
 	if n >= limit {

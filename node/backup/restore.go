@@ -13,31 +13,32 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// A restore has two halves. Plan only reads:
-//
-//	choice.go            which topics, under which names
-//	target.go            whether the mesh may take them
-//	plan.go, single.go   the policies of a whole mesh, and of single topics
-//	forecast.go, fit.go  what policies, limits and disks would do to the messages
-//	tally.go             how far an earlier run has come
-//
-// Run closes the topics (mark.go), fills them (store.go), and opens them when their counts match the file.
+// A restore has two halves. Plan only reads the file and the mesh. Run closes the topics (mark.go),
+// fills them (store.go), and opens them when their counts match the file.
 
 // Restored describes a restore.
 type Restored struct {
-	Nodes      int      `json:"nodes"`
-	Policies   int      `json:"policies"`
-	Topics     int      `json:"topics"`
-	Messages   int64    `json:"messages"`
-	Bytes      int64    `json:"bytes"`
-	MaybeTwice int64    `json:"maybe_twice"` // messages that were sent again after a lost answer, to a memory topic
-	Notes      []string `json:"notes"`       // how the mesh differs from the one that was backed up
+	Nodes    int   `json:"nodes"`
+	Policies int   `json:"policies"`
+	Topics   int   `json:"topics"`
+	Messages int64 `json:"messages"`
+	Bytes    int64 `json:"bytes"`
+
+	// MaybeTwice counts the messages that were sent to a memory topic again after a lost answer, and
+	// so may be duplicates.
+	MaybeTwice int64 `json:"maybe_twice"`
+
+	// Notes says how the mesh differs from the one that was backed up.
+	Notes []string `json:"notes"`
 }
 
 // Errors of a mesh that a restore leaves as it is.
 var (
-	ErrNotEmpty    = errors.New("the mesh is not empty")
-	ErrInterrupted = errors.New("a restore of this backup has not finished in the mesh") // and cannot go on: see markerPrefix
+	ErrNotEmpty = errors.New("the mesh is not empty")
+
+	// ErrInterrupted is returned for a restore that release 0.3.0 has begun. It cannot be resumed,
+	// only started over.
+	ErrInterrupted = errors.New("a restore of this backup has not finished in the mesh")
 )
 
 // ErrUnfinished wraps the errors of a restore that has begun to change the mesh.
@@ -45,8 +46,12 @@ var ErrUnfinished = errors.New("the restore has not finished")
 
 // Options configures a restore.
 type Options struct {
-	Topics    map[string]string // the name in the mesh for each name in the backup; none restores everything
-	StartOver bool              // delete what an interrupted restore has stored, instead of going on
+	// Topics maps the name of each topic to restore to its name in the mesh. If it is empty, the
+	// whole backup is restored.
+	Topics map[string]string
+
+	// StartOver deletes the messages that an interrupted restore has stored, instead of resuming it.
+	StartOver bool
 }
 
 // Restore plans and runs the restore of a whole backup. It holds the file in memory unless in can seek.
@@ -68,17 +73,29 @@ func Restore(ctx context.Context, m Mesh, backup *Summary, in io.Reader, startOv
 
 // Restorer is a restore that is planned.
 type Restorer struct {
-	mesh    *Mesh
-	file    io.ReadSeeker
-	backup  *choice
-	before  *survey // the permanent nodes before this run
-	marks   marks
-	plan    *plan
-	inForce policy.Rules      // once the plan is carried out
-	tallies map[string]*tally // of the topics whose stored records can be counted
+	mesh   *Mesh
+	file   io.ReadSeeker
+	backup *choice
 
+	// before describes the permanent nodes before this run. Indexes of nodes refer to it.
+	before *survey
+
+	marks marks
+	plan  *plan
+
+	// inForce holds the planned policies together with those of the nodes' config files. It says how
+	// each topic will be stored.
+	inForce policy.Rules
+
+	// tallies has an entry for each durable topic with messages. Only their stored records can be counted.
+	tallies map[string]*tally
+
+	// maybeTwice becomes Restored.MaybeTwice.
 	maybeTwice int64
-	nodeOffset map[rerouteKey]int // from the planned node to the one that accepted the last batch
+
+	// nodeOffset says how many places after the planned node the one is that accepted the last batch.
+	// The next batch goes there first.
+	nodeOffset map[rerouteKey]int
 }
 
 // Plan prepares the restore of a backup, whose summary Verify has returned. It changes nothing.
@@ -93,7 +110,7 @@ func Plan(ctx context.Context, m Mesh, backup *Summary, file io.ReadSeeker, o Op
 	}
 	before := all.without(isSidecar)
 	r := &Restorer{mesh: &m, file: file, backup: chosen, before: before, marks: newMarks(chosen, before), nodeOffset: map[rerouteKey]int{}}
-	finished := chosen.names()[:r.marks.finished(chosen.names())] // by an interrupted run, which finishes topics in order
+	finished := chosen.names()[:r.marks.finished(chosen.names())] // an interrupted run finishes topics in order
 	chosen.Topics = chosen.Topics[len(finished):]
 	chosen.addUp()
 	if err := r.checkTarget(ctx, all, o.StartOver); err != nil {
@@ -113,6 +130,8 @@ func Plan(ctx context.Context, m Mesh, backup *Summary, file io.ReadSeeker, o Op
 	return r, nil
 }
 
+// planPolicies sets r.plan and r.inForce. It fails if the mesh's present policies conflict with the
+// restore.
 func (r *Restorer) planPolicies() (err error) {
 	if r.backup.whole {
 		r.plan = newPlan(&r.backup.Catalog, r.before)
@@ -196,7 +215,7 @@ func (r *Restorer) post(ctx context.Context, node int, path string, query url.Va
 // deleteTopics deletes the topics that are restored from scratch, which also ends their subscriptions. Topics that resume an
 // interrupted restore stay. It returns when all nodes have done so.
 func (r *Restorer) deleteTopics(ctx context.Context) error {
-	deleted := map[string]bool{} // each only once: a second delete that arrives late could meet the new topic
+	deleted := map[string]bool{} // each topic is deleted only once: a second delete that arrives late could meet the new topic
 	return r.mesh.retry(ctx, func() error {
 		s, err := r.mesh.survey(ctx)
 		if err != nil {
@@ -296,6 +315,8 @@ func (r *Restorer) awaitPolicies(ctx context.Context) error {
 	})
 }
 
+// createTopics creates the topics and their channels on the nodes that get them, and pauses those
+// that were paused.
 func (r *Restorer) createTopics(ctx context.Context) error {
 	for i, t := range r.backup.Topics {
 		for n := range r.before.nodes {

@@ -55,6 +55,7 @@ func (s *survey) missedSidecars() (names []string) {
 // staysOnItsNode reports whether a topic's messages are durable on the node where they were published, and only there.
 func staysOnItsNode(l policy.Limits) bool { return l.Durable() && l.Replicas <= 1 && !l.Homed() }
 
+// missSidecars adds names to MissedSidecars, which stays sorted and free of duplicates.
 func (c *Catalog) missSidecars(names ...string) {
 	c.MissedSidecars = slices.Compact(slices.Sorted(slices.Values(append(c.MissedSidecars, names...))))
 }

@@ -100,7 +100,8 @@ func (r *Restorer) storeAll(ctx context.Context) error {
 	})
 }
 
-// rerouteKey identifies batches that a node other than the planned one accepts. topic is set only if the topic has a home.
+// rerouteKey identifies the batches that go to another node together once their planned node has
+// refused one. topic is set only if the topic has a home.
 type rerouteKey struct {
 	topic string
 	node  int
@@ -141,13 +142,15 @@ func (r *Restorer) store(ctx context.Context, to destination, b Batch) error {
 	return err
 }
 
-// pendingBatch is a batch on its way.
+// pendingBatch is a batch that is being sent, with its state between tries.
 type pendingBatch struct {
-	restorer    *Restorer
-	to          destination
-	batch       Batch
-	encoded     []byte
-	unconfirmed bool // a node may have stored it
+	restorer *Restorer
+	to       destination
+	batch    Batch
+	encoded  []byte
+
+	// unconfirmed is set once a try has failed in such a way that a node may have stored the batch.
+	unconfirmed bool
 }
 
 // offer sends the batch to a node, unless an earlier try turns out to have stored it. That can be checked only

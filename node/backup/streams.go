@@ -11,17 +11,27 @@ import (
 )
 
 const (
-	batchBytes   = 1 << 20  // of a batch in the file, and the most of a page, unless one message is larger
-	mergeBytes   = 32 << 20 // of the pages of all streams of a topic
+	// batchBytes limits a batch in the file and a page from a node, unless one message is larger.
+	batchBytes = 1 << 20
+
+	// mergeBytes is the memory that the pages of all streams of a topic share, but each gets at least
+	// minPageBytes.
+	mergeBytes   = 32 << 20
 	minPageBytes = 16 << 10
 )
 
 // stream is a Stream that is being read.
 type stream struct {
 	Stream
-	node    *surveyed // that has it now; nil if none has
-	next    uint64    // number of the first message that has not been fetched
-	fetched []Record  // and not written yet
+
+	// node serves the stream now. It is nil if no node does, or if reading from it has been given up.
+	node *surveyed
+
+	// next is the number of the first message that has not been fetched.
+	next uint64
+
+	// fetched holds the records of the last page that are not written yet.
+	fetched []Record
 }
 
 // readAll writes the messages of the wanted topics, up to where a survey saw their streams end. It returns why streams
@@ -135,6 +145,8 @@ func (run *backupRun) fetch(ctx context.Context, s *stream, bytes int) error {
 	return nil
 }
 
+// readPage fetches about the given bytes of a stream, from s.next on. A page that makes no progress
+// is an error, so that callers cannot loop forever.
 func (m *Mesh) readPage(ctx context.Context, s *stream, bytes int) (Page, error) {
 	var encoded string
 	err := m.Client.Get(ctx, s.node.HTTP, "/backup/messages", url.Values{
@@ -159,6 +171,8 @@ func (run *backupRun) checkDamage() error {
 	return nil
 }
 
+// write appends a batch to the file, counts it, and reports the progress. It skips an empty batch,
+// which would cancel the earlier ones.
 func (run *backupRun) write(b Batch) error {
 	if len(b.Records) == 0 {
 		return nil

@@ -9,25 +9,45 @@ import (
 type Summary struct {
 	Head
 	Catalog
-	Contents map[string]*Contents `json:"contents"` // by topic; one without messages is missing
-	Messages int64                `json:"messages"`
-	Bytes    int64                `json:"bytes"` // of the bodies
 
-	voids   map[string]int // batches of each topic that cancel those before them
-	members []string       // the ids of all nodes; only Take knows them
+	// Contents counts the messages of each topic. A topic without any has no entry.
+	Contents map[string]*Contents `json:"contents"`
 
-	addresses []string // of the nodes that Take has read
+	Messages int64 `json:"messages"`
+
+	// Bytes is the total size of the bodies.
+	Bytes int64 `json:"bytes"`
+
+	// voids counts the empty batches of each topic. A restore skips all of its batches up to the last
+	// of them.
+	voids map[string]int
+
+	// members holds the ids of all nodes. Only Take sets it.
+	members []string
+
+	// addresses holds the HTTP addresses of the nodes that Take has read, for Confirm.
+	addresses []string
 }
 
 // Contents counts the messages of a topic.
 type Contents struct {
-	Messages   int64            `json:"messages"`
-	Bytes      int64            `json:"bytes"`
-	Waiting    int64            `json:"waiting"`    // in the topic queue
-	Unfinished map[string]int64 `json:"unfinished"` // by channel
-	Deferred   int64            `json:"deferred"`   // not due yet for some channel
-	Retained   int64            `json:"retained"`   // finished by all channels
-	Letters    int64            `json:"letters"`    // dead letters whose origin is known
+	Messages int64 `json:"messages"`
+	Bytes    int64 `json:"bytes"`
+
+	// Waiting counts the messages in the topic queue.
+	Waiting int64 `json:"waiting"`
+
+	// Unfinished counts the messages that each channel has yet to finish.
+	Unfinished map[string]int64 `json:"unfinished"`
+
+	// Deferred counts the messages that are not due yet, in the topic queue or in some channel.
+	Deferred int64 `json:"deferred"`
+
+	// Retained counts the messages that all channels have finished.
+	Retained int64 `json:"retained"`
+
+	// Letters counts the dead letters whose origin is known.
+	Letters int64 `json:"letters"`
 }
 
 // Verify reads a whole backup and describes it.

@@ -60,19 +60,32 @@ func Take(ctx context.Context, m Mesh, out io.Writer, partial bool) (*Summary, e
 	return &run.summary, run.file.writeJSON(kindCatalog, c)
 }
 
+// backupRun holds the state of one call of Take.
 type backupRun struct {
 	mesh        *Mesh
 	lease       *lease
 	file        *writer
 	summary     Summary
 	retryBudget retryBudget
-	partial     bool
-	acceptsGaps bool // obstacles are gaps from now on
-	startedOver bool // this is not the first pass, so a failing sidecar is skipped
 
-	sources         map[string]uint32    // by journal
-	streams         map[string][]*stream // by topic
-	messages, bytes int64                // written
+	// partial is set if the user prefers an incomplete backup to none.
+	partial bool
+
+	// acceptsGaps is set once a partial backup has run out of time or passes. Obstacles are then
+	// recorded as gaps, and no longer waited out.
+	acceptsGaps bool
+
+	// startedOver is set after the first pass. A failing sidecar is then skipped.
+	startedOver bool
+
+	// sources gives each journal its number for Record.Source.
+	sources map[string]uint32
+
+	// streams holds the streams of each topic, with their read positions in this pass.
+	streams map[string][]*stream
+
+	// messages and bytes count the records of this pass and their bodies, for progress reports.
+	messages, bytes int64
 }
 
 // maxPasses limits how often a backup starts over, because each pass adds to the file.

@@ -13,17 +13,25 @@ import (
 // A restore writes down no progress, because such a note could disagree with the journals after a crash. It sends the records of a topic in
 // a fixed order, one batch at a time, and nobody else writes to a closed topic. So the length of its streams says where to go on.
 
-// tally counts the records of a topic.
+// tally counts the records of a durable topic, to resume its restore and to check the result.
 type tally struct {
-	storedEarlier uint64 // by an interrupted run
-	walked        uint64 // so far in this walk through the file
+	// storedEarlier counts the records that an interrupted run has stored. It is 0 if the topic
+	// begins again.
+	storedEarlier uint64
 
-	// If a node has lost records or has some twice, those that are stored are not the first ones of the file. The ends of the streams show
-	// that: each must be the end of a batch among the first ones, and one that of the last of these.
-	ends    []recordKey // that the dry run has not met yet
+	// walked counts the records that this walk through the file has met so far.
+	walked uint64
+
+	// ends holds the last stored record of each stream, until the dry run meets it at the end of a
+	// batch. If a node has lost records or has some twice, they do not fit the first batches of the
+	// file.
+	ends []recordKey
+
+	// matches is set if the dry run has found the stored records to be the beginning of the file.
 	matches bool
 }
 
+// recordKey identifies a record within its topic.
 type recordKey struct {
 	id        message.ID
 	timestamp int64

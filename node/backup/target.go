@@ -171,6 +171,7 @@ func (s *survey) streamsByTopic() map[string][]stream {
 	return all
 }
 
+// hasRecords reports whether any of the streams has an unfinished or retained message.
 func (m *Mesh) hasRecords(ctx context.Context, streams []stream) (bool, error) {
 	for _, s := range streams {
 		if record, err := m.firstRecord(ctx, s, 1); err != nil || record != nil {
