@@ -49,8 +49,8 @@ type manager struct {
 	replica  Replica
 	failover failover
 
-	// since records since when each named condition has held, such as "dead SERVER", so that only
-	// lasting ones have an effect.
+	// since records since when each named condition has held, such as "dead SERVER", so that a brief
+	// one has no effect.
 	since raftstore.Times
 
 	// term is the raft term in which this member last led. A new one clears since.
@@ -170,7 +170,7 @@ func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (catchingUp 
 
 // adjustMembers takes the next step in repairing the group or, if it needs no repair, in moving a replica.
 func (mg *manager) adjustMembers(ctx context.Context, s membership, st raftstore.MemberStatus, nodes map[string]Node) error {
-	minVoters := s.Replicas/2 + 1 // so that no entry is ever on only one disk
+	minVoters := s.Replicas/2 + 1 // no entry may ever be on only one disk
 	r := raftstore.Roster{Servers: mg.serverStates(st, nodes), Voters: s.Replicas, MinVoters: minVoters}
 	what, server := r.Decide()
 	var err error

@@ -30,7 +30,9 @@ type Options struct {
 	Sender   *transfer.Sender
 	Disk     homes.Disk
 	Policies func() policy.Rules
-	PolicyOf func(topic string) policy.Limits // like Policies().For, without parsing
+
+	// PolicyOf is like Policies().For, but does not parse the settings again.
+	PolicyOf func(topic string) policy.Limits
 
 	// CheckBatch returns an error if this node takes no such batch from another node, whatever the state of its topic.
 	CheckBatch func(transfer.Batch) error

@@ -37,6 +37,7 @@ var reasons = []struct {
 	{queue.ErrNoJournal, api.RefusedDiskFailed},
 }
 
+// reasonOf returns the word under which the error of a publish is counted and shown.
 func (in *Intake) reasonOf(topic string, err error) api.Reason {
 	if files.NoSpace(err) {
 		return api.RefusedDiskFull

@@ -10,20 +10,31 @@ import (
 )
 
 const (
-	burstPause = time.Minute // without a refusal, after which a burst is over
-	maxBursts  = 1000        // further ones are only in the totals
+	// burstPause is the time without a refusal after which a burst is over.
+	burstPause = time.Minute
+
+	// maxBursts limits the bursts that are tracked. Further refusals count only in the totals.
+	maxBursts = 1000
 )
 
 // tally counts refused publishes. A topic at its limit has room for a moment after each FIN, so a forecast alone would often miss it.
 type tally struct {
-	mu       sync.Mutex
+	mu sync.Mutex
+
+	// byReason counts all refusals since the node's start.
 	byReason map[api.Reason]uint64
-	bursts   map[subject]*burst
-	swept    time.Time
+
+	// bursts holds the recent refusals, by topic and reason.
+	bursts map[subject]*burst
+
+	// swept is when ended bursts were last removed.
+	swept time.Time
 }
 
 type subject struct {
-	topic  string // empty if it is not known
+	// topic is empty if the topic is not known. Such refusals count only in the totals.
+	topic string
+
 	reason api.Reason
 }
 
@@ -31,7 +42,9 @@ type subject struct {
 type burst struct {
 	count int64
 	last  time.Time
-	text  string // of the last one
+
+	// text is the error of the last refusal.
+	text string
 }
 
 // newTally begins with a zero for each reason, so that an alert sees the first refusal as an increase.

@@ -14,6 +14,8 @@ type neighbourClocks struct {
 	last map[string]sample
 }
 
+// sample says what a neighbour's clock showed, in Unix nanoseconds, at a moment of this node's
+// monotonic clock.
 type sample struct {
 	showed int64
 	at     time.Time

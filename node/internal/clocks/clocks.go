@@ -15,16 +15,26 @@ import (
 )
 
 const (
-	interval          = 15 * time.Second
-	pause             = 200 * time.Millisecond // between two rounds, at least
-	stepCheckInterval = time.Second            // between two looks whether the clock was set
-	timeout           = time.Second
-	trustAfter        = 10 * time.Minute // after a start; then a node trusts its clock although the others are still down
+	// interval is the usual time between two rounds of comparisons, and pause is the least.
+	interval = 15 * time.Second
+
+	pause = 200 * time.Millisecond
+
+	// stepCheckInterval is the time between two checks whether this node's clock was set.
+	stepCheckInterval = time.Second
+
+	timeout = time.Second
+
+	// trustAfter is how long after its start a node trusts its clock although the others are still
+	// down. A neighbour's reading counts for as long.
+	trustAfter = 10 * time.Minute
 )
 
 // reading is what a clock shows. An answer also has its skews.
 type reading struct {
-	Now   int64          `json:"now"`
+	Now int64 `json:"now"`
+
+	// Skews keeps its former name on the wire.
 	Skews []message.Skew `json:"doubts,omitempty"`
 }
 
@@ -40,13 +50,21 @@ type Watch struct {
 	file  *File
 	log   *slog.Logger
 	began time.Time
-	wake  chan struct{}
+
+	// wake starts the next round early, because an asker's clock seems to have changed.
+	wake chan struct{}
 
 	neighbours neighbourClocks
 
-	ahead    atomic.Pointer[map[string]time.Duration] // by the id of each member whose clock differs
-	compared atomic.Pointer[[]string]                 // the ids of the members that have answered in the last round
-	answered atomic.Bool                              // by any member since the start
+	// ahead holds by how much each member's clock was ahead in the last round, by its id. Clocks
+	// within the tolerance have no entry.
+	ahead atomic.Pointer[map[string]time.Duration]
+
+	// compared holds the ids of the members that have answered in the last round.
+	compared atomic.Pointer[[]string]
+
+	// answered is set for good once any member has answered.
+	answered atomic.Bool
 }
 
 // New returns a Watch, which detects clock skew, and lets other nodes read this clock. Nothing expires until Load.
@@ -164,7 +182,8 @@ func (w *Watch) Compare(ctx context.Context) {
 	var compared []string
 	for _, a := range answers {
 		compared = append(compared, a.From.ID)
-		w.neighbours.record(a.From.ID, min(max(received, a.Value.Now), a.Value.Now+int64(time.Since(began)))) // equal within the round trip
+		// Within the round trip, the neighbour's clock is taken to equal this one.
+		w.neighbours.record(a.From.ID, min(max(received, a.Value.Now), a.Value.Now+int64(time.Since(began))))
 		// The neighbour's messages may move here, so its skews apply here too. The round trip is subtracted, so that
 		// a skew neither grows nor lasts longer by being passed back and forth.
 		for _, skew := range a.Value.Skews {

@@ -11,16 +11,23 @@ import (
 )
 
 const (
-	fileName     = "nsqmesh.clock"
-	saveInterval = time.Minute // after a crash, up to that much more looks like downtime
+	fileName = "nsqmesh.clock"
+
+	// saveInterval is the time between two saves. After a crash, up to that much more looks like downtime.
+	saveInterval = time.Minute
 )
 
 // File keeps the state of a clock through restarts, because wrong timestamps stay on disk too.
 type File struct {
-	state  files.StateFile[message.ClockState]
+	state files.StateFile[message.ClockState]
+
+	// needed reports whether anything expires by age. Otherwise the file is not written.
 	needed func() bool
-	log    *slog.Logger
-	saved  time.Time
+
+	log *slog.Logger
+
+	// saved is the time of the last attempt to write the file.
+	saved time.Time
 }
 
 // NewFile returns the file that keeps the clock's state across restarts, to detect that it was set meanwhile. It is

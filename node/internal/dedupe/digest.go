@@ -25,8 +25,10 @@ type ID [12]byte
 
 // Digest is what is kept of a message.
 type Digest struct {
-	ID   ID
-	Body uint32 // a checksum, which only decides how a repeat is reported
+	ID ID
+
+	// Body is a checksum of the body. It only decides how a repeat is reported.
+	Body uint32
 }
 
 // HasID reports whether the message has an id.

@@ -13,24 +13,39 @@ import (
 // Each one links to the one before it in its bucket, so a search goes from new to old and ends at the first that is gone. Forgetting
 // therefore only moves a number, and an id costs 20 bytes and its share of a bucket, none of which the garbage collector reads.
 type table struct {
+	// window is how long an id is remembered, and limit is the most ids to hold.
 	window time.Duration
-	limit  uint64
 
-	first, next uint64   // the numbers that it holds
-	blocks      []*block // from the one with first
-	buckets     []uint64 // the number of the newest entry of each
-	mix         uint64   // random and odd, so that a publisher cannot aim at one bucket
-	periods     []period // from the one with first
+	limit uint64
+
+	// first is the number of the oldest entry, and next is the one that the next entry gets.
+	first, next uint64
+
+	// blocks holds the entries, beginning with the block that has first.
+	blocks []*block
+
+	// buckets holds the number of each bucket's newest entry. A number below first means that it is empty.
+	buckets []uint64
+
+	// mix is the factor of the hash. It is random and odd, so that a publisher cannot aim at one bucket.
+	mix uint64
+
+	// periods holds the times of the entries, beginning with the period that has first.
+	periods []period
 }
 
 type entry struct {
 	Digest
-	back uint32 // distance to the one before it in its bucket; 0 is none
+
+	// back is the distance to the previous entry of the same bucket, or 0 if there is none.
+	back uint32
 }
 
 const (
 	blockSize = 1024
-	maxChain  = 4 // entries for each bucket, above which there are more buckets
+
+	// maxChain is the mean number of entries in a bucket above which the table gets more buckets.
+	maxChain = 4
 
 	// periodsInWindow says how exact ages are. An id is remembered for up to one period too long.
 	periodsInWindow = 1 << 14
@@ -40,13 +55,16 @@ type block [blockSize]entry
 
 // period gives a time to entries that follow each other. Times need not rise from one period to the next.
 type period struct {
-	end              uint64 // the number after its last entry
+	// end is the number after the period's last entry.
+	end uint64
+
 	earliest, latest time.Duration
 }
 
 func newTable(window time.Duration, limit int64) *table {
-	const first = 1                // because 0 marks an empty bucket
-	oddFactor := rand.Uint64() | 1 // for the multiplicative hash
+	// Numbers begin at 1, because 0 marks an empty bucket.
+	const first = 1
+	oddFactor := rand.Uint64() | 1
 	return &table{window: window, limit: uint64(limit), first: first, next: first, buckets: make([]uint64, 1), mix: oddFactor}
 }
 
@@ -139,6 +157,7 @@ func (t *table) rehash() {
 	}
 }
 
+// expire forgets the oldest entries whose window has ended, and shrinks the buckets if few remain.
 func (t *table) expire(now time.Duration) {
 	for len(t.periods) > 0 && now-t.periods[0].latest >= t.window {
 		t.forgetBefore(t.periods[0].end)

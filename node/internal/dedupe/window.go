@@ -33,20 +33,36 @@ type Piece func(yield func(*message.Message) bool) error
 type Window struct {
 	Terms
 	history History
-	clock   *message.Clock // of the timestamps in the history
-	began   time.Time      // the table counts from here, by the monotonic clock
-	count   atomic.Int64
 
-	mu       sleep.Mutex        // held while the history is read; guards what follows
-	stored   *table             // nil until that is done
-	pending  map[ID]reservation // being stored
-	timerSet bool               // a timer will call expire
+	// clock judges the age of the timestamps in the history.
+	clock *message.Clock
+
+	// began is the zero of the table's times, which are on the monotonic clock.
+	began time.Time
+
+	// count is the length of stored, so that Len needs no lock.
+	count atomic.Int64
+
+	// mu guards the fields below, and is held while the history is read.
+	mu sleep.Mutex
+
+	// stored holds the ids of stored messages. It is nil until the history has been read.
+	stored *table
+
+	// pending holds the ids that publishers are storing now. Others with the same ids wait for the outcome.
+	pending map[ID]reservation
+
+	// timerSet is set while a timer is pending that will call expire.
+	timerSet bool
 }
 
 // reservation says that a publisher is storing a message.
 type reservation struct {
+	// body is the message's Digest.Body.
 	body uint32
-	done chan struct{} // closed when the outcome is known
+
+	// done is closed when the outcome is known.
+	done chan struct{}
 }
 
 // New returns a Window that reads its history at the first publish.
@@ -62,9 +78,14 @@ var ErrHistory = errors.New("read the ids of recent messages")
 
 // Result says what Publish has done.
 type Result struct {
-	Stored    []message.Message
-	WithoutID int // of them
-	Forgotten int // ids that were evicted before their window had ended
+	// Stored holds the messages of the batch that were no repeats.
+	Stored []message.Message
+
+	// WithoutID counts those of them that have no id.
+	WithoutID int
+
+	// Forgotten counts the ids that MaxIDs has evicted before their window had ended.
+	Forgotten int
 }
 
 // Publish calls store with the messages of a batch that are no repeats. If that succeeds, it sets the message.Repeat of each.

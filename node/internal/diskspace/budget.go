@@ -14,8 +14,11 @@ const overdraftShare = 16
 
 // account is the use of a budget.
 type account struct {
+	// measured is the bytes that the budget's topics had at the measurement, on disk and in memory.
 	measured int64
-	admitted atomic.Int64 // since then; consumers may have finished them
+
+	// admitted counts the bytes that were published since then. Consumers may have finished them.
+	admitted atomic.Int64
 }
 
 // AdmitWithin returns queue.ErrFull if a publish would exceed max-bytes. Bytes admitted since the last measurement may
@@ -23,7 +26,8 @@ type account struct {
 func (m *Manager) AdmitWithin(b policy.Budget, bytes int64) error {
 	r := m.usage.recent()
 	a := r.account(b.Pattern, m.usage.budgetOf)
-	tolerated := b.Bytes / overdraftShare // so that a nearly full topic is not measured at each publish
+	// The tolerance keeps a nearly full topic from being measured at each publish.
+	tolerated := b.Bytes / overdraftShare
 	if unmeasured := a.admitted.Load(); unmeasured > tolerated && a.measured+unmeasured+bytes > b.Bytes {
 		a = m.usage.renew(r).account(b.Pattern, m.usage.budgetOf)
 	}

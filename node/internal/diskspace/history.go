@@ -10,11 +10,18 @@ const turnTime = 20 * time.Second
 
 // history records the retained messages that were removed early.
 type history struct {
-	mu         sync.Mutex
-	turn       *journalSpace
-	turnUntil  time.Time
-	removed    int64
-	unreported map[string]int64 // by topic
+	mu sync.Mutex
+
+	// turn is the only journal that may remove retained messages before turnUntil.
+	turn *journalSpace
+
+	turnUntil time.Time
+
+	// removed counts the messages that were removed since the node's start.
+	removed int64
+
+	// unreported counts those since the last TakeRemoved, by topic.
+	unreported map[string]int64
 }
 
 // takeTurn reports whether a journal may drop retained messages to free space. If so, the others must wait for

@@ -4,7 +4,8 @@ import "github.com/nsqmesh/nsqmesh/node/journal"
 
 // Replicas describes the disks of the other replicas of a replicated journal.
 type Replicas interface {
-	// Cramped reports whether most replicas are on short disks.
+	// Cramped reports whether most replicas are low on disk space. The name is released, in
+	// replicas.OtherDisks.
 	Cramped() bool
 
 	// Lacking returns the bytes that each replica has to free to end that, or 0.
@@ -27,9 +28,10 @@ func ForFollower(m *Manager, mayStore func(bytes int64) bool) func(bytes int64) 
 	return func(bytes int64) bool { return (bytes <= smallWrite && m.HasRoom()) || mayStore(bytes) }
 }
 
+// journalSpace is the Manager as one journal sees it. It implements journal.Space.
 type journalSpace struct {
 	*Manager
-	replicas Replicas
+	replicas Replicas // nil for a local journal
 }
 
 func (s *journalSpace) Free() int64 {

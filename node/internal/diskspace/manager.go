@@ -5,7 +5,7 @@
 //	below it               the disk is short: the largest topic is refused, and smaller ones as space shrinks. Only their history may go
 //	below half of it       the floor: all durable topics are refused, and the rest is for finishes and tidying
 //
-// A node without durable topics needs no reserve, and writes until the disk is full. ledger.go knows the use of each topic, and history.go
+// A node without durable topics needs no reserve, and writes until the disk is full. usage.go knows the use of each topic, and history.go
 // what was removed. Packages replicas and homes hand over what a node with a short disk leads.
 package diskspace
 
@@ -26,17 +26,24 @@ import (
 // harmlessSize returns how many bytes the disk queues of a topic may always have: refusing so few would gain nothing.
 func harmlessSize(reserve int64) int64 { return reserve / 64 }
 
-// Manager is the manager of one disk. It has no goroutine: it measures when somebody asks.
+// Manager decides who may write to one disk. It has no goroutine: it measures when somebody asks.
 type Manager struct {
-	size       func() (free, total int64)
-	log        *slog.Logger
-	started    time.Time
-	roomUntil  atomic.Int64 // nanoseconds after started until which HasRoom need not measure
+	size    func() (free, total int64)
+	log     *slog.Logger
+	started time.Time
+
+	// roomUntil is the time until which HasRoom says yes without measuring, in nanoseconds after started.
+	roomUntil atomic.Int64
+
+	// hasJournal is set for good by ForJournal. Before that, disk queues need not leave a reserve.
 	hasJournal atomic.Bool
-	refusals   atomic.Int64
-	logLimit   loglimit.Limiter
-	usage      usageCache
-	history    history
+
+	// refusals counts the publishes that were refused for lack of space.
+	refusals atomic.Int64
+
+	logLimit loglimit.Limiter
+	usage    usageCache
+	history  history
 }
 
 // New returns a Manager, which refuses writes when a disk runs short. size measures the disk in bytes, -1 if unknown.

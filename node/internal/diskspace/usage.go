@@ -9,40 +9,64 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// Users are the topics of a node.
+// Users describes the users of the disk, which are the node's topics.
 type Users struct {
-	Measure  func() (Use, error) // may read the disk
-	Rules    func() policy.Rules
-	PolicyOf func(topic string) policy.Limits // is like Rules().For, which would parse the settings for each topic
-	Refused  func(topic string)               // is called when its refusals for lack of room begin, and now and then while they last; may be nil
+	// Measure returns the size of each topic. It may read the disk.
+	Measure func() (Use, error)
+
+	Rules func() policy.Rules
+
+	// PolicyOf is like Rules().For, which would parse the settings for each topic.
+	PolicyOf func(topic string) policy.Limits
+
+	// Refused is called when a topic's refusals for lack of space begin, and now and then while they
+	// last. It may be nil.
+	Refused func(topic string)
 }
 
 // Use holds the bytes of each topic.
 type Use struct {
 	OnDisk, InMemory map[string]int64
-	Durable          bool // some journal has a topic
+
+	// Durable is set if some journal has a topic. Only then must disk queues leave the reserve.
+	Durable bool
 }
 
 const (
-	shortestLife = 250 * time.Millisecond // of a measurement
-	longestLife  = 5 * time.Second
-	lifeFactor   = 20 // times as long as it took
+	// shortestLife and longestLife bound the time for which a measurement is reused.
+	shortestLife = 250 * time.Millisecond
+
+	longestLife = 5 * time.Second
+
+	// lifeFactor sets that time within the bounds, as a multiple of how long the measurement took.
+	lifeFactor = 20
 )
 
-// usageCache has the latest measurement of the users.
+// usageCache holds the latest measurement of the topics' sizes.
 type usageCache struct {
-	users     atomic.Pointer[Users]
-	last      atomic.Pointer[measurement]
+	users atomic.Pointer[Users] // nil until Manager.Watch
+	last  atomic.Pointer[measurement]
+
+	// measuring is held during a measurement, so that concurrent callers share one.
 	measuring sleep.Mutex
 }
 
 // measurement is the use at one moment.
 type measurement struct {
 	Use
-	largest  int64 // on disk
-	until    time.Time
+
+	// largest is the bytes on disk of the largest topic.
+	largest int64
+
+	// until is when the measurement becomes stale.
+	until time.Time
+
+	// renewing is set by the first caller that finds it stale. That one measures again, while others
+	// go on with the old numbers.
 	renewing atomic.Bool
-	accounts sync.Map // an *account for each pattern that was asked for
+
+	// accounts maps each pattern with max-bytes that was asked for to its *account.
+	accounts sync.Map
 }
 
 // recent returns the cached disk usage. When it is stale one caller measures again, and others wait only if it is very

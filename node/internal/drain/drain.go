@@ -24,34 +24,49 @@ import (
 
 // The states of a drain. docs/operations.md says what happens in each.
 const (
-	Serving = "serving" // not draining
-	Waiting = "waiting" // for consumers to take the messages
-	Moving  = "moving"  // the remaining messages to other nodes
+	Serving = "serving" // the node is not draining
+	Waiting = "waiting" // consumers get time to take the messages
+	Moving  = "moving"  // the remaining messages go to other nodes
 	Drained = "drained" // the node is empty
 	Failed  = "failed"  // messages remain, and consumers get them as before
 )
 
-// Poll is the time between two looks at the messages that remain.
+// Poll is the time between two counts of the messages that remain.
 const Poll = 50 * time.Millisecond
 
 const (
-	drainRetry       = 500 * time.Millisecond // after no other node took a batch
-	drainLinger      = time.Second            // lets clients that poll the status see that the node is drained
-	drainGossipDelay = time.Second            // to learn of drains that began at the same moment, as those of a scale-down do
+	// drainRetry is the pause after no other node has taken a batch.
+	drainRetry = 500 * time.Millisecond
+
+	// drainLinger lets clients that poll the status see that the node is drained, before it stops.
+	drainLinger = time.Second
+
+	// drainGossipDelay is the time to learn of drains that began at the same moment, as those of a
+	// scale-down do.
+	drainGossipDelay = time.Second
 )
 
 // Options configures a drain.
 type Options struct {
-	Wait    time.Duration // for consumers, before the remaining messages are moved
-	Timeout time.Duration // of the whole drain
-	Stay    bool          // keep the node running when it is empty
+	// Wait is how long consumers get, from the drain's start, before the remaining messages are moved.
+	Wait time.Duration
+
+	// Timeout limits the whole drain.
+	Timeout time.Duration
+
+	// Stay keeps the node running when it is empty.
+	Stay bool
 }
 
 // Status describes a drain.
 type Status struct {
 	api.Drain
-	Started time.Time // zero when serving
-	Err     error     // why it failed, or the last problem so far
+
+	// Started is when the drain began, or zero while the node serves.
+	Started time.Time
+
+	// Err says why the drain has failed or, while it runs, what its last problem was.
+	Err error
 }
 
 // Errors of Drain and Cancel, and of a drain that takes too long.
@@ -63,13 +78,17 @@ var (
 
 // Node has the parts of a node that a drain needs.
 type Node struct {
-	Broker     *queue.Broker
-	Registry   *registry.Registry
-	Homes      *homes.Homes
-	Mover      *move.Mover
-	Sender     *transfer.Sender
-	Refuse     func(reason error) // sends publishers elsewhere, or accepts them again if reason is nil
-	Replicated func() int         // counts the journals that still need this node's replica; may be nil
+	Broker   *queue.Broker
+	Registry *registry.Registry
+	Homes    *homes.Homes
+	Mover    *move.Mover
+	Sender   *transfer.Sender
+
+	// Refuse sends publishers elsewhere, or accepts them again if reason is nil.
+	Refuse func(reason error)
+
+	// Replicated counts the journals that still need this node's replica. It may be nil.
+	Replicated func() int
 }
 
 // Drainer empties a node before it is removed: publishers are sent elsewhere, consumers take what they can, and the remaining
@@ -78,22 +97,34 @@ type Drainer struct {
 	node     Node
 	defaults Options
 	log      *slog.Logger
-	left     chan struct{}
 
-	movedLogs bool // consumers here may still have messages of moved logs; only the goroutine of a drain uses it
+	// left is closed when the node is empty and should stop.
+	left chan struct{}
 
-	running context.Context // until Run ends
-	stop    context.CancelFunc
+	// movedLogs is set once a log has moved away. Consumers here may still have its messages, so the
+	// drain waits for their answers. Only the goroutine of a drain uses it.
+	movedLogs bool
+
+	// running is the parent of each drain's context. Run cancels it with stop.
+	running context.Context
+
+	stop context.CancelFunc
 
 	// commands is held by Drain and Cancel, so that no drain starts while a cancel waits for the end of
 	// the previous one. It is taken before mu.
 	commands sleep.Mutex
 
-	mu      sync.Mutex // guards what follows
+	// mu guards the fields below.
+	mu sync.Mutex
+
 	options Options
 	status  Status
-	cancel  context.CancelFunc // of the present drain, or nil
-	done    chan struct{}      // closed when that, or the last one, has ended
+
+	// cancel ends the drain that is under way. It is nil if there is none.
+	cancel context.CancelFunc
+
+	// done is closed when the latest drain has ended. It is nil before the first.
+	done chan struct{}
 }
 
 // New returns a Drainer that is not draining yet, with the default options for a drain.
@@ -219,11 +250,11 @@ func (d *Drainer) drain(ctx context.Context) {
 	d.node.Refuse(queue.ErrDraining)
 	err := d.empty(ctx)
 	if err == nil {
-		err = d.leaveHomes(ctx, 0) // with all the time that is left
+		err = d.leaveHomes(ctx, 0) // this may take all the time that is left
 	}
 	d.node.Broker.Suspend(false) // resumes the deliveries that moveRest has stopped
 	if d.finish(ctx, err) {
-		sleep.For(ctx, drainLinger) // so that clients which poll the status see the result
+		sleep.For(ctx, drainLinger)
 	}
 
 	d.mu.Lock()
@@ -342,6 +373,7 @@ func (d *Drainer) moveRest(ctx context.Context) error {
 	return ctx.Err()
 }
 
+// timeLeft returns what remains of Options.Wait and Options.Timeout. Either may be negative.
 func (d *Drainer) timeLeft() (wait, timeout time.Duration) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -361,9 +393,16 @@ func (d *Drainer) recordError(err error) {
 // backlog counts the messages of a node.
 type backlog struct {
 	waiting, inFlight, deferred int64
-	persistent                  int64 // of all these, those that outlive a stop of the node
-	copying                     int64 // see api.Drain
-	consuming                   bool  // consumers are taking some
+
+	// persistent counts those of all these messages that outlive a stop of the node, because their
+	// queues are not ephemeral.
+	persistent int64
+
+	// copying counts the messages that running moves have yet to copy.
+	copying int64
+
+	// consuming is set if some channel that is not paused has both messages and consumers.
+	consuming bool
 }
 
 func (l backlog) total() int64 { return l.waiting + l.inFlight + l.deferred }

@@ -194,7 +194,8 @@ func (l Log) Drop() error {
 	if l.Stage() == journal.Leaving {
 		l.topic.js.moves.Add(1) // tells a running backup that messages have moved; it never reads an incomplete copy
 	}
-	l.topic.opening.Lock() // or Open might make a new log of that name
+	// Without the lock, Open might make a new log of that name.
+	l.topic.opening.Lock()
 	defer l.topic.opening.Unlock()
 	return cmp.Or(l.Remove(), l.host.Sync())
 }

@@ -325,7 +325,7 @@ func (t *Topic) PublishFor(c *queue.Channel, batch []message.Message) (stored bo
 		return false, queue.ErrNoQuorum
 	}
 	var s *stream
-	err = queue.ErrExiting // unless the channel still exists
+	err = queue.ErrExiting // this stays if the channel is gone
 	t.opening.Lock()
 	if slices.Contains(t.channels, c) {
 		s, err = t.openChannelStream(name, ownName(c), c)

@@ -18,8 +18,11 @@ import (
 
 // Epoch is a fencing token. The zero value is that of a client without epochs, whose commands are never refused.
 type Epoch struct {
-	Producer uint64 // random, and not 0
-	Number   uint64 // how often the producer has given up commands
+	// Producer is a random number, other than 0, that identifies the producer.
+	Producer uint64
+
+	// Number counts how often the producer has given up commands.
+	Number uint64
 }
 
 // AppliesUnder reports whether the epoch matters in a topic with a policy, which may be nil.
@@ -36,17 +39,28 @@ const generationSize = 1 << 14
 
 // Fences holds the latest epoch of each producer that has given up commands.
 type Fences struct {
-	mu            sync.Mutex
-	recent, older map[uint64]latest // by producer
-	writing       map[writer]writes
-	written       sync.Cond // signals that an entry has left writing
-	gossip        gossip
+	// mu guards all fields.
+	mu sync.Mutex
+
+	// recent and older hold the latest epochs by producer, in two generations. When recent is full it
+	// replaces older, which bounds the memory.
+	recent, older map[uint64]latest
+
+	// writing holds the writes that are under way. Those of a later epoch wait for them.
+	writing map[writer]writes
+
+	// written signals that an entry has left writing.
+	written sync.Cond
+
+	gossip gossip
 }
 
 // latest is the highest epoch that is known of a producer.
 type latest struct {
-	number    uint64
-	announced bool // by this node
+	number uint64
+
+	// announced is set if this node has gossiped the epoch itself, and has not just learnt it from another.
+	announced bool
 }
 
 // writer is a producer in one topic.

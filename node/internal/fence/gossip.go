@@ -20,15 +20,23 @@ type Board interface {
 // A note lists the last epochs that a node has seen begin, each as the producer and the number in big endian.
 const (
 	epochSize = 8 + 8
-	maxNoted  = 256 // the registry allows a note 4 kB
+
+	// maxNoted is how many epochs fit into the 4 kB that the registry allows a note.
+	maxNoted = 256
 )
 
 // gossip is the state of a node's exchange of epochs. Fences.mu guards it.
 type gossip struct {
-	board   Board
-	own     []Epoch // the oldest first
-	version uint64  // of the board when it was last read
-	read    map[string]string
+	board Board
+
+	// own holds the epochs in this node's note, the oldest first, and one for each producer.
+	own []Epoch
+
+	// version is that of the board when it was last read.
+	version uint64
+
+	// read holds the notes as they were then, by node id, so that only changed ones are parsed.
+	read map[string]string
 }
 
 // announce adds an epoch to this node's note.

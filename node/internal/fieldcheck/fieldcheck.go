@@ -19,23 +19,40 @@ import (
 
 // Sample says what the fields of a policy find in some messages of a topic. It has no part of a body.
 type Sample struct {
-	Tried      int      `json:"tried"`
-	Refused    int      `json:"refused"`
-	WithoutKey int      `json:"without_key"`
-	WithoutID  int      `json:"without_id"`
-	ZeroID     int      `json:"zero_id"`
-	Keys       []uint32 `json:"keys"` // checksums of up to two different ones
-	IDs        []Use    `json:"ids"`
+	// Tried counts all messages of the sample.
+	Tried int `json:"tried"`
 
-	Irreplaceable int      `json:"irreplaceable,omitempty"` // lack the field of replace
-	ReplaceIDs    []uint32 `json:"replace_ids,omitempty"`   // like Keys
+	// Refused counts those that require-fields would refuse. They count nowhere below.
+	Refused int `json:"refused"`
+
+	// WithoutKey counts those that lack the field of key.
+	WithoutKey int `json:"without_key"`
+
+	// WithoutID counts those that lack the field of dedupe, and ZeroID those in which it is 0 or false.
+	WithoutID int `json:"without_id"`
+
+	ZeroID int `json:"zero_id"`
+
+	// Keys holds the checksums of up to two different keys, which shows whether all messages share one.
+	Keys []uint32 `json:"keys"`
+
+	// IDs has an element for each other message with an id for dedupe.
+	IDs []Use `json:"ids"`
+
+	// Irreplaceable counts the messages that have no usable value in the field of replace.
+	Irreplaceable int `json:"irreplaceable,omitempty"`
+
+	// ReplaceIDs is like Keys, for the field of replace.
+	ReplaceIDs []uint32 `json:"replace_ids,omitempty"`
 }
 
-// Use is a message with an id.
+// Use describes a message with an id for dedupe, by hashes of its id and its body.
 type Use struct {
 	ID   uint64 `json:"id"`
 	Body uint32 `json:"body"`
-	Age  int64  `json:"age"` // in nanoseconds
+
+	// Age is the time since the publish, in nanoseconds.
+	Age int64 `json:"age"`
 }
 
 // NeedsSample reports whether a policy change should be tested on stored messages: it sets a new key, dedupe or replace field, or

@@ -7,18 +7,28 @@ const maxAwaited = 128 << 10
 
 // Conn decides how long a connection waits for more input before it stores its publishes. Its zero value is ready.
 type Conn struct {
-	pacer    pacer
-	expected int // publishes for the next write
-	size     int // of each, on the socket
+	pacer pacer
+
+	// expected is how many publishes the next write waits for.
+	expected int
+
+	// size is the mean size of the last write's publishes on the socket, in bytes.
+	size int
 }
 
 // Input is what a connection has received for one write.
 type Input struct {
-	Publishes int // that it has read
-	Bytes     int // of those, on the socket
-	Unread    int // bytes that are still in the socket
+	// Publishes counts the publishes that the connection has read.
+	Publishes int
 
-	Forwarded bool // some of the publishes went to another node
+	// Bytes is their size on the socket.
+	Bytes int
+
+	// Unread counts the bytes that are still in the socket.
+	Unread int
+
+	// Forwarded is set if some of the publishes went to another node.
+	Forwarded bool
 }
 
 // Wrote notes the end of a write, before its publishes are answered. It expects the client to send nearly as many

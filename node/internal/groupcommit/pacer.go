@@ -25,9 +25,14 @@ const backoffWrites = 32
 
 // pacer times the writes of one connection or journal. Its zero value is ready.
 type pacer struct {
-	until   time.Time // the next write waits no longer
-	wasted  bool      // the last wait has brought nothing
-	backoff int       // how many of the next writes hardly wait
+	// until is the latest time to which the next write may wait for more publishes.
+	until time.Time
+
+	// wasted is set if no publishes were arriving when a wait last timed out.
+	wasted bool
+
+	// backoff is how many of the next writes hardly wait, because waiting has not paid.
+	backoff int
 }
 
 // wrote notes the end of a write, and sets how long the next one may wait for more publishes: several times as long as

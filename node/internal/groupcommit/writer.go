@@ -7,7 +7,9 @@ import (
 
 // Group counts who waits for one write.
 type Group struct {
-	Waiters  int // publishers and others
+	// Waiters counts the publishers, and others that wait for the write.
+	Waiters int
+
 	Messages int
 }
 
@@ -19,11 +21,16 @@ func (g Group) isAsLargeAs(other Group) bool {
 
 // Writer decides when a journal begins its next write. Only the goroutine that writes uses it.
 type Writer struct {
-	Next   func() (g Group, full bool) // returns the group of the next write
-	Joined <-chan struct{}             // signals that it has grown
+	// Next returns the group of the next write so far, and whether that write is full.
+	Next func() (g Group, full bool)
 
+	// Joined signals that the group has grown.
+	Joined <-chan struct{}
+
+	// expected is the size of the group at which the next write stops waiting.
 	expected Group
-	pacer    pacer
+
+	pacer pacer
 }
 
 // Replicated notes the end of a write to other nodes. The next write will wait both for the publishers just answered

@@ -169,8 +169,8 @@ func (h *Homes) reconcile(ctx context.Context, topic string) {
 	}
 }
 
-// isGone reports whether a home is lost, because its node was forgotten or its journal has ended. That must have held
-// for goneAfter, since gossip may name a home before it brings news of its node or journal.
+// isGone reports whether a home is lost, because its node was forgotten or its journal has ended. That
+// must have held for goneAfter, since gossip may name a home before its node or journal.
 func (h *Homes) isGone(topic string, at location, members peers.Members) bool {
 	hasNode := slices.ContainsFunc(members, func(m peers.Member) bool { return h.isNodeOf(at, m) }) // each review asks for every home
 	return h.stateOf(topic).missing.observe(!hasNode) >= goneAfter

@@ -33,7 +33,8 @@ func (in *Inspector) HoldForBackup(name string) backup.State {
 			Alive: m.Alive, Local: in.o.Peers.HasLocalJournal(m.ID), Sidecar: m.NoReplicas,
 		})
 	}
-	s.Topics = in.nonEphemeralTopics() // before the snapshot, which then has any message that has left memory
+	// The topics are listed before the snapshot, which then has any message that has left memory.
+	s.Topics = in.nonEphemeralTopics()
 	s.Streams, s.Leads, s.Holds = journals.Hold(name)
 	for i := range s.Streams {
 		s.Streams[i].Journal = in.meshName(s.Streams[i].Journal)

@@ -159,7 +159,8 @@ func (in *Inspector) scopesOf(s *Search) (scopes []search.Scope, err error) {
 	topics, rules := in.topicsOf(s), in.o.Policies()
 	deadLetterTopics := rules.DeadLetterTopics()
 	anyState, namesDead := len(s.States) == 0, slices.Contains(s.States, api.Dead)
-	sources := map[string][]string{} // by dead-letter topic
+	// sources lists, for each dead-letter topic, the searched topics that send to it.
+	sources := map[string][]string{}
 	for _, topic := range topics {
 		own := search.Scope{Topic: topic, Channel: s.Channel, Dead: slices.Contains(deadLetterTopics, topic)}
 		own.States = slices.DeleteFunc(slices.Clone(s.States), func(state string) bool { return state == api.Dead })

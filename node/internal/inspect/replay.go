@@ -248,8 +248,9 @@ type Page struct {
 
 // History reads a page of a topic's retained messages from all nodes, or from this one alone.
 func (in *Inspector) History(ctx context.Context, topic string, r Reading, alone bool) (Page, error) {
-	pages, nodes := map[string]durable.Page{}, map[string]string{} // by journal: its page, and who sent it
-	answered := map[string]string{}                                // the error, or "", of each node that retains the topic
+	// For each journal, pages has its page and nodes has the address of the sender.
+	pages, nodes := map[string]durable.Page{}, map[string]string{}
+	answered := map[string]string{} // the error, or "", of each node that retains the topic
 	whyNone := queue.ErrTopicNotFound
 	missing := in.askHolders(ctx, question{Topic: topic, Reading: &r}, alone, func(h peers.Member, a answer) {
 		switch {

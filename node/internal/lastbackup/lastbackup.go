@@ -18,12 +18,15 @@ type LastBackup struct {
 	file files.StateFile[savedBackup]
 	now  func() time.Time
 
+	// saving is held during Record, so that the file and last agree.
 	saving sleep.Mutex
-	last   atomic.Pointer[savedBackup] // nil if there has been none
+
+	last atomic.Pointer[savedBackup] // nil if there has been none
 }
 
 type savedBackup struct {
-	Began time.Time `json:"began"` // by this node's clock
+	// Began is on this node's clock.
+	Began time.Time `json:"began"`
 }
 
 // Load reads the saved time from a data directory.

@@ -7,43 +7,88 @@ import (
 
 // Lease is this node's part of one channel's limits. The channel's lock guards it.
 type Lease struct {
-	manager *Manager // nil if the lease always has the whole limit
+	// manager is nil if the lease always has the whole limit.
+	manager *Manager
+
 	name    Name
 	channel Channel
-	limit   Limit
-	queued  bool // for a visit of the manager
-	closed  bool
 
-	// What the node holds.
-	slots      int
-	tokens     float64
-	sole       bool      // tokens accrue here, and do not come from the coordinator
-	filledAt   time.Time // when tokens was computed
-	standalone bool      // no coordinator has a say, because the node is alone
-	expires    time.Time // unless it is fixed
+	// limit is that of the whole mesh, by this node's policy.
+	limit Limit
 
-	// How the node uses it.
-	spent       bool // since the last call of Allow
-	served      bool // it has delivered since it last had no slot
+	// queued is set while a visit of the manager is pending, so that Changed asks for only one.
+	queued bool
+
+	closed bool
+
+	// slots is this node's part of max-in-flight.
+	slots int
+
+	// tokens is how many deliveries max-rate allows this node, as of filledAt.
+	tokens float64
+
+	// sole is set if no other node has work. Tokens then accrue here, and do not come from the coordinator.
+	sole bool
+
+	// filledAt is when tokens was last brought up to date.
+	filledAt time.Time
+
+	// standalone is set while the node is alone, and holds the whole limit without a coordinator.
+	standalone bool
+
+	// expires is when the lease stops allowing deliveries, unless a grant renews it or it is standalone.
+	expires time.Time
+
+	// spent is set if the channel has delivered since the last call of Allow, which then records the time.
+	spent bool
+
+	// served is set if the node has delivered since it last had no slot, so that its turn may end.
+	served bool
+
+	// deliveredAt is about when the channel last delivered a message.
 	deliveredAt time.Time
-	busyAt      time.Time // when it last had work
-	offeredAt   time.Time // since when it could deliver and has not; zero if it cannot
 
-	// Its exchange with the coordinator.
+	// busyAt is when the channel last had work. The lease is given back idleTime later.
+	busyAt time.Time
+
+	// offeredAt is since when the lease has allowed a waiting message that no consumer took, or zero.
+	// After offerTime the node reports that it is stalled.
+	offeredAt time.Time
+
+	// coordinator is the id of the node that gets the reports.
 	coordinator string
-	term, seq   uint64  // of the last grant
-	returned    float64 // tokens that the next report gives back
-	reported    report
-	reportedAt  time.Time
-	timer       earliestTimer
+
+	// term and seq identify the last grant that was applied, so that a repeated one adds no tokens.
+	term, seq uint64
+
+	// returned counts the tokens that the next report gives back.
+	returned float64
+
+	// reported is the last report, which was sent at reportedAt. An equal one is sent only to renew
+	// the lease.
+	reported report
+
+	reportedAt time.Time
+
+	// timer triggers that renewal.
+	timer earliestTimer
 }
 
 // Allowance says how many messages a channel may deliver now, and why not more.
 type Allowance struct {
-	Count  int
-	Binds  bool          // false if the node has not asked for more, because no consumer would take it
-	ByRate bool          // max-rate bounds Count, and not max-in-flight
-	Wait   time.Duration // until the next token accrues here; 0 if Count is above 0, or if a Visit will bring the news
+	Count int
+
+	// Binds is set if it is the limit that bounds Count. It is false if the node has not asked for
+	// more, because no consumer would take it.
+	Binds bool
+
+	// ByRate is set if Count was checked against max-rate, because max-in-flight had room. With a
+	// Count of 0, it tells which of the two holds the channel back.
+	ByRate bool
+
+	// Wait is the time until the next token accrues here. It is 0 if Count is above 0, or if the
+	// channel must wait for an answer or a grant instead.
+	Wait time.Duration
 }
 
 // SetLimit changes the limit for the whole mesh.
@@ -88,6 +133,8 @@ func (l *Lease) hasAll(now time.Time) bool {
 	return l.sole && l.slots >= l.limit.InFlight && now.Before(l.expires)
 }
 
+// allowance returns how many more deliveries the node's slots and tokens allow now. An expired lease
+// allows none.
 func (l *Lease) allowance(inFlight int, now time.Time) Allowance {
 	a := Allowance{Count: math.MaxInt32, Binds: l.standalone || l.reported.Wanted > 0}
 	if l.limit.InFlight > 0 {
@@ -219,7 +266,8 @@ func (l *Lease) wanted(u Use, stalled bool) int {
 	case u.Relayed:
 		room = u.Waiting
 	}
-	enough := max(l.limit.InFlight, int(min(burst(l.limit.Rate, time.Second), maxCount))) // so that a long backlog is no news
+	// With this cap, the changing length of a long backlog causes no reports.
+	enough := max(l.limit.InFlight, int(min(burst(l.limit.Rate, time.Second), maxCount)))
 	return min(u.Waiting, room, enough, maxCount)
 }
 

@@ -8,45 +8,90 @@ import (
 )
 
 const (
-	askPeriod  = 100 * time.Millisecond // between two questions to a node that has not said what it holds
-	ledgerLife = 10 * time.Minute       // without holders; the next request then has to wait for all nodes of the topic
+	// askPeriod is the time between two questions to a node that has not said what it holds.
+	askPeriod = 100 * time.Millisecond
+
+	// ledgerLife is how long a ledger stays without holders. After that, the next request must wait
+	// for all nodes of the topic.
+	ledgerLife = 10 * time.Minute
 )
 
 // ledger is the coordinator's account of one channel's limits. Only the manager's loop uses it.
 type ledger struct {
-	manager     *Manager
-	name        Name
-	term        uint64 // tells its grants from those of other ledgers
-	seq         uint64 // of the last grant
-	coordinator string // that ranked first when the ledger began; another node if some cannot reach that one
-	limit       Limit  // the strictest that a holder reports
-	holders     []*holder
-	usedAt      time.Time
-	bucket      bucket
-	stale       bool // it is in Manager.stale
-	timer       earliestTimer
+	manager *Manager
+	name    Name
 
-	// The census, during which nothing more is granted.
-	unheard   []string // the nodes that have yet to say what they hold
-	askedAt   time.Time
-	censusEnd time.Time // when it gives up on them
-	holdUntil time.Time // a node that has just died may have held slots
+	// term is a random number, never 0, that tells this ledger's grants from those of others.
+	term uint64
+
+	// seq is the number of the last grant.
+	seq uint64
+
+	// coordinator is the member that ranked first when the ledger began. That is another node if this
+	// one only stands in for nodes that cannot reach it. When another ranks first, the ledger is
+	// discarded.
+	coordinator string
+
+	// limit is the strictest that any holder reports, since their policies may differ.
+	limit Limit
+
+	holders []*holder
+
+	// usedAt is when the ledger last had a holder.
+	usedAt time.Time
+
+	bucket bucket
+
+	// stale is set while the ledger is in Manager.stale.
+	stale bool
+
+	// timer triggers the next plan.
+	timer earliestTimer
+
+	// unheard lists the nodes that have yet to say what they hold from an earlier coordinator. Until
+	// this census is complete, nothing more is granted.
+	unheard []string
+
+	// askedAt is when those nodes were last asked.
+	askedAt time.Time
+
+	// censusEnd is when the census gives up on them.
+	censusEnd time.Time
+
+	// holdUntil is the time before which no free slot is granted, because a node that has just died
+	// may have left deliveries that nobody has reported yet.
+	holdUntil time.Time
 }
 
 // holder is a node that holds or wants a part of the limits. The first in ledger.holders has waited longest for a turn.
 type holder struct {
-	id      string
-	report  report // the latest
+	id string
+
+	// report is the node's latest, which came at heardAt.
+	report report
+
 	heardAt time.Time
 
-	grant   grant // the latest
-	pending bool  // the node has not confirmed it, and gets no other before it does
-	sentAt  time.Time
-	next    grant // what plan is working out
+	// grant is the latest for the node, which was last sent at sentAt.
+	grant grant
 
-	turnSeq   uint64 // of the grant with which its turn began
-	turnAt    time.Time
-	refillSeq uint64 // of the last grant with tokens
+	// pending is set until a report confirms grant. The node gets no other before that.
+	pending bool
+
+	sentAt time.Time
+
+	// next is the grant that plan is working out.
+	next grant
+
+	// turnSeq and turnAt are the number and time of the grant that began the node's turn: it gave
+	// slots to a node that had none.
+	turnSeq uint64
+
+	turnAt time.Time
+
+	// refillSeq is the number of the node's last grant with tokens. The node with the lowest is
+	// refilled first.
+	refillSeq uint64
 }
 
 func newLedger(m *Manager, name Name, now time.Time) *ledger {
@@ -65,7 +110,8 @@ func (l *ledger) beginCensus(now time.Time) {
 	l.censusEnd, l.holdUntil = now.Add(patience), m.mesh.settledAt()
 }
 
-// receive records a node's report.
+// receive records a node's report, which may confirm its grant, answer the census or return tokens. A
+// new holder that has something from another coordinator starts a census.
 func (l *ledger) receive(from string, r report, now time.Time) {
 	l.fill(now)
 	i := slices.IndexFunc(l.holders, func(h *holder) bool { return h.id == from })
@@ -107,12 +153,15 @@ func (l *ledger) plan(now time.Time) bool {
 	for _, h := range l.holders {
 		l.send(h, now)
 	}
-	l.planAt(now, now.Add(renewPeriod)) // to notice silence
+	// A holder that falls silent must be noticed without a report.
+	l.planAt(now, now.Add(renewPeriod))
 	return true
 }
 
+// stricter returns the lower of two limits, where 0 is no limit.
 func stricter[T int | float64](a, b T) T { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
+// planAt makes plan run again no later than at.
 func (l *ledger) planAt(now, at time.Time) {
 	m := l.manager
 	l.timer.set(now, at, func() { m.enqueue(func() { m.replan(l) }) })

@@ -8,7 +8,7 @@
 //
 //	lease.go      what a node holds of one channel's limits
 //	ledger.go     what the coordinator knows of all holders; slots.go and tokens.go divide the two limits
-//	manager.go     runs the leases and ledgers of a node
+//	manager.go    runs the leases and ledgers of a node
 //	mesh.go       the members, and which of them is the coordinator
 //	transport.go  the updates that nodes send each other
 //
@@ -25,8 +25,10 @@ type Name struct {
 
 // Limit is what a policy allows a channel in the whole mesh. A field that is 0 sets no limit.
 type Limit struct {
-	InFlight int     `json:"in_flight,omitempty"`
-	Rate     float64 `json:"rate,omitempty"` // deliveries in a second
+	InFlight int `json:"in_flight,omitempty"`
+
+	// Rate is in deliveries per second.
+	Rate float64 `json:"rate,omitempty"`
 }
 
 // bounded returns the limit with numbers that updates can carry. No channel reaches larger ones.
@@ -37,15 +39,29 @@ func (l Limit) bounded() Limit {
 
 // Use describes the work of a channel on this node.
 type Use struct {
-	InFlight int  // deliveries of this node that have no answer yet, wherever their consumers are
-	Waiting  int  // messages that only the limits or a lack of consumers hold back
-	Room     int  // how many of those the consumers on this node would take
-	Relayed  bool // Room may be too low: other nodes have consumers too, or their messages fill those here
+	// InFlight counts this node's deliveries that have no answer yet, wherever their consumers are.
+	InFlight int
 
-	// A delivery can outlive the node that has made it, or that node's leadership. A node that knows of it then counts
-	// it as a stray. If a new leader adopts it, it is part of that node's InFlight too, and must not count twice.
-	Strays, Adopted int
-	Recovering      bool // deliveries may be about to be adopted
+	// Waiting counts the messages that only the limits or a lack of consumers hold back.
+	Waiting int
+
+	// Room is how many of those the consumers on this node would take.
+	Room int
+
+	// Relayed is set if Room may be too low: other nodes have consumers too, or their messages fill
+	// those here.
+	Relayed bool
+
+	// Strays counts the deliveries that this node knows of, and that have outlived the node that made
+	// them or its leadership. They still count towards max-in-flight.
+	Strays int
+
+	// Adopted counts the strays that this node has taken over as the new leader. They are part of
+	// InFlight too, and must not count twice.
+	Adopted int
+
+	// Recovering is set while deliveries may be about to be adopted. No free slot is granted meanwhile.
+	Recovering bool
 }
 
 // Channel is the user of a Lease.
@@ -55,22 +71,40 @@ type Channel interface {
 }
 
 const (
-	renewPeriod = 500 * time.Millisecond // between two reports of a node that holds or wants something
-	leaseTime   = 3 * time.Second        // from a report until the grant that answers it expires
-	silenceTime = 5 * time.Second        // without a report, after which a coordinator takes a lease back; above leaseTime
-	idleTime    = 2 * time.Second        // without work, after which a node gives its lease back
-	patience    = 3 * time.Second        // with a live node that does not cooperate; then it counts as the other side of a split
-	strayTime   = time.Second            // after a node's death, for the others to report the deliveries that it has left
+	// renewPeriod is the longest time between two reports of a node that holds or wants something.
+	renewPeriod = 500 * time.Millisecond
 
-	turnTime  = 100 * time.Millisecond // for which a node keeps a slot although another node has none
-	offerTime = 500 * time.Millisecond // for a consumer on another node to take a message that the lease allows
-	burstTime = 100 * time.Millisecond // of a rate that may be saved up, so that a late consumer loses none
+	// leaseTime is the time from a report until the grant that answers it expires.
+	leaseTime = 3 * time.Second
+
+	// silenceTime is how long a coordinator waits for a report before it takes a lease back. It
+	// exceeds leaseTime.
+	silenceTime = 5 * time.Second
+
+	// idleTime is how long a node keeps its lease without work.
+	idleTime = 2 * time.Second
+
+	// patience is how long to wait for a live node that does not answer. It then counts as the other
+	// side of a split.
+	patience = 3 * time.Second
+
+	// strayTime is how long the other nodes get to report the deliveries that a dead one has left.
+	strayTime = time.Second
+
+	// turnTime is how long a node keeps a slot although another node has none.
+	turnTime = 100 * time.Millisecond
+
+	// offerTime is how long a consumer on another node gets to take a message that the lease allows.
+	offerTime = 500 * time.Millisecond
+
+	// burstTime is for how long the tokens of a rate may be saved up, so that a late consumer loses none.
+	burstTime = 100 * time.Millisecond
 )
 
 // burst returns how many tokens a rate may save up if deliveries can be that late.
 func burst(rate float64, late time.Duration) float64 { return 1 + rate*late.Seconds() }
 
-// divide divides total as evenly as the needs allow. The first ones get the remainder of an uneven division.
+// divide splits total as evenly as the needs allow. The first ones get the remainder of an uneven division.
 func divide(total int, needs []int) []int {
 	parts := make([]int, len(needs))
 	for total > 0 {

@@ -12,16 +12,26 @@ import (
 )
 
 const (
-	pace       = time.Millisecond       // between two rounds of the loop, so that a busy channel does not report each message
-	pollPeriod = 200 * time.Millisecond // between two looks at the members, while some channel has a limit
+	// pace is the least time between two rounds of the loop, so that a busy channel does not report
+	// each message.
+	pace = time.Millisecond
+
+	// pollPeriod is the time between two checks of the members, while some channel has a limit.
+	pollPeriod = 200 * time.Millisecond
 )
 
 // Options configures a Manager.
 type Options struct {
-	Self    string
-	Mesh    func() Mesh
-	Alone   func() bool                 // no other member is up; it is called with a channel locked
-	Holders func(topic string) []string // the live nodes that may have a topic
+	// Self is the id of this node.
+	Self string
+
+	Mesh func() Mesh
+
+	// Alone reports whether no other member is up. It is called with a channel locked.
+	Alone func() bool
+
+	// Holders returns the ids of the live nodes that may have a topic.
+	Holders func(topic string) []string
 
 	// Send passes updates to Manager.Receive on another node.
 	Send func(ctx context.Context, to string, updates Updates) error
@@ -29,22 +39,36 @@ type Options struct {
 
 // Manager keeps the leases of a node's channels, and the ledgers of the topics that the node coordinates.
 type Manager struct {
-	o         Options
-	began     time.Time
+	o Options
+
+	// began is the zero of the times in this node's reports.
+	began time.Time
+
 	transport transport
 	wake      chan struct{}
-	changed   atomic.Bool // see MeshChanged
 
-	mu     sync.Mutex // guards the next two; below the locks of channels
-	tasks  []func()
+	// changed is set by MeshChanged, so that the next round reads the members before pollPeriod is over.
+	changed atomic.Bool
+
+	// mu guards tasks and leases. It may be taken while a channel is locked.
+	mu sync.Mutex
+
+	// tasks holds the functions that the loop calls in its next round.
+	tasks []func()
+
 	leases map[Name]*Lease
 
-	// Only the loop uses these.
-	mesh     Mesh
+	// mesh is the list of members as read at polledAt. Only the loop uses it and the fields below.
+	mesh Mesh
+
 	polledAt time.Time
 	ledgers  map[Name]*ledger
-	stale    []*ledger // to be planned at the end of the round
-	local    []update  // from this node to itself
+
+	// stale lists the ledgers whose limits are divided again at the end of the round.
+	stale []*ledger
+
+	// local holds the updates from this node to itself, which the same round handles.
+	local []update
 }
 
 // New returns a Manager. It grants nothing before Run, unless the node is alone.
@@ -155,7 +179,8 @@ func (m *Manager) round() {
 	}
 }
 
-// followMesh looks at the members, and at all leases and ledgers if those have changed.
+// followMesh reads the members if that is due. If they have changed, it discards the ledgers that have
+// another coordinator now, and brings the other ledgers and all leases up to date.
 func (m *Manager) followMesh() {
 	now, signalled := time.Now(), m.changed.Swap(false)
 	if !signalled && now.Sub(m.polledAt) < pollPeriod {
@@ -182,7 +207,8 @@ func (m *Manager) followMesh() {
 
 func (m *Manager) isAlone() bool { return len(m.mesh.Live) <= 1 }
 
-// read handles an update.
+// read passes a report to its ledger, and a grant or question to its lease. Without such a lease, it
+// answers that this node holds nothing.
 func (m *Manager) read(in update) {
 	if in.Report != nil {
 		m.record(in)
@@ -217,6 +243,7 @@ func (m *Manager) record(in update) {
 	m.replan(l)
 }
 
+// replan has a ledger's limits divided again at the end of the round.
 func (m *Manager) replan(l *ledger) {
 	if !l.stale {
 		l.stale, m.stale = true, append(m.stale, l)

@@ -8,22 +8,30 @@ import (
 
 // Mesh is this node's view of the members.
 type Mesh struct {
-	Live      []Member // this node too
-	Ended     []End
-	RoundTrip time.Duration // the longest to a live member
+	// Live lists the members that are up, including this node.
+	Live []Member
+
+	Ended []End
+
+	// RoundTrip is the longest round trip to a live member.
+	RoundTrip time.Duration
 }
 
 // Member is a node that is up.
 type Member struct {
-	ID      string
-	Sidecar bool // it may go at any moment, so it is the last choice as a coordinator
+	ID string
+
+	// Sidecar is set for a node that may go at any moment, and so is the last choice as a coordinator.
+	Sidecar bool
 }
 
 // End says since when a member is down.
 type End struct {
-	ID    string
-	At    time.Time
-	Clean bool // it has stopped in order, and so has waited for its consumers
+	ID string
+	At time.Time
+
+	// Clean is set if the member has stopped in order, and so has waited for its consumers.
+	Clean bool
 }
 
 func (m Mesh) end(id string) (_ End, ended bool) {
@@ -55,7 +63,8 @@ func (m Mesh) coordinator(topic string, skip func(id string) bool) (best string)
 	return best
 }
 
-// rank is part of the protocol, because all nodes must arrive at the same coordinator.
+// rank returns the member's priority as the coordinator of a topic; the highest wins. The formula is
+// part of the protocol, because all nodes must arrive at the same coordinator.
 func (m Member) rank(topic string) uint64 {
 	h := fnv.New64a()
 	_, _ = h.Write([]byte(m.ID + " " + topic))

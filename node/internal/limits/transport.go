@@ -21,28 +21,49 @@ type update struct {
 	Report *report `json:"report,omitempty"`
 	Grant  *grant  `json:"grant,omitempty"`
 
+	// from is the id of the sender. It does not travel: the receiver fills it in.
 	from string
 }
 
 // report tells the coordinator what a node holds and wants.
 type report struct {
-	Limit Limit         `json:"limit"`
-	Term  uint64        `json:"term"` // this and the next are those of the last grant that the node has applied
-	Seq   uint64        `json:"seq"`
-	At    time.Duration `json:"at"` // on the node's own clock
+	Limit Limit `json:"limit"`
 
-	Slots    int     `json:"slots,omitempty"`
-	Tokens   float64 `json:"tokens,omitempty"`
-	Sole     bool    `json:"sole,omitempty"`
-	Returned float64 `json:"returned,omitempty"` // tokens that it gives back with this report
+	// Term and Seq identify the last grant that the node has applied, and so confirm it.
+	Term uint64 `json:"term"`
 
-	InFlight      int           `json:"in_flight,omitempty"`
-	Wanted        int           `json:"wanted,omitempty"`  // further deliveries
-	Served        bool          `json:"served,omitempty"`  // it has made use of its turn, or is stalled
-	Stalled       bool          `json:"stalled,omitempty"` // no consumer takes what the lease allows
-	SinceDelivery time.Duration `json:"rested"`            // since its last delivery
+	Seq uint64 `json:"seq"`
 
-	Strays     int  `json:"strays,omitempty"` // see Use for these three
+	// At is when the report was sent, on the node's own clock. A grant echoes it as ReportAt.
+	At time.Duration `json:"at"`
+
+	// Slots, Tokens and Sole say what the node holds; see Lease.
+	Slots int `json:"slots,omitempty"`
+
+	Tokens float64 `json:"tokens,omitempty"`
+	Sole   bool    `json:"sole,omitempty"`
+
+	// Returned counts the tokens that the node gives back with this report.
+	Returned float64 `json:"returned,omitempty"`
+
+	InFlight int `json:"in_flight,omitempty"`
+
+	// Wanted is how many more messages the node would deliver without limits.
+	Wanted int `json:"wanted,omitempty"`
+
+	// Served is set if the node has made use of its turn, or is stalled.
+	Served bool `json:"served,omitempty"`
+
+	// Stalled is set if no consumer takes what the lease allows.
+	Stalled bool `json:"stalled,omitempty"`
+
+	// SinceDelivery is the time since the node's last delivery. A new coordinator begins with no more
+	// tokens than have accrued in it.
+	SinceDelivery time.Duration `json:"rested"`
+
+	// Strays, Adopted and Recovering repeat those fields of Use.
+	Strays int `json:"strays,omitempty"`
+
 	Adopted    int  `json:"adopted,omitempty"`
 	Recovering bool `json:"recovering,omitempty"`
 }
@@ -54,14 +75,25 @@ func (r report) isEmpty() bool {
 
 // grant tells a node what it may hold.
 type grant struct {
-	Term     uint64        `json:"term"`
-	Seq      uint64        `json:"seq"`
-	ReportAt time.Duration `json:"answers"` // report.At, from which the lease runs, so that a late grant cannot extend it
+	// Term identifies the ledger, and Seq orders its grants.
+	Term uint64 `json:"term"`
 
-	Slots  int     `json:"slots,omitempty"`  // in all
-	Tokens float64 `json:"tokens,omitempty"` // in addition to those that it has
-	Keep   int     `json:"keep,omitempty"`   // the most tokens that it may have afterwards, unless it is Sole
-	Sole   bool    `json:"sole,omitempty"`   // no other node has work, so tokens accrue at this one
+	Seq uint64 `json:"seq"`
+
+	// ReportAt echoes report.At. The lease runs from then, so that a late grant cannot extend it.
+	ReportAt time.Duration `json:"answers"`
+
+	// Slots is how many slots the node has in all from now on.
+	Slots int `json:"slots,omitempty"`
+
+	// Tokens are added to those that the node has.
+	Tokens float64 `json:"tokens,omitempty"`
+
+	// Keep is the most tokens that the node may have afterwards, unless it is Sole. It returns the rest.
+	Keep int `json:"keep,omitempty"`
+
+	// Sole is set if no other node has work, so that tokens accrue at this one.
+	Sole bool `json:"sole,omitempty"`
 }
 
 // maxCount bounds the numbers in updates, so that their sums cannot overflow.
@@ -86,9 +118,13 @@ func (u update) check() error {
 }
 
 const (
-	sendTimeout   = 2 * time.Second
-	updatesAtOnce = 1000    // fit into MaxBytes
-	maxUpdates    = 100_000 // that wait for one node, or for the manager; further ones are lost
+	sendTimeout = 2 * time.Second
+
+	// updatesAtOnce is how many updates go in one call. They fit into MaxBytes.
+	updatesAtOnce = 1000
+
+	// maxUpdates limits the updates that wait for one node, or for the manager. Further ones are lost.
+	maxUpdates = 100_000
 
 	// MaxBytes bounds the JSON of the Updates of one call of Options.Send.
 	MaxBytes = 1 << 20
@@ -97,18 +133,28 @@ const (
 // transport sends updates in order. All that wait for a node go in one call.
 type transport struct {
 	manager *Manager
-	ctx     context.Context // of Run
+
+	// ctx is the context of Manager.Run.
+	ctx context.Context
+
 	senders sync.WaitGroup
 
-	mu    sync.Mutex
-	boxes map[string]*outbox // each has a sender
+	mu sync.Mutex
+
+	// boxes holds the waiting updates by node id. Each outbox has one goroutine, which removes it when
+	// it is done. mu guards them.
+	boxes map[string]*outbox
 }
 
 type outbox struct {
-	updates      Updates
-	failingSince time.Time // zero if the last call succeeded
+	updates Updates
+
+	// failingSince is since when calls to the node have failed although it is up, or zero.
+	failingSince time.Time
 }
 
+// send queues an update for a node, which may be this one, and does not block. Only the manager's loop
+// calls it.
 func (t *transport) send(to string, u update) {
 	if m := t.manager; to == m.o.Self {
 		u.from = to

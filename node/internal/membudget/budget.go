@@ -19,24 +19,47 @@ type Level int64
 
 // Each level is named after the bytes that may grow up to it.
 const (
-	Idle      Level = 4  // could be on disk, and nobody asks for them
-	Waiting   Level = 5  // could be on disk, and will be needed
-	full      Level = 8  // must be in memory; beyond this, they are rationed
-	LongLived Level = 9  // must be in memory, and may stay for days
-	Working   Level = 11 // must be in memory for a short time
-	Ephemeral Level = 12 // would otherwise be lost
+	// Idle is for bytes that could be on disk, and that nobody asks for.
+	Idle Level = 4
+
+	// Waiting is for bytes that could be on disk, and will be needed.
+	Waiting Level = 5
+
+	// full is for bytes that must be in memory. Beyond it they are rationed.
+	full Level = 8
+
+	// LongLived is for bytes that must be in memory, and may stay for days.
+	LongLived Level = 9
+
+	// Working is for bytes that must be in memory for a short time.
+	Working Level = 11
+
+	// Ephemeral is for bytes that would otherwise be lost.
+	Ephemeral Level = 12
 )
 
 // Budget is the memory of one node. A nil Budget has no limit. Its methods may be called from several goroutines.
 type Budget struct {
+	// limit is the bytes that the whole node may use, and size is the budget: a quarter of that.
 	limit, size int64
-	slack       int64 // by which an account may be wrong, so that small changes need not touch used
 
-	used      atomic.Int64 // the sum of all accounts
-	indexes   atomic.Int64 // the part of used that is in indexes
-	ephemeral atomic.Int64 // see SetEphemeral
-	untracked atomic.Int64 // see ObserveHeap
-	turns     turnQueue
+	// slack is by how many bytes an account may be wrong, so that small changes need not touch used.
+	slack int64
+
+	// used is the sum of all accounts, in bytes.
+	used atomic.Int64
+
+	// indexes is the part of used that is in indexes.
+	indexes atomic.Int64
+
+	// ephemeral is the bytes of all holders that have no disk. Shared bytes count once for each holder.
+	ephemeral atomic.Int64
+
+	// untracked is the part of the heap that neither the accounts nor an allowance explain; see
+	// ObserveHeap.
+	untracked atomic.Int64
+
+	turns turnQueue
 }
 
 // New returns the budget of a node that may use limit bytes in all, or nil if limit is 0.
@@ -150,8 +173,12 @@ func (b *Budget) Spares(index int64) bool {
 // Account is one holder's part of a budget. Its owner guards it. The zero value has no limit.
 type Account struct {
 	budget *Budget
-	used   int64 // its part of Budget.used
-	pinned int64 // its part of Budget.indexes or, if its holder has no disk, of Budget.ephemeral
+
+	// used is what the account has added to Budget.used. It may be off by Budget.slack.
+	used int64
+
+	// pinned is what it has added to Budget.indexes or, if its holder has no disk, to Budget.ephemeral.
+	pinned int64
 }
 
 // Account returns a new, empty account.

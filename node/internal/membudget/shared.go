@@ -10,8 +10,11 @@ const lotBytes = 256 << 10
 
 // Pool counts the bytes that a group of accounts shares. The zero value is ready.
 type Pool struct {
-	mu   sync.Mutex // also guards its lots
-	open *lot       // takes the next bytes; may be nil
+	// mu guards the pool and its lots.
+	mu sync.Mutex
+
+	// open is the lot that takes the next bytes, or nil before the first.
+	open *lot
 }
 
 // lot counts some bytes of a pool for as long as it has holders.
@@ -19,10 +22,12 @@ type lot struct {
 	pool    *Pool
 	account Account
 	bytes   int64
+
+	// holders counts the runs and open offers that refer to the lot. At 0 its bytes leave the budget.
 	holders int
 }
 
-// hold and release do nothing if l is nil.
+// hold adds a holder. Like release, it does nothing if l is nil.
 func (l *lot) hold() {
 	if l == nil {
 		return
@@ -32,6 +37,7 @@ func (l *lot) hold() {
 	l.holders++
 }
 
+// release removes a holder. The last one takes the lot's bytes out of the budget.
 func (l *lot) release() {
 	if l == nil {
 		return
@@ -49,6 +55,7 @@ type Offer struct {
 	Pool  *Pool
 	Bytes int64
 
+	// lot is where the pool counts the bytes. It is nil until a holder shares them.
 	lot *lot
 }
 
@@ -70,17 +77,20 @@ func (o *Offer) count(b *Budget) *lot {
 	return o.lot
 }
 
-// Close follows the last Accept.
+// Close ends the offer's own hold on its bytes. Call it after the last Accept.
 func (o *Offer) Close() { o.lot.release() }
 
 // Holding knows which of a holder's bytes are shared. Its owner guards it, and the zero value is ready.
 type Holding struct {
-	runs *runs // nil while nothing is shared, so that the many idle holders stay small
+	// runs is nil while nothing is shared, so that the many idle holders stay small.
+	runs *runs
 }
 
 // runs are all bytes of a holder, the oldest first.
 type runs struct {
-	list          []run
+	list []run
+
+	// total is the bytes of all runs, and shared is the bytes of those that have a lot.
 	total, shared int64
 }
 
@@ -116,7 +126,8 @@ func (h *Holding) Shared(total int64) int64 {
 	return r.shared
 }
 
-// add does nothing unless bytes is positive.
+// add appends bytes of a lot or, if l is nil, of the holder alone. It does nothing unless bytes is
+// positive.
 func (r *runs) add(l *lot, bytes int64) {
 	if bytes <= 0 {
 		return
@@ -128,6 +139,7 @@ func (r *runs) add(l *lot, bytes int64) {
 	r.resize(&r.list[len(r.list)-1], bytes)
 }
 
+// removeOldest removes bytes from the front, and releases the lot of each run that becomes empty.
 func (r *runs) removeOldest(bytes int64) {
 	for bytes > 0 {
 		first := &r.list[0]

@@ -8,10 +8,15 @@ import (
 // turnQueue lends some bytes beyond all levels, first come, first served. So a holder whose share is too small for a single
 // piece of work waits only for those that asked before it, whatever fills the budget.
 type turnQueue struct {
+	// size is the most bytes that may be lent at once.
 	size int64
 
-	mu      sync.Mutex // also guards its turns
-	lent    int64
+	// mu guards the fields below, and Turn.hasCome.
+	mu sync.Mutex
+
+	// lent is the bytes of the turns that have come and not ended.
+	lent int64
+
 	waiting []*Turn
 }
 
@@ -53,6 +58,7 @@ func (t *Turn) End() {
 	q.advance()
 }
 
+// advance grants waiting turns in order, as long as their bytes fit. q.mu is held.
 func (q *turnQueue) advance() {
 	for len(q.waiting) > 0 && q.lent+q.waiting[0].bytes <= q.size {
 		q.lent += q.waiting[0].bytes

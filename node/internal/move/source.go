@@ -101,7 +101,7 @@ func (d *departure) run(ctx context.Context, to Location) error {
 		if err == nil || d.log.Stage() == journal.Leaving {
 			return err
 		}
-		if !errors.Is(failed, errNoRoom) { // of all errors, that one tells a user most
+		if !errors.Is(failed, errNoRoom) { // that error tells a user most
 			failed = err
 		}
 	}

@@ -74,7 +74,9 @@ type purpose int
 
 const (
 	previewing purpose = iota
-	storing            // which first syncs with the linked nodes, and creates the journal of a home that the change names
+
+	// storing first syncs with the linked nodes, and creates the journal of a home that the change names.
+	storing
 )
 
 // judge validates a change and reports its effects, without storing it. If why is storing, it also

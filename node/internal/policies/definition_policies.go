@@ -48,7 +48,8 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 		c.Policies = append(c.Policies, api.PolicyChange{Pattern: change.Pattern, Before: before, After: after})
 		c.Problems = append(c.Problems, pc.checkEachSetting(change)...)
 		around := wanted.Around(change.Pattern, before)
-		notes, err := around.With(change.Pattern, before).Judge(change) // as if it came last
+		// Each change is judged as if it came last.
+		notes, err := around.With(change.Pattern, before).Judge(change)
 		if err != nil {
 			c.Problems = append(c.Problems, api.Problem{Key: api.PolicyKey(change.Pattern), Text: err.Error()})
 		}
@@ -77,7 +78,8 @@ func (pc *Changer) compare(ctx context.Context, rules, goal policy.Rules) (c api
 	for _, change := range changes {
 		before, after := present.RulesOf(change.Pattern), reached.RulesOf(change.Pattern)
 		changed[change.Pattern] = after.Of(change.Pattern)
-		effects.Ends = append(effects.Ends, before.EndsUnder(after, change.Pattern)...) // lost guarantees
+		// Ends lists the guarantees that are lost.
+		effects.Ends = append(effects.Ends, before.EndsUnder(after, change.Pattern)...)
 		pc.explainHomes(change, after, &effects)
 	}
 	slices.Sort(effects.Ends)

@@ -73,7 +73,8 @@ func (p *Store) enforce(newFile bool) {
 	if newFile {
 		after = newSnapshot(p.file).with(after.Rules().OfMesh())
 	}
-	p.now.Store(after) // first, so that no version or schedule is newer than the rules
+	// The rules come first, so that no version or schedule is newer than they are.
+	p.now.Store(after)
 	for pattern, counter := range counters {
 		p.versions.set(pattern, counter)
 	}

@@ -17,9 +17,14 @@ import (
 )
 
 const (
-	trialMessages = 30_000 // of the whole mesh, which nodes and topics share
-	minSample     = 100    // of one topic on one node, however many share them
-	maxWarnings   = 10     // that a report spells out
+	// trialMessages is the size of the sample in the whole mesh. Nodes and topics share it.
+	trialMessages = 30_000
+
+	// minSample is the least share of one topic on one node.
+	minSample = 100
+
+	// maxWarnings limits the warnings that a report spells out.
+	maxWarnings = 10
 )
 
 // TrialCall asks a node what the fields of a new policy find in its messages.
@@ -31,7 +36,9 @@ var TrialCall = peers.Call[trialQuestion, map[string]fieldcheck.Sample]{
 // trialQuestion asks a node for a sample of each topic to which a new policy gives other fields.
 type trialQuestion struct {
 	lossQuestion
-	Messages int `json:"messages"` // of all its topics
+
+	// Messages is how many messages the node should try, in all its topics together.
+	Messages int `json:"messages"`
 }
 
 // tryFields tests changed key, dedupe, replace and require-fields settings on a sample of the messages of all nodes, and adds

@@ -19,10 +19,16 @@ import (
 )
 
 const (
-	lossScanTime    = time.Second     // for a node to read messages on its disk
-	handoverWait    = 2 * time.Second // for messages to be in use again after a handover
-	maxLossQuestion = 16 << 20        // bytes
-	namedTopics     = 5               // of a loss
+	// lossScanTime is how long a node may read messages on its disk for a preview.
+	lossScanTime = time.Second
+
+	// handoverWait is how long a preview waits for messages that a handover hides.
+	handoverWait = 2 * time.Second
+
+	maxLossQuestion = 16 << 20 // bytes
+
+	// namedTopics is how many topics a report names for one loss.
+	namedTopics = 5
 )
 
 // hiddenJournal stands for the messages that the last step of a move hides on a node. The node lists
@@ -40,9 +46,12 @@ type lossQuestion struct {
 	Pattern string        `json:"pattern"`
 	Policy  policy.Policy `json:"policy"`
 
-	Coverage bool `json:"coverage,omitempty"` // always set: it asks for entries with Copies
+	// Coverage asks for entries with Copies. This release always sets it for LossCall, and sends them
+	// in any case.
+	Coverage bool `json:"coverage,omitempty"`
 
-	Several map[string]policy.Policy `json:"several,omitempty"` // by pattern, in the place of Pattern and Policy
+	// Several holds the proposed policies by pattern. If it is set, Pattern and Policy are ignored.
+	Several map[string]policy.Policy `json:"several,omitempty"`
 }
 
 // policies returns the proposed policies by pattern, whether the question is about one or several.
@@ -65,15 +74,21 @@ func (q lossQuestion) channelParts() (all []string) {
 	return distinct(all)
 }
 
+// topicLoss counts the messages of one queue on one node that a new setting affects.
 type topicLoss struct {
 	Topic    string `json:"topic"`
 	Setting  string `json:"setting"`
 	Messages int64  `json:"messages"`
-	Effect   string `json:"effect"` // follows the number of messages in a sentence
 
-	// An entry with these is no loss. It names the replicated journals of the topic that a node has, and those that it has counted.
-	Copies  []peers.Copy `json:"copies,omitempty"`
-	Counted []string     `json:"counted,omitempty"`
+	// Effect says what happens to the messages, in words that follow their number in a sentence.
+	Effect string `json:"effect"`
+
+	// Copies lists the node's replicas of the topic's journals. An entry that has them is no loss, and
+	// only shows what the answer covers.
+	Copies []peers.Copy `json:"copies,omitempty"`
+
+	// Counted names those of the journals that the node leads, and so has counted.
+	Counted []string `json:"counted,omitempty"`
 }
 
 // lossesHere answers LossCall: it counts the messages on this node that the proposed policies would drop or store less

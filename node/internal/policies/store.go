@@ -1,5 +1,19 @@
 // Package policies keeps the policies that are in force on a node (Store), checks a change against the messages of all
 // nodes (Changer), and compares the mesh with a file (Definitions). Package policy says what the settings mean.
+//
+//	store.go                the policies in force, and the limits on topics and channels
+//	snapshot.go             those of one moment, with counts of their kinds
+//	enforce.go              puts changes into force, and wakes the loops that depend on them
+//	versions.go             when the policies of a topic last changed
+//	schedules.go            the schedules, with the times at which they were set
+//	sweep.go                runs periodic checks, as for message-ttl
+//	history_size.go         keeps replicated topics within retain-bytes
+//	change.go               checks, previews and stores a change
+//	losses.go               counts the messages that it would drop
+//	fields.go               tries its fields on stored messages
+//	homes.go                what it means for homes
+//	definition.go           exports the mesh, and compares it with a file
+//	definition_policies.go  the policies in that comparison
 package policies
 
 import (

@@ -22,7 +22,8 @@ func (p *Store) Sweep(ctx context.Context, setting string, sweep func(passed tim
 	for {
 		before := limit
 		limit = p.Rules().Shortest(setting)
-		if limit > 0 || before > 0 { // once more after the setting is removed, so that sweep can drop its state
+		// sweep runs once more after the setting is removed, so that it can drop its state.
+		if limit > 0 || before > 0 {
 			sweep(passed)
 		}
 		var again <-chan time.Time

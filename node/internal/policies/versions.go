@@ -25,6 +25,7 @@ type versions struct {
 	starred map[ends][]string
 }
 
+// ends holds the text of a pattern before its first star and after its last.
 type ends struct{ prefix, suffix string }
 
 func newVersions() *versions {

@@ -203,7 +203,7 @@ func (a Answer) apply(jobs []job, failed func(i int, err error)) {
 		from.Return(ids)
 	case breakOff:
 		for _, id := range ids {
-			from.Explain(id, queue.Failure{ID: id}) // so that it goes to the end of the queue
+			from.Explain(id, queue.Failure{ID: id}) // this sends it to the end of the queue
 		}
 		from.Return(ids)
 	default:

@@ -247,7 +247,8 @@ func (w *worker) ask() {
 	if restraint == queue.Unrestrained || w.demand == 0 || w.ClientID != "" {
 		return
 	}
-	if w.subscribe() != nil { // as at --max-channel-consumers; the polls wait like those of one process
+	// Subscribing may fail, as at --max-channel-consumers. The polls then wait like those of one process.
+	if w.subscribe() != nil {
 		return
 	}
 	if restraint == queue.AwaitsSuspects && w.forSuspects == nil {

@@ -40,31 +40,55 @@ type Budget interface {
 
 // Index holds the ids of a topic's unfinished messages, in all logs that its home has.
 type Index struct {
-	Field  field.Field
-	sink   *journal.Topic // takes the publishes
+	// Field is the field of a body that holds its job's id.
+	Field field.Field
+
+	// sink is the log that takes the publishes.
+	sink *journal.Topic
+
 	budget Budget
 
-	Required atomic.Bool // the policy has require-fields; it does not change which ids the index holds
+	// Required is set if the policy has require-fields. It does not change which ids the index holds.
+	Required atomic.Bool
 
-	upkeep    sleep.Mutex // held while ids are read or swept; guards lastSweep
+	// upkeep is held while ids are read or swept. It guards lastSweep.
+	upkeep sleep.Mutex
+
 	lastSweep time.Time
 
-	charging sync.Mutex // held while the budget is told, so that an older size does not win
+	// charging is held while the budget is told the size, so that an older size does not win.
+	charging sync.Mutex
 
-	mu       sync.Mutex // guards what follows; the journal's writer waits for it
-	logs     []*indexedLog
+	// mu guards the fields below and the ids. The journal's writer waits for it, so it is held only
+	// briefly.
+	mu sync.Mutex
+
+	logs []*indexedLog
+
+	// timerSet is set while a timer for the next sweep is pending.
 	timerSet bool
-	closed   bool
+
+	closed bool
 }
 
 // indexedLog is a log with its ids.
 type indexedLog struct {
 	*journal.Topic
-	ids     table
-	end     uint64 // of the sequence numbers that ids and missing cover
-	missing []span // messages whose ids have yet to be read
+	ids table
+
+	// end is the sequence number before which each message has been indexed, or is listed in missing.
+	end uint64
+
+	// missing lists the messages whose ids have yet to be read.
+	missing []span
+
+	// rewinds is the log's Rewinds at the last check. After a replay has changed that, all ids are
+	// read again.
 	rewinds uint64
-	swept   progress // guarded by Index.upkeep
+
+	// swept is the log's state at the last sweep. While it stays the same, there is nothing to sweep.
+	// Index.upkeep guards it.
+	swept progress
 }
 
 // span is the range [from, to) of sequence numbers.
@@ -136,7 +160,8 @@ func (x *Index) catchUp() error {
 	return nil
 }
 
-// findMissing compares the index with the topic's logs, and returns those.
+// findMissing updates the list of the topic's logs, and notes in each which messages the index has not
+// seen. It returns the logs, and whether nothing is missing.
 func (x *Index) findMissing() (logs []*indexedLog, complete bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -36,12 +36,19 @@ func (x *Index) Reschedule(old message.ID, batch []message.Message) ([]journal.R
 // rescheduling is a write that holds only if no other has changed its id since it was planned.
 type rescheduling struct {
 	write
-	old       entry
-	seen      []entry // all that the id had
+
+	// old is the message that is to be replaced.
+	old entry
+
+	// seen lists all messages that had the job's id when the write was planned.
+	seen []entry
+
+	// overtaken is set by Choose if old has left the index since, or another message has got the id.
 	overtaken bool
 }
 
-// planReschedule checks the unfinished messages that have the id of m.
+// planReschedule prepares the write in which m replaces the message old. It fails with ErrChanged if
+// old is no longer unfinished, or if an unfinished message of the same job has another body.
 func (x *Index) planReschedule(old message.ID, m *message.Message) (*rescheduling, error) {
 	if err := x.catchUp(); err != nil {
 		return nil, err
@@ -69,6 +76,7 @@ func (x *Index) planReschedule(old message.ID, m *message.Message) (*reschedulin
 	return w, nil
 }
 
+// entriesOf returns the messages that the index lists for an id, and leaves them there.
 func (x *Index) entriesOf(id digest) (all []entry) {
 	x.mu.Lock()
 	defer x.mu.Unlock()

@@ -20,15 +20,23 @@ const idBytes = 64
 
 // table maps ids to the sequence numbers of their messages in one log. The zero value is empty.
 type table struct {
-	shards [64]shard // so that a sweep holds the lock only briefly
-	len    int       // of all numbers
+	// shards divides the ids, so that a sweep holds the lock only briefly.
+	shards [64]shard
+
+	// len counts the sequence numbers of all ids.
+	len int
 }
 
 // shard has each of its ids in one of two maps. Several messages have the same id only after a replay, for example.
 type shard struct {
-	single  map[digest]uint64
-	several map[digest][]uint64 // sorted
-	peak    int                 // the most that single has had, for which it keeps the memory
+	single map[digest]uint64
+
+	// several holds the sorted numbers of each id that has more than one.
+	several map[digest][]uint64
+
+	// peak is the most ids that single has had. A map keeps that memory, so sweep rebuilds it when
+	// under half are left.
+	peak int
 }
 
 func (t *table) shardOf(id digest) *shard { return &t.shards[int(id[0])%len(t.shards)] }

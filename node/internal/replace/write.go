@@ -11,7 +11,9 @@ import (
 // messageID is the id in a body. The zero value is none.
 type messageID struct {
 	digest
-	replaces bool // an id of 0 may just be unset, so only a cancel removes such messages
+
+	// replaces is false for an id of 0, which may just be unset. Only a cancel removes such messages.
+	replaces bool
 }
 
 func (id messageID) given() bool { return id.digest != digest{} }
@@ -62,6 +64,7 @@ func (x *Index) admit(ids []messageID) error {
 	return x.budget.RoomForIDs(x.countNew(ids) * idBytes)
 }
 
+// countNew counts the ids that would make the index grow.
 func (x *Index) countNew(ids []messageID) (n int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -96,9 +99,13 @@ func (x *Index) replacesKnown(id messageID) bool {
 type write struct {
 	index *Index
 	why   message.Revoked
-	ids   []messageID
 
-	revoked    []journal.Revocation
+	// ids holds the id of each message of the batch, or the one id to cancel.
+	ids []messageID
+
+	// revoked lists the messages that Choose has picked, and revokedIDs has the id of each, for Written.
+	revoked []journal.Revocation
+
 	revokedIDs []digest
 }
 
@@ -107,7 +114,9 @@ func (w *write) store(batch []message.Message) error {
 	return w.index.sink.Replace(batch, w)
 }
 
-// Choose changes the index at once, so that a later message of the same write replaces an earlier one.
+// Choose returns the messages that the write replaces or cancels, and indexes its own, whose numbers
+// begin at first. It changes the index at once, so that a later message of the same write replaces an
+// earlier one.
 func (w *write) Choose(first uint64) []journal.Revocation {
 	x := w.index
 	x.mu.Lock()
@@ -135,6 +144,7 @@ func (id digest) running() digest {
 	return id
 }
 
+// revoke moves the messages with an id from the index to w.revoked. Index.mu is held.
 func (w *write) revoke(id digest) {
 	for _, l := range w.index.logs {
 		numbers := l.ids.take(id)

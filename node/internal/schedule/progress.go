@@ -8,8 +8,11 @@ import (
 
 // progress is what a home remembers of a topic's schedule.
 type progress struct {
-	plan    uint64 // a checksum of the stored schedule
-	through int64  // no tick is owed up to this second
+	// plan is a checksum of the stored schedule, by which a changed one is noticed, or noPlan.
+	plan uint64
+
+	// through is the time up to which no tick is owed, in Unix seconds.
+	through int64
 }
 
 // noPlan stands for a schedule that has ended, or has never begun.

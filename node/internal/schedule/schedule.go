@@ -28,9 +28,16 @@ import (
 )
 
 const (
-	warnAfter     = 10 * time.Second      // longer than a failover takes
-	handoverPause = 50 * time.Millisecond // between two looks, so that a new home publishes a tick before the next is due
-	checkJobs     = 200                   // with each such number of jobs, a look without a known reason comes a second later
+	// warnAfter is how long a tick may fail before that is logged. It is longer than a failover takes.
+	warnAfter = 10 * time.Second
+
+	// handoverPause is the time between two checks during a handover, so that the new home publishes a
+	// tick before the next is due.
+	handoverPause = 50 * time.Millisecond
+
+	// checkJobs bounds the cost of routine checks of all jobs: they come a second later for each such
+	// number of jobs.
+	checkJobs = 200
 )
 
 // Options configures a Scheduler.
@@ -43,13 +50,17 @@ type Options struct {
 	Homes    *homes.Homes
 	Clocks   *clocks.Watch
 	Sidecar  bool
-	Topic    func(name string) (*queue.Topic, error) // finds or creates a topic, as for a publisher
-	Log      *slog.Logger
+
+	// Topic finds or creates a topic, as for a publisher.
+	Topic func(name string) (*queue.Topic, error)
+
+	Log *slog.Logger
 }
 
 // Status describes a schedule as one node sees it.
 type Status struct {
-	Next time.Time // in the schedule's zone
+	// Next is the time of the next tick, in the schedule's zone.
+	Next time.Time
 
 	// Err says why a tick that is due cannot be published, and Late for how long that has been so. The leader of the
 	// topic's home reports it, or each permanent node if there can be no leader.
@@ -61,38 +72,69 @@ type Status struct {
 type Scheduler struct {
 	o Options
 
-	mu       sync.Mutex
-	jobs     map[string]*job // by topic
-	visiting map[string]bool // by topic, since a visit may outlast its job
+	// mu guards jobs with their contents, and visiting.
+	mu sync.Mutex
+
+	// jobs holds a job for each topic with a schedule, whichever node leads its home.
+	jobs map[string]*job
+
+	// visiting holds the topics whose visit is running. It is kept apart, because a visit may outlast
+	// its job.
+	visiting map[string]bool
 
 	// Only Run uses what follows.
 
-	// Between these times of the agreed clock no job needs a visit, unless its policy, the journals
-	// or a home change. The end is a whole second, so that many changes share a look at all jobs.
+	// calmFrom and calmUntil bound the time, on the agreed clock, in which no job needs a visit unless
+	// its policy, the journals or a home change. The end is a whole second, so that many changes share
+	// a check of all jobs.
 	calmFrom, calmUntil time.Time
 
-	led     any  // the journals that this node led at the last look
-	unswept bool // they may have a schedule that has ended, and does not say so
+	// led is the value of Journals.Led at the last check. When it changes, all jobs are checked.
+	led any
+
+	// unswept is set while a journal may have a schedule that has ended, and that closeEnded has yet
+	// to mark so.
+	unswept bool
 }
 
 // plan is one schedule of a topic, from when it is set until it is changed.
 type plan struct {
-	topic  string
-	stored string // see policies.Store.Schedule
-	table  *timetable.Table
-	start  time.Time // when it was set or, in a config file, when this node first saw it
+	topic string
+
+	// stored is the schedule as policies.Store.Schedule returns it, which may include its start.
+	stored string
+
+	table *timetable.Table
+
+	// start is when the schedule was set or, for one in a config file, when this node first saw it.
+	start time.Time
 }
 
 // job is a plan with the result of its last visit.
 type job struct {
 	plan
-	visited time.Time    // of the last one that left nothing to do
-	next    time.Time    // the first tick after that, or else after this node first saw the plan
-	home    durable.Part // zero if this node did not lead it
-	tries   int          // visits in a row that left something to do
-	err     error
-	failing time.Time // since when err is set
-	warned  bool
+
+	// visited is the time of the last visit that left nothing to do, or zero.
+	visited time.Time
+
+	// next is the first tick after visited, or else after this node first saw the plan.
+	next time.Time
+
+	// home is the topic's part of its home at that visit, or zero if this node did not lead it. A
+	// change calls for another visit.
+	home durable.Part
+
+	// tries counts the visits in a row that have left something to do.
+	tries int
+
+	// err says why a tick that is due is not published, or is nil.
+	err error
+
+	// failing is since when err has been set.
+	failing time.Time
+
+	// warned is set once the present failure has been logged.
+	warned bool
 }
 
 // New returns a Scheduler.
@@ -109,7 +151,8 @@ func (s *Scheduler) Run(ctx context.Context) {
 		return
 	}
 	changes.Add(s.o.Policies.Scheduled()...)
-	var handedOver time.Time // when this node last had a part in the handover of a scheduled topic
+	// handedOver is when this node last had a part in the handover of a scheduled topic.
+	var handedOver time.Time
 	for {
 		checked, now := s.o.Clocks.Checked(), s.o.Clocks.Agreed()
 		if checked {
@@ -133,8 +176,8 @@ func (s *Scheduler) Run(ctx context.Context) {
 
 func secondAfter(t time.Time) time.Time { return t.Truncate(time.Second).Add(time.Second) }
 
-// check starts the visits that are due. It checks the topics whose policies have changed, and all
-// others unless things are calm.
+// check starts the visits that are due. It always considers the topics whose policies have changed. It
+// skips the others if they are many, no tick is due, and no leadership or home has moved.
 func (s *Scheduler) check(changed []string, now time.Time, handsOver bool, visits *sync.WaitGroup) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -241,7 +284,7 @@ func (s *Scheduler) ledHere(topic string) (*queue.Topic, durable.Part) {
 	return t, durable.Part{}
 }
 
-// record ends a visit.
+// record ends a visit. After a success the job waits for its next tick, and otherwise it is visited again.
 func (s *Scheduler) record(j *job, v *visit, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

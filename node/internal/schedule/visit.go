@@ -27,20 +27,32 @@ const maxTurn = 3
 type visit struct {
 	o *Options
 	plan
-	now   time.Time
-	due   bool // a tick is owed, so a failure needs attention
-	first bool // no visit of this plan has succeeded yet
+	now time.Time
+
+	// due is set if a tick is owed, so that a failure needs attention.
+	due bool
+
+	// first is set if no visit of this plan has succeeded yet.
+	first bool
+
+	// tries counts the visits in a row before this one that have left something to do.
 	tries int
-	queue *queue.Topic // nil if this node lacks it
-	home  durable.Part // zero if this node does not lead it
+
+	// queue is the topic, or nil if this node lacks it.
+	queue *queue.Topic
+
+	// home is the topic's part of its home, or zero if this node does not lead that.
+	home durable.Part
 }
 
-// run returns nil if nothing is left to do until the next tick, or until this node leads the home.
+// run publishes the tick if this node leads the home. Otherwise it creates a missing topic, or says
+// why no node can publish a due tick. It returns nil if nothing is left to do until the next tick, or
+// until this node leads the home.
 func (v *visit) run() error {
 	if v.home != (durable.Part{}) {
 		return v.publish()
 	}
-	if v.o.Sidecar || (!v.due && !v.first) { // so a topic that is deleted returns only with its next tick
+	if v.o.Sidecar || (!v.due && !v.first) { // a topic that is deleted returns only with its next tick
 		return nil
 	}
 	if v.queue == nil && (!v.o.Registry.Known(v.topic, "") || v.o.Homes.Leads(v.topic)) {

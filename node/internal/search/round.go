@@ -64,7 +64,8 @@ func roundOf(size int, q *Question, all []Holdings, origins Origins) (_ Answer, 
 		if q.Cursor.Found && !h.Scope.Dead {
 			continue
 		}
-		for _, s := range h.Stores { // before memory, because messages move from disk to memory, which has their newer state
+		// Stores come first, because messages move from disk to memory, which has their newer state.
+		for _, s := range h.Stores {
 			if report, err := r.readStore(h.Scope, s); err != nil {
 				failed = errors.Join(failed, fmt.Errorf("read topic %s: %w", h.Scope.Topic, err))
 			} else if isEmpty := report.End == 0 && report.Ceiling == maxID; !isEmpty {

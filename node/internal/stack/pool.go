@@ -6,10 +6,17 @@ import "sync"
 // are grown once. A task may still block as long as it likes: while tasks wait, a new goroutine is always on its way
 // to them. An idle pool has no goroutine, and the zero value is ready.
 type Pool struct {
-	mu       sync.Mutex // guards what follows
-	tasks    []func()   // those from next on wait
-	next     int
-	starting bool // a goroutine has yet to take its first task
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// tasks holds the waiting tasks from the index next on. Earlier elements are nil.
+	tasks []func()
+
+	next int
+
+	// starting is set while a new goroutine has yet to take its first task, so that no second one is
+	// started.
+	starting bool
 }
 
 // Go runs a task on another goroutine. It does not block.
@@ -58,6 +65,6 @@ func (p *Pool) take(isFirst bool) (task func()) {
 		task, p.tasks[p.next] = p.tasks[p.next], nil
 		p.next++
 	}
-	p.ensureWorker() // because the task may block
+	p.ensureWorker() // the task may block
 	return task
 }

@@ -30,11 +30,19 @@ var errForm = errors.New(`must be five fields (minute, hour, day, month, weekday
 
 // Table holds the ticks of a schedule. It never changes.
 type Table struct {
-	every int64              // seconds, counted from 1970; 0 if spec is set
-	spec  *cron.SpecSchedule // with its zone
-	paced bool               // it names no time of day, so it goes on in an hour that is repeated
+	// every is the interval of an @every schedule in seconds, whose ticks count from 1970. It is 0 if
+	// spec is set.
+	every int64
+
+	// spec holds the fields and the zone of any other schedule.
+	spec *cron.SpecSchedule
+
+	// paced is set if the schedule names no fixed time of day. It then also fires in the hour that is
+	// repeated when the clocks go back.
+	paced bool
 }
 
+// parse is Parse without the cache.
 func parse(text string) (*Table, error) {
 	if len(text) > maxText {
 		return nil, errors.New("is too long for a schedule")
@@ -77,6 +85,8 @@ func parseEvery(text string) (*Table, error) {
 	return &Table{every: int64(d / time.Second)}, nil
 }
 
+// parseFields reads the five fields of a crontab line, or a name such as @daily. It refuses a schedule
+// that never fires.
 func parseFields(zone *time.Location, words []string) (*Table, error) {
 	line := strings.Join(words, " ")
 	named := strings.HasPrefix(line, "@")
@@ -91,7 +101,8 @@ func parseFields(zone *time.Location, words []string) (*Table, error) {
 	if !hasTimes {
 		return nil, errForm
 	}
-	if spec.Minute == 0 || spec.Hour == 0 { // from a lone comma; Next would try each minute of searchYears
+	// A lone comma gives an empty field, for which Next would try each minute of searchYears.
+	if spec.Minute == 0 || spec.Hour == 0 {
 		return nil, errors.New("has an empty field")
 	}
 	spec.Location = zone
@@ -128,7 +139,8 @@ func (t *Table) Latest(after, now time.Time) (tick time.Time, found bool) {
 	if tick = t.Next(after); tick.IsZero() || tick.After(now) {
 		return time.Time{}, false
 	}
-	for end := now.Unix(); tick.Unix() < end; { // bisects, since an outage may have missed millions
+	// This bisects, since an outage may have missed millions of ticks.
+	for end := now.Unix(); tick.Unix() < end; {
 		middle := (tick.Unix() + end) / 2
 		if next := t.Next(time.Unix(middle, 0)); next.IsZero() || next.After(now) {
 			end = middle

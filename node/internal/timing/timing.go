@@ -14,8 +14,11 @@ var bounds = [...]time.Duration{10 * us, 100 * us, 250 * us, 500 * us, ms, 2500 
 
 // Histogram counts durations. Its zero value is ready.
 type Histogram struct {
+	// buckets counts the durations up to each bound and above the one before. The last has those above
+	// all bounds.
 	buckets [len(bounds) + 1]atomic.Uint64
-	sum     atomic.Int64
+
+	sum atomic.Int64
 }
 
 // Add counts one duration.
@@ -27,9 +30,11 @@ func (h *Histogram) Add(d time.Duration) {
 
 // Reading is a Histogram at one moment.
 type Reading struct {
-	AtMost map[time.Duration]uint64 // how many took no longer than each bound
-	Count  uint64
-	Sum    time.Duration
+	// AtMost counts, for each bound, the durations that were no longer.
+	AtMost map[time.Duration]uint64
+
+	Count uint64
+	Sum   time.Duration
 }
 
 // Read returns the counts so far.

@@ -102,7 +102,7 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 	b.Topic, b.Channel = strings.Clone(r.Text()), strings.Clone(r.Text()) // they outlive the batch
 	n := r.Uint()
 	const head = 8 + 8 + 2      // id, timestamp, attempts
-	const minMessage = head + 2 // with one byte each for the delay and the length of the body
+	const minMessage = head + 2 // the delay and the length of the body take at least a byte each
 	knownVersion := version == batchVersion1 || version == batchVersion2
 	if r.Bad || !knownVersion || b.Safety < 0 || n > uint64(len(r.Rest)/minMessage) ||
 		!names.ValidTopic(b.Topic) || (b.Channel != "" && !names.ValidChannel(b.Channel)) {

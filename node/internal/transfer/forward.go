@@ -174,7 +174,7 @@ func (s *Sender) available(b Batch) peers.Members {
 		}
 	}
 	affinity := b.Topic + ":" + b.Channel
-	if s.o.Sidecar { // or a whole fleet would choose the same node
+	if s.o.Sidecar { // otherwise a whole fleet would choose the same node
 		affinity += s.o.Registry.ID()
 	}
 	rank := make(map[string]uint64, len(all))

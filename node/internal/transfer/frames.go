@@ -107,7 +107,7 @@ func (o *outbox) send(first uint64, bodies ...[]byte) {
 // flush writes the queued frames until there are none.
 func (o *outbox) flush() {
 	for {
-		runtime.Gosched() // so that the senders of other topics can add their frames to this write
+		runtime.Gosched() // the senders of other topics can now add their frames to this write
 		o.mu.Lock()
 		b := o.frames
 		o.frames, o.flushing = nil, b != nil

@@ -82,7 +82,7 @@ func (r record) checkVerb(verb string, source access.Source) error {
 	switch {
 	case !slices.Contains([]string{api.CreateUser, api.ReplaceUser, api.SetUser, api.DeleteUser}, verb):
 		return errVerb
-	case verb == api.DeleteUser && r.exists(): // even if an admin of the file hides it
+	case verb == api.DeleteUser && r.exists(): // this holds even if an admin of the file hides the user
 		return nil
 	case source == access.AdminOfFile:
 		return errAdminOfFile

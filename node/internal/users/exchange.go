@@ -32,8 +32,12 @@ var (
 
 // ack is a node's answer to a new record.
 type ack struct {
-	Record  record `json:"record"`            // that it has for the name now
-	Problem string `json:"problem,omitempty"` // why that is not in force or not saved, as a sentence without the node's name
+	// Record is the record that the node has for the name now. It differs from the one sent if a
+	// concurrent change has won.
+	Record record `json:"record"`
+
+	// Problem says why that record is not in force or not saved, as a sentence without the node's name.
+	Problem string `json:"problem,omitempty"`
 }
 
 var errNotSharing = errors.New("the node does not share users")

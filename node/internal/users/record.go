@@ -12,14 +12,22 @@ import (
 // record is what the mesh knows about a name. That of a removed user stays forever, because an old disk may return at any time.
 type record struct {
 	api.User
+
+	// Hash is the hash of the user's token or password.
 	Hash string `json:"hash,omitempty"`
 
-	// These order the records of a name, each before the next. So a removal beats all edits that were made without knowing of it, and a new
-	// token or password beats all changes of the old one's rights.
-	Life    uint64 `json:"life"` // counts the creates that followed a removal
-	Removed bool   `json:"removed,omitempty"`
-	Logins  uint64 `json:"logins"`
-	Edits   uint64 `json:"edits"`
+	// Life counts the creates that followed a removal. It and the fields below order the records of a
+	// name, each before the next. So a removal beats all edits that were made without knowing of it,
+	// and a new token or password beats all changes of the old one's rights.
+	Life uint64 `json:"life"`
+
+	Removed bool `json:"removed,omitempty"`
+
+	// Logins counts the tokens or passwords that the user has had in this Life.
+	Logins uint64 `json:"logins"`
+
+	// Edits counts the changes of rights since the last of those.
+	Edits uint64 `json:"edits"`
 }
 
 // beats reports whether r supersedes another record of the same user. Ties are broken by content, so that all nodes

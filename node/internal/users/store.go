@@ -32,14 +32,23 @@ func storeFileIn(disk files.Volume, dir string) files.StateFile[savedRecords] {
 
 // store holds this node's copy of the records, keeps them in force and saves them. Without any it has no file.
 type store struct {
-	file     files.StateFile[savedRecords]
-	inForce  *access.Users
-	announce func(digest string)
-	log      *slog.Logger
+	file files.StateFile[savedRecords]
 
-	mu      sleep.Mutex // held while the file is written
+	// inForce is the node's list of users, which gets the accounts after each change.
+	inForce *access.Users
+
+	// announce gossips a digest of all records, by which other nodes notice that theirs differ.
+	announce func(digest string)
+
+	log *slog.Logger
+
+	// mu guards the fields below, and is held while the file is written.
+	mu sleep.Mutex
+
 	records map[string]record
-	unsaved error // why the file is behind
+
+	// unsaved is the error of the last save, or nil if the file is up to date.
+	unsaved error
 }
 
 // load reads the file. A damaged one stays until other nodes have sent the records.
@@ -74,6 +83,7 @@ func (s *store) sorted() (all []record) {
 	return all
 }
 
+// edit replaces the record of a name by the one that next derives from it, puts that in force and saves it.
 func (s *store) edit(name string, next func(record) (record, error)) (record, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -130,7 +140,7 @@ func (s *store) mergeInMemory(records []record) (changed bool) {
 	return true
 }
 
-// save needs s.mu. It keeps a failure in s.unsaved, so that flush tries again.
+// save writes the file. It keeps a failure in s.unsaved, so that flush tries again. The caller holds s.mu.
 func (s *store) save() {
 	err := s.file.Save(savedRecords{storeFormat, s.sorted()})
 	if err != nil && s.unsaved == nil {

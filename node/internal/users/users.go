@@ -21,14 +21,21 @@ import (
 
 // Options configures a Replicator.
 type Options struct {
-	Users     *access.Users // nil without a users file; then the node only says so to others
-	Protected bool          // a key or certificates protect the links
-	Peers     *peers.Peers
-	Registry  *registry.Registry
-	Synced    func(done <-chan struct{}) bool // waits for the first sync with the mesh
-	Disk      files.Volume
-	Dir       string
-	Log       *slog.Logger
+	// Users is nil without a users file. The node then keeps no users, and only says so to others.
+	Users *access.Users
+
+	// Protected is set if a key or certificates protect the links. Records travel only then.
+	Protected bool
+
+	Peers    *peers.Peers
+	Registry *registry.Registry
+
+	// Synced waits for the first sync with the mesh, and returns false if done is closed before.
+	Synced func(done <-chan struct{}) bool
+
+	Disk files.Volume
+	Dir  string
+	Log  *slog.Logger
 }
 
 // Replicator keeps the users of the mesh on one node.
@@ -36,8 +43,12 @@ type Replicator struct {
 	o     Options
 	store store
 
+	// catchingUp is held during catchUp, and guards merged.
 	catchingUp sleep.Mutex
-	merged     map[string]bool // the announced digests whose records the store has got
+
+	// merged holds the digests that nodes announce and whose records the store has got, so that they
+	// are not fetched again.
+	merged map[string]bool
 }
 
 // New returns a Replicator, which replicates the users of the mesh, and registers its calls for other nodes.

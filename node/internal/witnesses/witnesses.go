@@ -14,12 +14,22 @@ import (
 )
 
 const (
-	witnessCount    = 2
-	witnessTimeout  = 250 * time.Millisecond // for one event, while its change waits
-	resendTimeout   = 2 * time.Second        // for all events
-	witnessInterval = 2 * time.Second        // between looks at the neighbours
-	resendRetry     = 30 * time.Second
-	witnessRounds   = 3 // in which others stand in for those that keep nothing
+	witnessCount = 2
+
+	// witnessTimeout limits the copying of a new event, for which its change waits.
+	witnessTimeout = 250 * time.Millisecond
+
+	// resendTimeout limits the copying of all events.
+	resendTimeout = 2 * time.Second
+
+	// witnessInterval is the time between two checks whether the neighbours have changed.
+	witnessInterval = 2 * time.Second
+
+	// resendRetry is the least time before all events are sent again because a copy has failed.
+	resendRetry = 30 * time.Second
+
+	// witnessRounds limits the rounds in which further neighbours stand in for those that keep nothing.
+	witnessRounds = 3
 )
 
 // In a flood of changes, only the first of each second wait for their witnesses. The others travel together.
@@ -36,21 +46,32 @@ const eventsKept = "kept"
 
 // EventLog holds events, in batches that only it can read. Two batches in a row are a batch.
 type EventLog interface {
-	Copies() [][]byte // of all that should outlive this node
+	// Copies returns, in batches, all events that should outlive this node.
+	Copies() [][]byte
+
+	// KeepCopies stores a batch that another node has sent.
 	KeepCopies(batch []byte)
 }
 
 // Witnesses makes events outlive this node. Each goes to two of its neighbours, whatever the size of the mesh. When the neighbours change,
 // two get all events again, also those of others. So copies are renewed as nodes are replaced one by one.
 type Witnesses struct {
-	peers  *peers.Peers
-	self   string
-	log    atomic.Pointer[EventLog] // nil until Use
-	behind atomic.Bool              // some event has too few copies
+	peers *peers.Peers
+	self  string
+	log   atomic.Pointer[EventLog] // nil until Use
 
-	mu       sync.Mutex // guards what follows
-	second   time.Time  // since when events are counted
-	events   int
+	// behind is set if some event has too few copies, so that Run sends all again.
+	behind atomic.Bool
+
+	// mu guards the fields below.
+	mu sync.Mutex
+
+	// second is the start of the present second, in which events counts the new ones to notice a flood.
+	second time.Time
+
+	events int
+
+	// gathered holds the events that wait to be sent, as one batch, or nil.
 	gathered []byte
 }
 
