@@ -285,7 +285,7 @@ func (f *delayFile) fill(entries []*delay) error {
 
 // delayReader reads the records of delay files, with one file open at a time.
 type delayReader struct {
-	of   *delayFile
+	file *delayFile
 	data files.Handle
 
 	ahead   []byte // a part of that file, with several records
@@ -293,9 +293,9 @@ type delayReader struct {
 }
 
 func (r *delayReader) close() {
-	if r.of != nil {
+	if r.file != nil {
 		r.data.Close()
-		r.of, r.ahead = nil, r.ahead[:0]
+		r.file, r.ahead = nil, r.ahead[:0]
 	}
 }
 
@@ -303,12 +303,12 @@ func (r *delayReader) close() {
 func (r *delayReader) record(list []*delay) (_ io.Reader, err error) {
 	e := list[0]
 	queue, path := e.file.queue, e.file.path+dataSuffix
-	if r.of != e.file {
+	if r.file != e.file {
 		r.close()
 		if r.data, err = queue.disk.Open(path, os.O_RDONLY); err != nil {
 			return nil, err
 		}
-		r.of = e.file
+		r.file = e.file
 	}
 	if !r.hasRead(e) {
 		r.readAhead(list)
@@ -329,7 +329,7 @@ func (r *delayReader) readAhead(list []*delay) {
 	from, to := int64(list[0].offset), list[0].end()
 	for _, e := range list[1:] {
 		first, last := min(from, int64(e.offset)), max(to, e.end())
-		if e.file != r.of || last-first > maxSpan {
+		if e.file != r.file || last-first > maxSpan {
 			break
 		}
 		from, to = first, last

@@ -61,9 +61,9 @@ func encodeIndex(entries []*delay) []byte { return appendIndex(appendFormatEntry
 
 func (e *delay) isHole() bool { return e.due == 0 }
 
-// isDoubtful reports whether the fields of an entry disagree. An id tells when its message was published. A wrong clock
+// isInconsistent reports whether the fields of an entry disagree. An id tells when its message was published. A wrong clock
 // can cause this too, so it is only a reason to look at the record.
-func (e *delay) isDoubtful() bool {
+func (e *delay) isInconsistent() bool {
 	apart := time.Duration(e.timestamp - e.id.Time())
 	return apart.Abs() > time.Second || e.size < recordHead || e.isDueTooSoon()
 }
@@ -112,7 +112,7 @@ func (h recordHeads) check(content []byte) (checkedIndex, error) {
 	}
 	addsUp, hasFormat := listedBytes == h.size, bytes.HasPrefix(content, appendFormatEntry(nil))
 	belongsHere := len(listed) > 0 && listed[0].describes(first)
-	if addsUp && hasFormat && belongsHere && !slices.ContainsFunc(listed, (*delay).isDoubtful) {
+	if addsUp && hasFormat && belongsHere && !slices.ContainsFunc(listed, (*delay).isInconsistent) {
 		return checkedIndex{entries: listed, exact: true}, nil
 	}
 	x, err := h.rebuild(listed, addsUp, hasFormat)

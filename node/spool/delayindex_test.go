@@ -46,7 +46,7 @@ func onReminders(t *testing.T, test func(*testing.T, *schedule)) {
 // message once, and returns how many have another due time, and the log.
 func (s *schedule) afterDamage(what string, index int, change func([]byte) []byte) (moved int, logged string) {
 	s.t.Helper()
-	o, log := s.killed(), new(strings.Builder)
+	o, log := s.copyAsAfterCrash(), new(strings.Builder)
 	o.Log = slog.New(slog.NewTextHandler(log, nil))
 	path := filesLike(s.t, o, "q.delayed/*.idx")[index]
 	content, _ := os.ReadFile(path)
@@ -133,7 +133,7 @@ func TestRebuiltIndexKeepsItsHoles(t *testing.T) {
 func TestKillDuringAWriteMakesNoDelayEarly(t *testing.T) {
 	onSchedule(t, func(t *testing.T, s *schedule) {
 		var kills []*Options
-		s.disk.beforeWrite = func() error { kills = append(kills, s.killed()); return nil }
+		s.disk.beforeWrite = func() error { kills = append(kills, s.copyAsAfterCrash()); return nil }
 		s.put(5, time.Hour)
 		s.put(5, time.Hour)
 		s.disk.beforeWrite = nil

@@ -15,10 +15,10 @@ import (
 )
 
 const (
-	delayTick    = 10 * time.Millisecond // between two searches for due messages, at least
-	clockCheck   = time.Second           // and at most, because the wall clock may be set
-	promoteBytes = 256 << 10             // of due messages that are appended to the queue under one lock
-	maxGathering = 10 * time.Second      // of due messages behind a backlog
+	delayTick       = 10 * time.Millisecond // between two searches for due messages, at least
+	clockCheck      = time.Second           // and at most, because the wall clock may be set
+	promoteBytes    = 256 << 10             // of due messages that are appended to the queue under one lock
+	maxPromoteDelay = 10 * time.Second      // of due messages behind a backlog
 )
 
 // Delays are the deferred messages that Put was given for a channel. They wait beside its queue, where they are in
@@ -109,7 +109,7 @@ func (d *Delays) wakeBy(at int64) {
 	after := min(max(time.Duration(at-now), delayTick), clockCheck)
 	if at = now + int64(after); at < d.wakeAt {
 		d.stopTimer()
-		d.timer, d.wakeAt = time.AfterFunc(after, d.run), at
+		d.timer, d.wakeAt = time.AfterFunc(after, d.onTimer), at
 	}
 }
 
@@ -120,8 +120,8 @@ func (d *Delays) stopTimer() {
 	d.timer, d.wakeAt = nil, never
 }
 
-// run is the timer's function.
-func (d *Delays) run() {
+// onTimer is the timer's function.
+func (d *Delays) onTimer() {
 	q := d.q
 	q.mu.Lock()
 	d.stopTimer()
@@ -150,7 +150,7 @@ func (d *Delays) shouldPromote() bool {
 		return len(d.overdue) > 0
 	}
 	now := q.o.Clock.Now()
-	at := d.overdue[0].due + min((now-q.oldest.Load())/4, int64(maxGathering))
+	at := d.overdue[0].due + min((now-q.oldest.Load())/4, int64(maxPromoteDelay))
 	d.wakeBy(at)
 	return now >= at
 }

@@ -155,8 +155,8 @@ func (s *schedule) pass(d time.Duration) {
 	}
 }
 
-// killed returns a copy of the files as they are now.
-func (s *schedule) killed() *Options {
+// copyAsAfterCrash returns a copy of the files as they are now.
+func (s *schedule) copyAsAfterCrash() *Options {
 	o := s.o
 	o.Dir, o.Disk = s.t.TempDir(), &watchedDisk{beforeChange: func() {}}
 	if err := os.CopyFS(o.Dir, os.DirFS(s.o.Dir)); err != nil {
@@ -165,8 +165,8 @@ func (s *schedule) killed() *Options {
 	return &o
 }
 
-// check expects all messages in other files.
-func (s *schedule) check(o *Options) {
+// expectAllMessagesIn expects all messages in other files.
+func (s *schedule) expectAllMessagesIn(o *Options) {
 	s.t.Helper()
 	other := &schedule{t: s.t, want: maps.Clone(s.want)}
 	other.open(o)
@@ -203,11 +203,11 @@ func TestDueMessagesGatherBehindABacklog(t *testing.T) {
 		s.put(pullBatch, 0)
 		s.put(5, time.Second)
 		written := s.disk.written.Load()
-		time.Sleep(maxGathering / 2)
+		time.Sleep(maxPromoteDelay / 2)
 		if moved := s.disk.written.Load() - written; s.Depth() != pullBatch+5 || moved >= jobSize {
 			t.Errorf("%d messages wait, and %d bytes were written for the five due ones", s.Depth(), moved)
 		}
-		time.Sleep(maxGathering)
+		time.Sleep(maxPromoteDelay)
 		if left := s.Delays().Select(func(*message.Message) bool { return true }, 5).Len(); left > 0 {
 			t.Errorf("%d due messages have not joined the queue", left)
 		}
@@ -265,13 +265,13 @@ func TestKillDuringRestartKeepsEachDelayOnce(t *testing.T) {
 		s.pass(time.Minute)
 		s.Flush()
 		s.put(2, 0)
-		kills := []*Options{s.killed()}
-		s.disk.beforeChange = func() { kills = append(kills, s.killed()) }
+		kills := []*Options{s.copyAsAfterCrash()}
+		s.disk.beforeChange = func() { kills = append(kills, s.copyAsAfterCrash()) }
 		s.stop()
 		s.open(&s.o)
 		s.disk.beforeChange = func() {}
 		for _, o := range kills {
-			s.check(o)
+			s.expectAllMessagesIn(o)
 		}
 	})
 }
@@ -280,7 +280,7 @@ func TestMessagesThatAreReadAgainKeepTheirDelays(t *testing.T) {
 	onSchedule(t, func(t *testing.T, s *schedule) {
 		s.Save(s.jobs(3, time.Hour))
 		takeFrom(t, s.Queue, 3)
-		s.check(s.killed())
+		s.expectAllMessagesIn(s.copyAsAfterCrash())
 	})
 }
 
@@ -321,10 +321,10 @@ func TestRefusedBatchLeavesNothing(t *testing.T) {
 				break
 			}
 			s.want = before
-			s.check(s.killed())
+			s.expectAllMessagesIn(s.copyAsAfterCrash())
 		}
 		s.want = all
-		s.check(s.killed())
+		s.expectAllMessagesIn(s.copyAsAfterCrash())
 		s.pass(time.Minute)
 	})
 }
@@ -345,7 +345,7 @@ func TestDamagedDelayBlocksNoOther(t *testing.T) {
 		s.put(3, time.Minute)
 		s.files.disk.Truncate(filesLike(t, &s.o, "q.delayed/*.dat")[0], 3*jobSize)
 		delete(s.want, 3)
-		s.check(s.killed())
+		s.expectAllMessagesIn(s.copyAsAfterCrash())
 		s.pass(time.Minute)
 	})
 }

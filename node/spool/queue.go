@@ -42,7 +42,7 @@ type Queue struct {
 
 	depth              atomic.Int64 // unread, delivering, and overdue in delays
 	delivering         atomic.Int64 // messages that were read for deliver and have not arrived yet
-	notDue             atomic.Int64 // deferred messages that were read, and are still in depth
+	readDeferred       atomic.Int64 // deferred messages that were read, and are still in depth
 	deliveringDeferred atomic.Int64 // those of them that are in delivering
 	oldest             atomic.Int64 // see OldestTime
 	demand             atomic.Int64 // messages that deliver may still be given
@@ -105,19 +105,19 @@ func (q *Queue) load() error {
 		q.readOldestTime()
 		_ = q.due.load(q.o.Clock.Now(), q.o.MaxDefer) // for Deferred; the first read tries again, and reports the error
 	}
-	if q.ofChannel() && !exact {
+	if q.belongsToChannel() && !exact {
 		q.recountDue()
 	}
 	q.delays.loaded()
 	return nil
 }
 
-// ofChannel reports whether delays end in this queue. A topic only passes them on.
-func (q *Queue) ofChannel() bool { return q.deliver != nil }
+// belongsToChannel reports whether delays end in this queue. A topic only passes them on.
+func (q *Queue) belongsToChannel() bool { return q.deliver != nil }
 
 // loadDelays loads the delay files, and reports whether the due file is known to be exact.
 func (q *Queue) loadDelays() (exact bool, err error) {
-	if !q.ofChannel() {
+	if !q.belongsToChannel() {
 		return false, nil
 	}
 	if exact, err = q.unsealAndSplit(); err != nil {
@@ -173,7 +173,7 @@ func (q *Queue) Deferred() int64 {
 	if q.Depth() == 0 {
 		return 0
 	}
-	unread, beingRead := q.due.notDue.after(q.o.Clock.Now()), q.notDue.Load()
+	unread, beingRead := q.due.notDue.after(q.o.Clock.Now()), q.readDeferred.Load()
 	return min(unread+beingRead, q.Depth())
 }
 
@@ -213,7 +213,7 @@ func (q *Queue) Put(batch []message.Message) error {
 	err := q.retrySync()
 	switch {
 	case err != nil:
-	case q.ofChannel() && hasDueTimes(batch):
+	case q.belongsToChannel() && hasDueTimes(batch):
 		err = q.delays.put(batch)
 	default:
 		err = q.storeWhole(batch)
@@ -283,13 +283,13 @@ func (q *Queue) storeWhole(batch []message.Message) error {
 	n, err := q.store(batch, uncounted, &starts)
 	if err != nil && n > 0 {
 		q.due.undo(batch[:n], q.o.Clock.Now())
-		err = errors.Join(err, q.takeBack(int64(n), starts))
+		err = errors.Join(err, q.rollBack(int64(n), starts))
 	}
 	return err
 }
 
-// takeBack cuts off the n records that store has just appended. That needs no free space.
-func (q *Queue) takeBack(n int64, starts batchStarts) (err error) {
+// rollBack cuts off the n records that store has just appended. That needs no free space.
+func (q *Queue) rollBack(n int64, starts batchStarts) (err error) {
 	q.stopEngine() // it may know the records
 	q.closeFile()
 	starts.note(q.write) // the write that failed may have begun a file
@@ -681,7 +681,7 @@ func (q *Queue) Close(remaining []message.Message) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	_, err := q.saveLocked(remaining)
-	if q.ofChannel() && q.loaded && !q.closed {
+	if q.belongsToChannel() && q.loaded && !q.closed {
 		err = errors.Join(err, q.joinAndSeal())
 	}
 	q.closed = true

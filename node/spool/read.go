@@ -83,7 +83,7 @@ func (q *Queue) Arrived() { q.subtract(q.delivering.Swap(0), q.deliveringDeferre
 // subtract stops counting messages that take has read. Depth falls first, so that a deferred one never looks as if it were waiting.
 func (q *Queue) subtract(read, deferred int64) {
 	q.depth.Add(-read)
-	q.notDue.Add(-deferred)
+	q.readDeferred.Add(-deferred)
 }
 
 // retryLater stops delivering for a while, because trying again at once would fail as well.
@@ -140,7 +140,7 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, de
 		}
 		if q.due.byID[m.ID] > now {
 			deferred++
-			q.notDue.Add(1)
+			q.readDeferred.Add(1)
 		}
 		m.Due = q.due.take(m.ID, now)
 		into = append(into, m)

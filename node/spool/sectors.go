@@ -29,8 +29,8 @@ func (f *queueFiles) reader(path string, file io.ReaderAt) *files.SectorReader {
 
 // dataReader reads a data file up to the next bad sector.
 type dataReader struct {
-	sectors *files.SectorReader
-	behind  int64 // the offset after the sector at which a read has ended
+	sectors  *files.SectorReader
+	resumeAt int64 // the offset after the sector at which a read has ended
 }
 
 // ReadAt stops at the first bad sector, and notes where the data goes on behind it.
@@ -38,7 +38,7 @@ func (r *dataReader) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := r.sectors.ReadAt(b, offset)
 	if errors.Is(err, files.ErrBadSector) {
 		bad := r.sectors.Bad[0]
-		n, r.behind = int(max(0, bad-offset)), bad+files.SectorSize
+		n, r.resumeAt = int(max(0, bad-offset)), bad+files.SectorSize
 	}
 	return n, err
 }
@@ -49,11 +49,11 @@ func (r *dataReader) between(from, to int64) *bufio.Reader {
 
 // findRecord returns the offset of the first record between the bad sector that r has met and the offset to, or 0.
 func (f *queueFiles) findRecord(r *dataReader, to int64) (int64, error) {
-	offset := r.behind
+	offset := r.resumeAt
 	for in := r.between(offset, to); ; {
 		head, err := in.Peek(recordHead)
 		if errors.Is(err, files.ErrBadSector) {
-			offset = r.behind
+			offset = r.resumeAt
 			in = r.between(offset, to)
 			continue
 		} else if err != nil {

@@ -72,7 +72,7 @@ func FuzzFindRecord(f *testing.F) {
 	f.Add(append([]byte("rest of a body"), emptyRecord()...))
 	f.Fuzz(func(t *testing.T, content []byte) {
 		queue := &queueFiles{maxRecord: 100}
-		r := &dataReader{sectors: queue.reader("", bytes.NewReader(content)), behind: 1}
+		r := &dataReader{sectors: queue.reader("", bytes.NewReader(content)), resumeAt: 1}
 		at, err := queue.findRecord(r, never)
 		if p, _ := queue.scanRecords(r.between(at, never), at, nil); err != nil || (at > 0 && p.records == 0) {
 			t.Errorf("got %v and the offset %d, where no record is", err, at)
