@@ -97,8 +97,10 @@ func (f *delayFile) add(e *delay) {
 		f.unsorted = true
 	}
 	e.file, e.slot, e.offset = f, uint32(len(f.slots)), uint32(f.size)
-	f.slots, f.oldest = append(f.slots, e), min(f.oldest, e.timestamp)
-	f.size, f.live = e.end(), f.live+int64(e.size)
+	f.slots = append(f.slots, e)
+	f.oldest = min(f.oldest, e.timestamp)
+	f.size = e.end()
+	f.live += int64(e.size)
 }
 
 // forget makes a hole, in memory.

@@ -110,7 +110,8 @@ func (h recordHeads) check(content []byte) (checkedIndex, error) {
 	if err != nil {
 		return checkedIndex{}, err
 	}
-	addsUp, hasFormat := listedBytes == h.size, bytes.HasPrefix(content, appendFormatEntry(nil))
+	addsUp := listedBytes == h.size
+	hasFormat := bytes.HasPrefix(content, appendFormatEntry(nil))
 	belongsHere := len(listed) > 0 && listed[0].describes(first)
 	if addsUp && hasFormat && belongsHere && !slices.ContainsFunc(listed, (*delay).isInconsistent) {
 		return checkedIndex{entries: listed, exact: true}, nil

@@ -129,14 +129,19 @@ func (d *Delays) onTimer() {
 		q.mu.Unlock()
 		return
 	}
-	d.wakeBy(d.markOverdue())
-	hasOverdue, promotes := len(d.overdue) > 0, !d.promoting && d.shouldPromote()
-	d.promoting = d.promoting || promotes
+	nextDue := d.markOverdue()
+	d.wakeBy(nextDue)
+	hasOverdue := len(d.overdue) > 0
+	startsPromoting := !d.promoting && d.shouldPromote()
+	if startsPromoting {
+		d.promoting = true
+	}
 	q.mu.Unlock()
+
 	if hasOverdue {
 		d.onDue()
 	}
-	if promotes {
+	if startsPromoting {
 		d.promote()
 	}
 }
@@ -146,11 +151,17 @@ func (d *Delays) onTimer() {
 // time leave the disk no time for publishers.
 func (d *Delays) shouldPromote() bool {
 	q := d.q
-	if len(d.overdue) == 0 || len(d.overdue) >= pullBatch || q.unread < pullBatch {
-		return len(d.overdue) > 0
+	if len(d.overdue) == 0 {
+		return false
+	}
+	fillsBatch := len(d.overdue) >= pullBatch
+	hasBacklog := q.unread >= pullBatch
+	if fillsBatch || !hasBacklog {
+		return true
 	}
 	now := q.o.Clock.Now()
-	at := d.overdue[0].due + min((now-q.oldest.Load())/4, int64(maxPromoteDelay))
+	backlogAge := now - q.oldest.Load()
+	at := d.overdue[0].due + min(backlogAge/4, int64(maxPromoteDelay))
 	d.wakeBy(at)
 	return now >= at
 }
@@ -230,7 +241,8 @@ func (d *Delays) read(list []*delay, n, maxBytes int) (batch []message.Message, 
 		}
 		switch m, err := r.message(list[:min(len(list), n-len(batch))]); {
 		case err == nil:
-			batch, entries, maxBytes = append(batch, m), append(entries, e), maxBytes-int(e.size)
+			batch, entries = append(batch, m), append(entries, e)
+			maxBytes -= int(e.size)
 		case errors.Is(err, files.ErrDamaged):
 			damaged = append(damaged, e)
 		case len(batch) == 0:

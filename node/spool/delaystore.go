@@ -258,7 +258,8 @@ func (s *delayStore) markOverdue(now int64) (overdue []*delay, next int64) {
 				continue
 			}
 			if e.due <= now {
-				e.overdue, overdue = true, append(overdue, e)
+				e.overdue = true
+				overdue = append(overdue, e)
 			} else if next = min(next, e.due); !f.unsorted {
 				break
 			}

@@ -91,7 +91,8 @@ func (q *Queue) unsealAndSplit() (exact bool, err error) {
 			"queue", q.files.name)
 		return false, nil
 	}
-	s.depth, s.write = s.depth-records, first
+	s.depth -= records
+	s.write = first
 	if s.read != first {
 		s.write = position{first.file - 1, max(q.files.size(first.file-1), 0)}
 	}

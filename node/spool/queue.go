@@ -99,7 +99,9 @@ func (q *Queue) load() error {
 	if recounted {
 		q.o.Log.Warn("disk queue was not closed properly, its messages were counted", "queue", q.files.name, "depth", s.depth)
 	}
-	q.read, q.write, q.savedFile, q.loaded = s.read, s.write, noFile, true
+	q.read, q.write = s.read, s.write
+	q.savedFile = noFile
+	q.loaded = true
 	q.setUnread(s.depth)
 	if s.depth > 0 {
 		q.readOldestTime()
@@ -520,7 +522,8 @@ func (q *Queue) sync() error {
 	if err := save(q.state()); err != nil {
 		return err
 	}
-	q.savedFile, q.unsynced = q.write.file, 0
+	q.savedFile = q.write.file
+	q.unsynced = 0
 	return nil
 }
 

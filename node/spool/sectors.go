@@ -38,7 +38,8 @@ func (r *dataReader) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := r.sectors.ReadAt(b, offset)
 	if errors.Is(err, files.ErrBadSector) {
 		bad := r.sectors.Bad[0]
-		n, r.resumeAt = int(max(0, bad-offset)), bad+files.SectorSize
+		n = int(max(0, bad-offset))
+		r.resumeAt = bad + files.SectorSize
 	}
 	return n, err
 }
