@@ -30,15 +30,24 @@ const (
 	indexEntry  = 32
 )
 
-// delay is what memory holds of a message in a delay file.
+// delay describes a message in a delay file. It is all that memory holds of it.
 type delay struct {
-	id             message.ID
+	id message.ID
+
+	// due and timestamp are in Unix nanoseconds. In an index, a due time of 0 marks a hole.
 	due, timestamp int64
 
-	file               *delayFile // nil once the message has left
+	// file holds the message. It is nil once the message has left.
+	file *delayFile
+
+	// slot is the index in file.slots. offset and size give the record's place in the data file, in bytes.
 	slot, offset, size uint32
-	attempts           uint16
-	overdue            bool // it counts as waiting
+
+	attempts uint16
+
+	// overdue is set once the message is due. It then counts for the queue's Depth, and no longer for
+	// Delays.Count.
+	overdue bool
 }
 
 func delayOf(m *message.Message) *delay {
@@ -61,6 +70,7 @@ func (e *delay) end() int64    { return int64(e.offset) + int64(e.size) }
 func soonestFirst(a, b *delay) int { return cmp.Or(cmp.Compare(a.due, b.due), cmp.Compare(a.id, b.id)) }
 func soonestLast(a, b *delay) int  { return soonestFirst(b, a) }
 
+// appendIndex appends entries in the format of an index file.
 func appendIndex(b []byte, entries []*delay) []byte {
 	for _, e := range entries {
 		b = binary.BigEndian.AppendUint64(b, uint64(e.due))
@@ -72,17 +82,33 @@ func appendIndex(b []byte, entries []*delay) []byte {
 	return b
 }
 
-// delayFile is open only during a call, so a thousand channels with delays hold no file descriptors.
+// delayFile is a pair of a data file and its index. They are open only during a call, so a thousand
+// channels with delays hold no file descriptors.
 type delayFile struct {
 	queue *queueFiles
-	path  string   // without a suffix
-	slots []*delay // nil for a hole: a message that has left from the middle
 
-	size, live int64 // bytes of records, with and without the holes
-	oldest     int64 // no message was published earlier
-	unsorted   bool  // the slots are not in the order of soonestLast
-	unsynced   bool  // records were appended
-	stale      bool  // a change has failed, so the files may hold more than the slots
+	// path is the path of both files, without their suffixes.
+	path string
+
+	// slots has an entry for each record. It is nil for a hole, where a message has left from the middle.
+	slots []*delay
+
+	// size counts the bytes of all records, and live only those that are no holes.
+	size, live int64
+
+	// oldest is a lower bound of the messages' publish times, by which DropExpired skips the file.
+	oldest int64
+
+	// unsorted is set if the slots are not in the order of soonestLast, so that all must be searched
+	// for due messages.
+	unsorted bool
+
+	// unsynced is set if records were appended since the last sync.
+	unsynced bool
+
+	// stale is set after a failed truncation, so that the files may hold more than the slots say. The
+	// file then takes no more messages, and must be rewritten.
+	stale bool
 }
 
 func indexOffset(slot int) int64 { return indexHead + int64(slot)*indexEntry }
@@ -151,6 +177,7 @@ func (f *delayFile) append(batch []message.Message) ([]*delay, error) {
 	return entries, nil
 }
 
+// writeBatch writes messages as records in the format of the queue's data files.
 func writeBatch(to io.Writer, batch []message.Message) error {
 	return buffered(to, func(w io.Writer) error {
 		head := make([]byte, 0, recordHead)
@@ -169,6 +196,7 @@ func writeBatch(to io.Writer, batch []message.Message) error {
 // writers are shared by all queues.
 var writers = sync.Pool{New: func() any { return bufio.NewWriterSize(nil, writeBytes) }}
 
+// buffered calls write with a pooled buffer in front of to, and flushes it.
 func buffered(to io.Writer, write func(io.Writer) error) error {
 	w := writers.Get().(*bufio.Writer)
 	defer writers.Put(w)
@@ -191,7 +219,8 @@ func (f *delayFile) writeIndex(entries []*delay) error {
 	})
 }
 
-// remove takes messages out of the file. That needs no free space.
+// remove takes messages out of the file: it truncates those at the end, and marks the others as holes
+// in the index. That needs no free space. It overwrites entries.
 func (f *delayFile) remove(entries []*delay) (err error) {
 	for _, e := range entries {
 		f.forget(e)
@@ -212,7 +241,7 @@ func (f *delayFile) remove(entries []*delay) (err error) {
 			}
 			b := appendIndex(nil, holes[:n])
 			for entry := range slices.Chunk(b, indexEntry) {
-				clear(entry[:8]) // its due time
+				clear(entry[:8]) // a due time of 0 marks the hole
 			}
 			if _, err := index.WriteAt(b, indexOffset(int(holes[0].slot))); err != nil {
 				return err
@@ -287,10 +316,12 @@ func (f *delayFile) fill(entries []*delay) error {
 
 // delayReader reads the records of delay files, with one file open at a time.
 type delayReader struct {
+	// file is the delay file whose records are open as data. It is nil while none is open.
 	file *delayFile
 	data files.Handle
 
-	ahead   []byte // a part of that file, with several records
+	// ahead caches several records of that file, beginning at the offset aheadAt.
+	ahead   []byte
 	aheadAt int64
 }
 
@@ -321,6 +352,7 @@ func (r *delayReader) record(list []*delay) (_ io.Reader, err error) {
 	return io.NewSectionReader(&dataReader{sectors: queue.reader(path, r.data)}, int64(e.offset), int64(e.size)), nil
 }
 
+// hasRead reports whether all of a record of the open file is in r.ahead.
 func (r *delayReader) hasRead(e *delay) bool {
 	return int64(e.offset) >= r.aheadAt && e.end() <= r.aheadAt+int64(len(r.ahead))
 }

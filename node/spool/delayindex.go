@@ -20,10 +20,19 @@ import (
 
 // checkedIndex is an index that has been compared with its data file.
 type checkedIndex struct {
-	entries []*delay // one for each record, with the holes
-	exact   bool     // the file has these entries, and no others
-	damaged bool     // the file has wrong entries, or too few
-	early   int      // messages whose due times are lost, or look wrong
+	// entries has one entry for each record, including the holes.
+	entries []*delay
+
+	// exact is set if the index file has these entries, and no others.
+	exact bool
+
+	// damaged is set if the index file has wrong entries, or too few. Extra ones at its end, which a
+	// crash can leave, make it neither damaged nor exact.
+	damaged bool
+
+	// early counts the messages that may be delivered early, because their due times are lost or look
+	// wrong.
+	early int
 }
 
 // readIndex reads the file's index, which may be missing, for a data file at some path.
@@ -78,6 +87,8 @@ func (e *delay) describes(record *delay) bool {
 // recordHeads reads the records of a data file without their bodies.
 type recordHeads struct {
 	file io.ReaderAt
+
+	// size is the length of the file, in bytes.
 	size int64
 }
 
@@ -99,7 +110,9 @@ func (h recordHeads) fits(e *delay, offset int64) bool {
 	return e.size >= recordHead && offset+int64(e.size) <= h.size
 }
 
-// check compares the content of an index with the data file.
+// check compares the content of an index with the data file. It trusts an index whose sizes add up,
+// whose first entry matches its record, and whose entries are consistent. Any other is rebuilt from
+// the records.
 func (h recordHeads) check(content []byte) (checkedIndex, error) {
 	listed := parseIndex(content)
 	var listedBytes int64
@@ -137,7 +150,7 @@ func (h recordHeads) rebuild(listed []*delay, addsUp, hasFormat bool) (x checked
 			return x, err
 		}
 		if !h.fits(record, offset) || (addsUp && record.size != e.size) {
-			*record = *e // which keeps the records behind it; a read will skip this one
+			*record = *e // trusting the index keeps the records behind it; a read will skip this one
 		}
 		if !h.fits(record, offset) {
 			break

@@ -15,10 +15,17 @@ import (
 )
 
 const (
-	delayTick       = 10 * time.Millisecond // between two searches for due messages, at least
-	clockCheck      = time.Second           // and at most, because the wall clock may be set
-	promoteBytes    = 256 << 10             // of due messages that are appended to the queue under one lock
-	maxPromoteDelay = 10 * time.Second      // of due messages behind a backlog
+	// delayTick is the shortest time between two searches for due messages.
+	delayTick = 10 * time.Millisecond
+
+	// clockCheck is the longest such time, because the wall clock may be set meanwhile.
+	clockCheck = time.Second
+
+	// promoteBytes limits the due messages that are appended to the queue under one lock.
+	promoteBytes = 256 << 10
+
+	// maxPromoteDelay limits how long due messages behind a backlog are left to form a batch.
+	maxPromoteDelay = 10 * time.Second
 )
 
 // Delays are the deferred messages that Put was given for a channel. They wait beside its queue, where they are in
@@ -28,16 +35,30 @@ const (
 // An overdue message is one that is due and still here. It counts for the queue's Depth, and is delivered from here
 // if the queue has no other, so a full disk does not stop consumers.
 type Delays struct {
-	q       *Queue
-	store   delayStore
-	notDue  atomic.Int64
-	overdue []*delay // in order; some may have left
+	q     *Queue
+	store delayStore
 
-	onDue     func()
-	timer     *time.Timer
-	wakeAt    int64 // on the wall clock; never if the timer is not set
+	// notDue counts the messages in store that are not overdue. It may be read without the lock.
+	notDue atomic.Int64
+
+	// overdue holds the due messages that are still in store, in the order in which they became due.
+	// Some after the first may have left.
+	overdue []*delay
+
+	// onDue tells the channel that messages have become due. It is nil before Start, and no timer
+	// runs until then.
+	onDue func()
+	timer *time.Timer
+
+	// wakeAt is when timer fires, in Unix nanoseconds. It has the value never while no timer is set.
+	wakeAt int64
+
+	// promoting is set while promote runs or waits to retry, so that only one does.
 	promoting bool
-	holds     int32
+
+	// holds counts the calls of Hold that have not been released. While there is one, no message
+	// moves to the queue.
+	holds int32
 }
 
 // Delays returns the messages that wait beside the queue. Only a queue with a deliver function has any.
@@ -120,7 +141,9 @@ func (d *Delays) stopTimer() {
 	d.timer, d.wakeAt = nil, never
 }
 
-// onTimer is the timer's function.
+// onTimer counts the messages that have become due as waiting, and sets the timer for the next one.
+// Then, without the lock, it wakes the channel, and moves the due messages to the end of the queue
+// unless that is under way or not worthwhile yet.
 func (d *Delays) onTimer() {
 	q := d.q
 	q.mu.Lock()
@@ -193,6 +216,8 @@ func (d *Delays) promote() {
 	}
 }
 
+// promoteSome moves one batch of overdue messages to the end of the queue. If none should move now,
+// it clears d.promoting and returns false.
 func (d *Delays) promoteSome() (more bool, err error) {
 	q := d.q
 	if q.o.Copying != nil {
@@ -262,6 +287,7 @@ func (d *Delays) remove(entries []*delay) {
 	d.discard(entries)
 }
 
+// uncount subtracts a message from the counter that has it: the queue's depth, or notDue.
 func (d *Delays) uncount(e *delay) {
 	switch {
 	case e.hasLeft():
@@ -272,6 +298,7 @@ func (d *Delays) uncount(e *delay) {
 	}
 }
 
+// discard removes messages from their files. Unlike remove, it leaves the counters to the caller.
 func (d *Delays) discard(entries []*delay) {
 	d.store.remove(entries)
 	if first := slices.IndexFunc(d.overdue, func(e *delay) bool { return !e.hasLeft() }); first >= 0 {

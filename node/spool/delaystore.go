@@ -21,9 +21,13 @@ const (
 	delayFileShare = 16
 	minDelayFile   = 512 << 10
 	maxDelayFile   = 8 << 20
-	maxDelaySlots  = 16 << 10 // because an unsorted file is searched whole for its due messages
 
-	manyDelayFiles = 128 // from which small ones are merged
+	// maxDelaySlots limits the messages in a file, because an unsorted one is searched whole for
+	// those that are due.
+	maxDelaySlots = 16 << 10
+
+	// manyDelayFiles is the number of files from which small ones are merged.
+	manyDelayFiles = 128
 )
 
 // delayStore is the directory with a channel's delay files. Its owner guards it.
@@ -32,11 +36,17 @@ const (
 // by truncation, which frees their space at once and leaves no holes. That keeps a stop quick: a stock nsqd would
 // deliver the holes, so only a file without any can join the queue by a rename.
 type delayStore struct {
-	queue   *queueFiles
-	log     *slog.Logger
-	all     []*delayFile
-	current *delayFile // takes new messages; may be nil
-	last    int64      // the highest number of a file; 0 while there is no directory
+	queue *queueFiles
+	log   *slog.Logger
+
+	// all holds the files in the order of their numbers.
+	all []*delayFile
+
+	// current is the file that takes new messages. If it is nil, the next put begins one.
+	current *delayFile
+
+	// last is the highest number that a file has had. It is 0 while there is no directory.
+	last int64
 }
 
 func (f *queueFiles) delayDir() string { return filepath.Join(f.dir, f.name+delayDirSuffix) }
@@ -97,6 +107,8 @@ func (s *delayStore) load(now, latest int64) error {
 	return nil
 }
 
+// loadFile fills f from its index, which it repairs if it is damaged, and cuts off an incomplete last
+// record. It corrects due times for a wrong clock, and caps them at latest.
 func (s *delayStore) loadFile(f *delayFile, now, latest int64) error {
 	path := f.path + dataSuffix
 	data, err := s.queue.disk.Stat(path)
@@ -173,7 +185,8 @@ func (s *delayStore) put(batch []message.Message) (stored []*delay, _ error) {
 	return stored, nil
 }
 
-// makeRoom leaves a current file that is not full.
+// makeRoom makes sure that s.current can take messages. Before it begins a new file, it sorts or
+// syncs the full one, and merges the two smallest if there are many.
 func (s *delayStore) makeRoom() {
 	var bytes int64
 	for _, f := range s.all {

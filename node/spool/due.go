@@ -15,10 +15,17 @@ import (
 )
 
 const (
-	dueFormat   = 1
-	maxFormat   = 255  // a higher number is damage, and not the format of a later release
-	dueSize     = 16   // bytes of an entry: id and due time, both big endian
-	dueObsolete = 1024 // entries that may be obsolete before the file is rewritten
+	dueFormat = 1
+
+	// maxFormat is the highest number that is taken for the format of a later release. A higher one
+	// is damage.
+	maxFormat = 255
+
+	// dueSize is the size of an entry in bytes: an id and a due time, both big endian.
+	dueSize = 16
+
+	// dueObsolete is the number of obsolete entries that never justify rewriting the file.
+	dueObsolete = 1024
 )
 
 // dueFile keeps the due times of a queue's deferred messages, for which a stock nsqd's record has no room. It is a file beside
@@ -30,14 +37,30 @@ const (
 // An entry is written before its message and forgotten when the message is read. The file is only appended to, rewritten when most of
 // it is obsolete, and removed when nothing is left. It is synced before the records. Its owner guards it.
 type dueFile struct {
-	queue     *queueFiles
-	byID      map[message.ID]int64 // nil until the file is loaded
-	copies    map[message.ID]int   // beyond the first: a message is put at the end of its queue before it is removed from the front
-	peak      int                  // of len(byID), which a map keeps the memory for
-	notDue    dueCount
-	file      files.Handle // open while appending
-	count     int          // entries in the file
-	compactAt int          // entries at which to try again after a rewrite failed
+	queue *queueFiles
+
+	// byID holds the due times of unread messages, in Unix nanoseconds. It is nil until the file is
+	// loaded.
+	byID map[message.ID]int64
+
+	// copies counts the records of an id beyond the first. There can be several, because a message is
+	// put at the end of its queue before it is removed from the front.
+	copies map[message.ID]int
+
+	// peak is the largest size of byID since forgetPassed rebuilt it. A map keeps the memory for that
+	// many entries.
+	peak int
+
+	notDue dueCount
+
+	// file is opened by the first append, and nil while it is closed.
+	file files.Handle
+
+	// count is the number of entries in the file, including obsolete ones and the format entry.
+	count int
+
+	// compactAt is the count at which a failed rewrite is tried again, and otherwise 0.
+	compactAt int
 }
 
 func (f *queueFiles) duePath() string { return filepath.Join(f.dir, f.name+".due.dat") }
@@ -63,6 +86,8 @@ func CheckOn(disk files.System, dir string) error {
 	return err
 }
 
+// checkFormat returns files.ErrNewerFormat if a due file or index was written in the format of a
+// later release.
 func checkFormat(path string, content []byte) error {
 	if len(content) < dueSize || binary.BigEndian.Uint64(content) != 0 { // the file has no format entry
 		return nil
@@ -238,10 +263,13 @@ func (d *dueFile) keepOnly(records []message.ID, now int64) {
 
 func (d *dueFile) hasCopies() bool { return len(d.copies) > 0 }
 
+// isUnneeded reports whether the file exists although no message has a due time.
 func (d *dueFile) isUnneeded() bool { return d.count > 0 && len(d.byID) == 0 }
 
+// hasObsolete reports whether compact would make the file smaller.
 func (d *dueFile) hasObsolete() bool { return d.isUnneeded() || d.count > len(d.byID)+1 }
 
+// isWasteful reports whether so much of the file is obsolete that compact is worth its cost.
 func (d *dueFile) isWasteful() bool {
 	return d.isUnneeded() || d.count > max(2*len(d.byID)+dueObsolete, d.compactAt)
 }

@@ -8,8 +8,11 @@ import (
 
 // dueCount counts the messages on disk that are not due yet. It has a lock of its own, so that counting never waits for the disk.
 type dueCount struct {
-	mu             sync.Mutex
-	added, removed times // a heap cannot find a time, so removed ones are subtracted until they have passed
+	mu sync.Mutex
+
+	// added and removed are min-heaps of due times, and the count is the difference of their lengths.
+	// A heap cannot find a time to delete it, so a removed one stays in both for a while.
+	added, removed times
 }
 
 func (c *dueCount) add(due, now int64) {

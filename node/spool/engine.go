@@ -17,10 +17,19 @@ import (
 // go-diskqueue reads ahead on its own goroutine. If that fails, it logs an error, renames the file to .bad, moves its positions to the
 // next file and writes them to the meta file. stopEngine undoes that, and nothing that the engine did after the error is trusted.
 type engine struct {
-	queue  diskqueue.Interface
-	plain  *plainReader // reads in place of queue, if some records are large
-	left   int64        // unread records
-	end    position     // end of the records, where the next one is written
+	queue diskqueue.Interface
+
+	// plain reads in place of go-diskqueue if some records are large. Exactly one of queue and plain
+	// is set.
+	plain *plainReader
+
+	// left counts the records that the engine has yet to return.
+	left int64
+
+	// end is the position after the engine's records, where put writes the next one.
+	end position
+
+	// failed is closed when go-diskqueue has logged an error.
 	failed chan struct{}
 }
 
@@ -133,7 +142,7 @@ func (q *Queue) stopEngine() {
 		e.plain.file.Close()
 		return
 	}
-	_ = e.queue.Delete() // which deletes nothing; Close would write the meta file
+	_ = e.queue.Delete() // this deletes nothing; Close would write the meta file
 	if !e.hasFailed() {
 		return
 	}

@@ -19,8 +19,13 @@ import (
 type queueFiles struct {
 	disk      files.Volume
 	dir, name string
+
+	// maxRecord is the largest valid length of a record, in bytes without its prefix. A higher one is
+	// taken for damage.
 	maxRecord int64
-	suspects  files.Suspects
+
+	// suspects remembers failed reads, to tell a bad sector from an error that passes.
+	suspects files.Suspects
 }
 
 // position is a place in the data files, which are written and read in the order of their numbers.
@@ -137,7 +142,7 @@ func (f *queueFiles) load() (s state, recounted bool, err error) {
 			return s, false, err
 		}
 		if !p.damaged && f.size(s.write.file) > p.end { // a partial record, which was never acknowledged
-			_ = f.disk.Truncate(f.dataPath(s.write.file), p.end) // for a stock nsqd; this package skips it
+			_ = f.disk.Truncate(f.dataPath(s.write.file), p.end) // only a stock nsqd needs that; this package skips it
 		}
 		s.depth += p.records
 		s.write = s.write.after(p)
@@ -173,6 +178,7 @@ func (f *queueFiles) loadMeta() (s state, known bool, err error) {
 	return state{read: first, write: first}, false, nil
 }
 
+// firstFile returns the lowest number of a data file, or 0 if there is none.
 func (f *queueFiles) firstFile() int64 {
 	entries, _ := f.disk.List(f.dir) // sorted
 	for _, e := range entries {
@@ -186,11 +192,20 @@ func (f *queueFiles) firstFile() int64 {
 
 // part is a run of records in one data file.
 type part struct {
-	hasLarge bool // some record is larger than largeRecord
-	records  int64
-	end      int64 // offset after the last one
-	damaged  bool  // the bytes that follow are not a record or the beginning of one
-	resume   int64 // if they are a bad sector, the offset of the first record behind it; 0 is none
+	// hasLarge is set if some record is larger than largeRecord.
+	hasLarge bool
+
+	records int64
+
+	// end is the offset after the last record.
+	end int64
+
+	// damaged is set if the bytes at end are neither a record nor the beginning of one.
+	damaged bool
+
+	// resume is the offset of the first record behind a bad sector that has ended the run. It is 0 if
+	// there is none.
+	resume int64
 }
 
 // after returns where reading continues after a scan from p: behind the bad sector that ended it, or else in the next

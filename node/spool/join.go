@@ -37,6 +37,8 @@ func (q *Queue) joinAndSeal() error {
 	return nil
 }
 
+// joinDelays renames the delay files to the queue's last data files. It first removes their holes and
+// syncs their due times to the due file, so that a crash at any step loses neither. q.mu is held.
 func (q *Queue) joinDelays() error {
 	store := &q.delays.store
 	if len(store.all) == 0 {
@@ -57,7 +59,7 @@ func (q *Queue) joinDelays() error {
 			return err
 		}
 	}
-	if err := q.files.saveMeta(q.state()); err != nil { // from which a start finds the files that follow
+	if err := q.files.saveMeta(q.state()); err != nil { // a start needs it to find the files that follow
 		return err
 	}
 	for _, f := range store.all {
@@ -104,7 +106,7 @@ func (q *Queue) unsealAndSplit() (exact bool, err error) {
 			return false, err
 		}
 	}
-	if err := q.files.disk.SyncDir(q.files.delayDir()); err != nil { // before their due times go
+	if err := q.files.disk.SyncDir(q.files.delayDir()); err != nil { // the renames must last before the due times go
 		return false, err
 	}
 	return true, q.files.disk.Truncate(q.files.duePath(), dueBytes-records*dueSize)
@@ -133,7 +135,7 @@ func (f *queueFiles) countJoined(joined []*delayFile, first int64) (records int6
 		n := first + int64(i)
 		index, err := file.readIndex(f.dataPath(n), f.size(n))
 		_, missing := f.disk.Stat(file.path + dataSuffix)
-		hasHoles := slices.ContainsFunc(index.entries, (*delay).isHole) // which in a joined file are damage
+		hasHoles := slices.ContainsFunc(index.entries, (*delay).isHole) // in a joined file, holes are damage
 		if err != nil || !index.exact || hasHoles || missing == nil {
 			return 0, false
 		}

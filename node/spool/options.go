@@ -13,25 +13,39 @@ import (
 
 // Options configures a Queue. Sizes are in bytes.
 type Options struct {
-	Dir             string         // data directory; must exist
-	Disk            files.System   // nil is the real one
-	Clock           *message.Clock // nil is the machine's
-	MaxBytesPerFile int64          // a data file does not grow beyond this; 0 is no limit
-	MaxMsgSize      int64          // largest body that may be read back
+	// Dir is the data directory, which must exist.
+	Dir string
+
+	// Disk and Clock let tests replace the machine's own, which nil stands for.
+	Disk  files.System
+	Clock *message.Clock
+
+	// MaxBytesPerFile is the size at which a new data file is begun. Zero means no limit.
+	MaxBytesPerFile int64
+
+	// MaxMsgSize is the largest body that can be stored and read back.
+	MaxMsgSize int64
 
 	// A queue is synced after SyncEvery reads and writes, within SyncTimeout after the first unsynced one, and when it is closed.
 	// 0 turns that one trigger off. With SyncEvery 1 a batch is synced before Put returns.
 	SyncEvery   int64
 	SyncTimeout time.Duration
 
-	MaxDefer time.Duration // no message is due later than this from when its due time is read
+	// MaxDefer caps the delays that are loaded from disk, because a longer one means that a clock was
+	// wrong.
+	MaxDefer time.Duration
 
 	// Copying is a semaphore for the queues that hold a batch of due messages in memory. Nil is no limit.
 	Copying chan struct{}
 
-	OnUse  func(begins bool) // called with true when the queue begins to use its files, with false when it stops; must not block
-	Health *Health           // records the result of every write
-	Log    *slog.Logger
+	// OnUse is called with true when the queue begins to use its files, and with false when it stops.
+	// It must not block.
+	OnUse func(begins bool)
+
+	// Health records the result of every Put.
+	Health *Health
+
+	Log *slog.Logger
 }
 
 // ErrClosed is returned by a Queue that is closed or removed. Clients of a node see the text, which is that of a stock nsqd.
@@ -51,6 +65,7 @@ func (o Options) withDefaults() Options {
 // Health holds the last disk error until a write succeeds, whichever queue either belongs to. That is the rule of a stock nsqd,
 // so /ping turns OK again with the first message that reaches the disk.
 type Health struct {
+	// failure is nil if the last write has succeeded.
 	failure atomic.Pointer[failedWrite]
 }
 

@@ -18,14 +18,31 @@ import (
 )
 
 const (
-	pullBatch  = 256             // messages that leave the disk under one lock
-	pullBytes  = 1 << 20         // bodies of such a batch, about
-	writeBytes = 64 << 10        // of records in one write; a thousand queues may write at once
-	pullRetry  = time.Second     // pause after files could not be read
-	idleAfter  = 5 * time.Second // an unused queue is closed after this or SyncTimeout, twice at most
-	staleBytes = 1 << 20         // of records that were read, from which a file takes no more; see rollIfStale
-	shortPut   = 32              // messages that are put one by one, see append
-	noFile     = -1              // for savedFile
+	// pullBatch limits the messages that leave the disk under one lock, and pullBytes roughly their size.
+	pullBatch = 256
+	pullBytes = 1 << 20
+
+	// writeBytes limits the records in one write. It is small, because a thousand queues may write at
+	// once.
+	writeBytes = 64 << 10
+
+	// pullRetry is the pause after files could not be read.
+	pullRetry = time.Second
+
+	// idleAfter is the interval of the queue's timer without a SyncTimeout. The files are closed
+	// after a whole interval without use.
+	idleAfter = 5 * time.Second
+
+	// staleBytes is how much of a file may have been read before it takes no more records; see
+	// rollIfStale.
+	staleBytes = 1 << 20
+
+	// shortPut is the length below which a queue gets its messages one by one through go-diskqueue;
+	// see append.
+	shortPut = 32
+
+	// noFile is the value of savedFile that makes the next sync include the directory.
+	noFile = -1
 )
 
 // Queue is a queue of messages on disk.
@@ -36,36 +53,80 @@ const (
 // An unused queue has no goroutine and no open file, and no files at all if it is empty: it takes 1 KB of memory, and 13 KB
 // while it is read.
 type Queue struct {
-	files   queueFiles
-	o       Options
+	files queueFiles
+	o     Options
+
+	// deliver gives messages to the queue's channel. It is nil for the queue of a topic.
 	deliver func([]message.Message)
 
-	depth              atomic.Int64 // unread, delivering, and overdue in delays
-	delivering         atomic.Int64 // messages that were read for deliver and have not arrived yet
-	readDeferred       atomic.Int64 // deferred messages that were read, and are still in depth
-	deliveringDeferred atomic.Int64 // those of them that are in delivering
-	oldest             atomic.Int64 // see OldestTime
-	demand             atomic.Int64 // messages that deliver may still be given
-	pulling            atomic.Bool  // the pull goroutine runs
-	halted             atomic.Bool
+	// depth counts the unread messages, those on their way to a reader, and the overdue ones in
+	// delays. It and the other atomic fields can be read without waiting for the disk.
+	depth atomic.Int64
 
-	deliverMu sync.Mutex // held from reading messages until deliver has returned; above mu
+	// delivering counts the messages that were read for deliver, until Arrived is called.
+	delivering atomic.Int64
 
-	mu          sync.Mutex   // guards what follows; held while waiting for the disk
-	read, write position     // of the next message
-	unread      int64        // messages on disk
-	engine      *engine      // reads the files; nil until a read needs it
-	file        files.Handle // the one that is written, open on demand
-	unsynced    int64        // reads and writes since the last sync
-	savedFile   int64        // the last file whose entry in the directory was synced
-	due         dueFile
-	delays      Delays
-	timer       *time.Timer // nil while nothing is open
-	used        bool        // since the timer was set
-	loaded      bool        // the positions are known
-	syncFailed  bool        // the last sync of a data file
-	closed      bool
-	batch       []message.Message
+	// readDeferred counts the deferred messages that were read, and are still in depth.
+	readDeferred atomic.Int64
+
+	// deliveringDeferred is the part of readDeferred that is in delivering.
+	deliveringDeferred atomic.Int64
+
+	// oldest is roughly the publish time of the first message; see OldestTime.
+	oldest atomic.Int64
+
+	// demand is the number of messages that deliver may still be given. Want sets it.
+	demand atomic.Int64
+
+	// pulling is set while the goroutine of pull runs, so that there is only one.
+	pulling atomic.Bool
+
+	// halted is set for good by Halt, and ends deliveries and the timer of delays.
+	halted atomic.Bool
+
+	// deliverMu is held from reading messages until deliver has returned. It is taken before mu.
+	deliverMu sync.Mutex
+
+	// mu guards the fields below. It is held while waiting for the disk.
+	mu sync.Mutex
+
+	// read and write are the positions at which the next message is read and written.
+	read, write position
+
+	// unread counts the records between read and write.
+	unread int64
+
+	// engine reads the current data file. It is nil until a read needs it.
+	engine *engine
+
+	// file is the data file at the write position. It is nil until a write or sync needs it.
+	file files.Handle
+
+	// unsynced counts the messages that were read or written since the last sync.
+	unsynced int64
+
+	// savedFile is the number of the last data file whose directory entry was synced, or noFile.
+	savedFile int64
+
+	due    dueFile
+	delays Delays
+
+	// timer syncs the queue, or closes its files when it is idle. It is nil while nothing is open.
+	timer *time.Timer
+
+	// used is set if the queue was used since timer last fired.
+	used bool
+
+	// loaded is set once the positions are known. Nothing is written before that.
+	loaded bool
+
+	// syncFailed is set if the last sync of a data file has failed; see retrySync.
+	syncFailed bool
+
+	closed bool
+
+	// batch is a buffer that pullSome reuses.
+	batch []message.Message
 }
 
 // Open returns the disk queue of that name, with the messages in its files. It calls deliver from its own goroutine with as many
@@ -105,7 +166,7 @@ func (q *Queue) load() error {
 	q.setUnread(s.depth)
 	if s.depth > 0 {
 		q.readOldestTime()
-		_ = q.due.load(q.o.Clock.Now(), q.o.MaxDefer) // for Deferred; the first read tries again, and reports the error
+		_ = q.due.load(q.o.Clock.Now(), q.o.MaxDefer) // Deferred needs it; the first read tries again, and reports the error
 	}
 	if q.belongsToChannel() && !exact {
 		q.recountDue()
@@ -114,7 +175,8 @@ func (q *Queue) load() error {
 	return nil
 }
 
-// belongsToChannel reports whether delays end in this queue. A topic only passes them on.
+// belongsToChannel reports whether this is the queue of a channel, where deferred messages wait out
+// their delays. A topic's queue only passes them on.
 func (q *Queue) belongsToChannel() bool { return q.deliver != nil }
 
 // loadDelays loads the delay files, and reports whether the due file is known to be exact.
@@ -397,7 +459,7 @@ func (q *Queue) append(batch []message.Message, inDepth bool, starts *batchStart
 		q.unsynced += int64(n)
 		done += n
 	}
-	if err != nil && q.files.size(q.write.file) > q.write.offset { // half a record
+	if err != nil && q.files.size(q.write.file) > q.write.offset { // half a record was written
 		err = errors.Join(err, q.files.disk.Truncate(q.files.dataPath(q.write.file), q.write.offset))
 	}
 	return done, err
@@ -640,6 +702,7 @@ func (q *Queue) closeIdle() (err error) {
 	return err
 }
 
+// closeAll stops the timer and closes all files without syncing them. The next use opens them again.
 func (q *Queue) closeAll() {
 	if q.timer != nil {
 		q.timer.Stop()

@@ -21,6 +21,7 @@ func (q *Queue) Want(n int) {
 	q.pullIfWanted()
 }
 
+// wanted returns the size of the next batch for deliver.
 func (q *Queue) wanted() int { return int(min(q.demand.Load(), q.Depth(), pullBatch)) }
 
 func (q *Queue) pullIfWanted() {
@@ -29,6 +30,7 @@ func (q *Queue) pullIfWanted() {
 	}
 }
 
+// pull delivers batches while there are messages and demand. It runs on its own goroutine.
 func (q *Queue) pull() {
 	invariants.Lag()
 	for q.pullSome() {

@@ -15,10 +15,17 @@ import (
 // possible length and an id of hexadecimal digits, followed by more of the kind.
 
 const (
-	lengthSize  = 4 // each record begins with its length
-	recordHead  = lengthSize + message.HeaderSize
-	idDigits    = 16 // at the end of the head
-	proofLength = 64 // records in a row that are taken for real ones, and not for a part of a body
+	// lengthSize is the size of the length with which each record begins.
+	lengthSize = 4
+
+	recordHead = lengthSize + message.HeaderSize
+
+	// idDigits is the length of the hexadecimal id at the end of a record's head.
+	idDigits = 16
+
+	// proofLength is the number of plausible records in a row that are taken for real ones, and not
+	// for a part of a body.
+	proofLength = 64
 )
 
 // reader returns a reader that detects bad sectors in a file. It returns an error that may be transient instead of
@@ -29,8 +36,10 @@ func (f *queueFiles) reader(path string, file io.ReaderAt) *files.SectorReader {
 
 // dataReader reads a data file up to the next bad sector.
 type dataReader struct {
-	sectors  *files.SectorReader
-	resumeAt int64 // the offset after the sector at which a read has ended
+	sectors *files.SectorReader
+
+	// resumeAt is the offset after the bad sector at which a read has last ended.
+	resumeAt int64
 }
 
 // ReadAt stops at the first bad sector, and notes where the data goes on behind it.

@@ -10,7 +10,9 @@ import (
 // Selection reads some messages of Delays, batch by batch. It skips those that leave meanwhile.
 type Selection struct {
 	delays *Delays
-	rest   []*delay
+
+	// rest holds the selected messages that have not been read yet.
+	rest []*delay
 }
 
 // Select chooses up to limit messages without reading the disk. wants gets them without their bodies.

@@ -23,6 +23,7 @@ func UnreadBytesOn(disk files.System, dir, name string) int64 {
 	return f.unreadBytes(s) + f.disk.DirSize(f.delayDir())
 }
 
+// unreadBytes returns the size of the data files from the read position of s on.
 func (f *queueFiles) unreadBytes(s state) int64 {
 	bytes := -s.read.offset
 	for n := s.read.file; ; n++ {
