@@ -22,7 +22,7 @@ type Change struct {
 type Verb string
 
 const (
-	Replace Verb = "set"    // removes them, except those that clients rely on (promise.go)
+	Replace Verb = "set"    // removes them, except those that clients rely on (guarantees.go)
 	Merge   Verb = "change" // leaves them
 	Delete  Verb = "delete" // removes them all
 )

@@ -143,7 +143,7 @@ type marks uint8
 
 const (
 	forChannels marks = 1 << iota // a pattern for channels may have it
-	kept                          // clients rely on it, so it goes only when a user names it (promise.go)
+	kept                          // clients rely on it, so it goes only when a user names it (guarantees.go)
 	protocol10                    // a node with an older protocol would ignore it
 	harmless                      // it removes no message, whatever its value and whatever other policies set
 )
