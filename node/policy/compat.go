@@ -60,7 +60,7 @@ func IgnoredAt(r Rule, protocol int) []string {
 		if protocol < 7 && (name == ReplaceSetting || name == ScheduleSetting) {
 			return false
 		}
-		return r.follows(name) && CheckProtocol(Policy{name: r.Policy[name]}, protocol) == nil
+		return r.isSupported(name) && CheckProtocol(Policy{name: r.Policy[name]}, protocol) == nil
 	})
 }
 

@@ -83,7 +83,7 @@ func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
 	said, present, future := map[string]bool{"": true}, newResolver(r), newResolver(after)
 	for _, name := range r.reachOf(pattern) {
 		now, next := present.forPattern(name), future.forPattern(name)
-		for _, endOf := range promises {
+		for _, endOf := range guaranteeChecks {
 			if end := endOf(now, next); !said[end] {
 				said[end] = true
 				all = append(all, name+": "+end)
@@ -93,7 +93,7 @@ func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
 	return all
 }
 
-var promises = []func(now, next Limits) string{
+var guaranteeChecks = []func(now, next Limits) string{
 	endOfOrder, endOfDedupe, endOfReplace, endOfReschedules, endOfLongDelays, endOfSchedule, endOfRestore,
 }
 

@@ -9,7 +9,7 @@ import (
 // Ignored returns the names of the settings that have no effect in this release, because only a later one knows them
 // or their values.
 func Ignored(r Rule) []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Policy)), r.follows)
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Policy)), r.isSupported)
 }
 
 // CheckProtocol returns an error if p has a setting that a node with this version of the protocol would ignore.
@@ -22,5 +22,7 @@ func CheckProtocol(p Policy, protocol int) error {
 	return nil
 }
 
-// follows reports whether this release knows a setting of the rule, and its value.
-func (r Rule) follows(name string) bool { return checkSetting(r.Pattern, name, r.Policy[name]) == nil }
+// isSupported reports whether this release knows a setting of the rule, and its value.
+func (r Rule) isSupported(name string) bool {
+	return checkSetting(r.Pattern, name, r.Policy[name]) == nil
+}

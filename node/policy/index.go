@@ -24,9 +24,9 @@ type Index struct {
 	rules  func() Rules
 	parsed *parsedLimits
 
-	// letters maps the name of a dead-letter topic to its *letterPolicy. That depends on the rules
+	// letterPolicies maps the name of a dead-letter topic to its *letterPolicy. That depends on the rules
 	// of its sources too, so it holds for this Index alone.
-	letters sync.Map
+	letterPolicies sync.Map
 
 	// sharedMu guards the fields below, which serve inheritedBy.
 	sharedMu  sync.Mutex
@@ -37,10 +37,10 @@ type Index struct {
 // entry is a rule with the keys by which an Index finds it.
 type entry struct {
 	Rule
-	id      uint64 // unique among the indexes that share a parsedLimits
-	topics  string // the topic part of the pattern
-	letters string // the dead-letter topic, or ""
-	storage string // see Rule.storage
+	id              uint64 // unique among the indexes that share a parsedLimits
+	topics          string // the topic part of the pattern
+	deadLetterTopic string // the dead-letter topic, or ""
+	storageKey      string // see Rule.storage
 
 	// onlyChannel is the channel that the pattern names, or "" if it applies to several.
 	onlyChannel string
@@ -87,7 +87,7 @@ func (x *Index) WithAll(policies map[string]Policy) *Index {
 	next.rules = sync.OnceValue(func() Rules { return rulesIn(next.all) })
 	for pattern, p := range policies {
 		if old := x.find(pattern); old != nil {
-			for list, at := range next.placesOf(old) {
+			for list, at := range next.positionsOf(old) {
 				*list = slices.Delete(*list, at, at+1)
 			}
 		}
@@ -99,16 +99,16 @@ func (x *Index) WithAll(policies map[string]Policy) *Index {
 }
 
 func (x *Index) add(rule Rule) {
-	e := &entry{Rule: rule, id: x.parsed.lastID.Add(1), letters: rule.Policy[DeadLetter], storage: rule.storage()}
+	e := &entry{Rule: rule, id: x.parsed.lastID.Add(1), deadLetterTopic: rule.Policy[DeadLetter], storageKey: rule.storageKey()}
 	e.topics, _ = SplitPattern(rule.Pattern)
 	e.onlyChannel = onlyChannel(rule.Pattern)
-	for list, at := range x.placesOf(e) {
+	for list, at := range x.positionsOf(e) {
 		*list = slices.Insert(*list, at, e)
 	}
 }
 
-// placesOf returns the lists that an entry belongs in, each with its position there.
-func (x *Index) placesOf(e *entry) map[*[]*entry]int {
+// positionsOf returns the lists that an entry belongs in, each with its position there.
+func (x *Index) positionsOf(e *entry) map[*[]*entry]int {
 	places := map[*[]*entry]int{}
 	search := func(list *[]*entry, key func(*entry) string) {
 		places[list], _ = slices.BinarySearchFunc(*list, e, func(a, b *entry) int {
@@ -121,14 +121,14 @@ func (x *Index) placesOf(e *entry) map[*[]*entry]int {
 	} else {
 		search(&x.named, topicsOf)
 	}
-	if e.letters != "" {
+	if e.deadLetterTopic != "" {
 		search(&x.senders, lettersOf)
 	}
 	return places
 }
 
 func topicsOf(e *entry) string  { return e.topics }
-func lettersOf(e *entry) string { return e.letters }
+func lettersOf(e *entry) string { return e.deadLetterTopic }
 
 func compareEntries(a, b *entry) int {
 	return cmp.Or(compareRules(a.Rule, b.Rule), cmp.Compare(a.id, b.id))
@@ -227,16 +227,16 @@ func (x *Index) remember(ids string, l Limits) {
 
 // letterPolicy returns the policy of a dead-letter topic, or nil for any other topic.
 func (x *Index) letterPolicy(topic string) *letterPolicy {
-	if !x.takesLetters(topic) {
+	if !x.isDeadLetterTopic(topic) {
 		return nil
 	}
-	found, known := x.letters.Load(topic)
+	found, known := x.letterPolicies.Load(topic)
 	if !known {
 		name, p := strings.Clone(topic), new(letterPolicy)
 		p.rules = sync.OnceValue(func() Rules { return x.deciding([]string{name}) })
 		p.inherited = sync.OnceValue(func() inForce { return x.inheritedBy(name, p) })
 		p.limits = sync.OnceValue(func() Limits { return x.applying(name, "").withoutInherited(name, "").with(p.inherited()).enforced() })
-		found, _ = x.letters.LoadOrStore(name, p)
+		found, _ = x.letterPolicies.LoadOrStore(name, p)
 	}
 	return found.(*letterPolicy)
 }
@@ -256,10 +256,10 @@ func (x *Index) inheritedBy(topic string, p *letterPolicy) inForce {
 	return x.shared.inheritedBy(topic)
 }
 
-// takesLetters reports whether a rule names a topic for dead letters.
-func (x *Index) takesLetters(topic string) bool {
+// isDeadLetterTopic reports whether a rule names a topic for dead letters.
+func (x *Index) isDeadLetterTopic(topic string) bool {
 	rest := from(x.senders, lettersOf, topic)
-	return len(rest) > 0 && rest[0].letters == topic
+	return len(rest) > 0 && rest[0].deadLetterTopic == topic
 }
 
 // eachOverlapping visits the entries that concern a topic, or some topic of a pattern.

@@ -24,11 +24,11 @@ func (x *Index) Concerned(patterns ...string) (all []string) {
 		add(topics)
 	}
 	if seen["*"] { // it overlaps every rule, so the other patterns could add nothing
-		x.eachOverlapping("*", func(e *entry) { add(e.letters) })
+		x.eachOverlapping("*", func(e *entry) { add(e.deadLetterTopic) })
 		return all
 	}
 	for i := 0; i < len(all); i++ {
-		x.eachOverlapping(all[i], func(e *entry) { add(e.letters) })
+		x.eachOverlapping(all[i], func(e *entry) { add(e.deadLetterTopic) })
 	}
 	return all
 }
@@ -64,7 +64,7 @@ func (x *Index) Doubts(rule Rule) []string {
 // deciding returns the rules of some topics, given as names or patterns, and those of the topics
 // from which dead letters may reach them.
 func (x *Index) deciding(asked []string) Rules {
-	found, others := map[*entry]bool{}, sources{index: x, kinds: map[string]bool{}, repeated: map[string]bool{}}
+	found, others := map[*entry]bool{}, sourceKinds{index: x, seen: map[string]bool{}, repeated: map[string]bool{}}
 	for _, topics := range asked {
 		x.eachOverlapping(topics, func(e *entry) { found[e] = true })
 		if len(found) == len(x.all) {
@@ -92,19 +92,19 @@ func (x *Index) deciding(asked []string) Rules {
 	return rulesIn(slices.SortedFunc(maps.Keys(found), compareEntries))
 }
 
-// sources tells the sources of dead letters apart. Thousands of topics may share a dead-letter
+// sourceKinds tells the sources of dead letters apart. Thousands of topics may share a dead-letter
 // topic, but it inherits the same from all that are stored alike, so one of each kind is enough.
-type sources struct {
+type sourceKinds struct {
 	index *Index
-	kinds map[string]bool // those that some topic has had so far
+	seen  map[string]bool // those that some topic has had so far
 
 	// repeated remembers the result of repeats, which is asked again for each rule of a topic.
 	repeated map[string]bool
 }
 
 // repeats reports whether an earlier call has named another topic of the same kind.
-func (s sources) repeats(topic string) bool {
-	if hasStar(topic) || s.index.takesLetters(topic) {
+func (s sourceKinds) repeats(topic string) bool {
+	if hasStar(topic) || s.index.isDeadLetterTopic(topic) {
 		return false
 	}
 	if repeated, known := s.repeated[topic]; known {
@@ -113,21 +113,21 @@ func (s sources) repeats(topic string) bool {
 	kind := make([]byte, 0, 256)
 	s.index.eachOverlapping(topic, func(e *entry) {
 		if e.topics == topic {
-			kind = append(kind, e.storage...)
+			kind = append(kind, e.storageKey...)
 		} else {
 			kind = binary.BigEndian.AppendUint64(kind, e.id)
 		}
 	})
-	s.repeated[topic] = s.kinds[string(kind)]
+	s.repeated[topic] = s.seen[string(kind)]
 	if !s.repeated[topic] {
-		s.kinds[string(kind)] = true
+		s.seen[string(kind)] = true
 	}
 	return s.repeated[topic]
 }
 
-// storage returns a text that is equal for the rules of two topics only if they mean the same to a
+// storageKey returns a text that is equal for the rules of two topics only if they mean the same to a
 // dead-letter topic.
-func (r Rule) storage() string {
+func (r Rule) storageKey() string {
 	_, channels := SplitPattern(r.Pattern)
 	text := fmt.Appendf(nil, "%s:%s", r.Source, channels)
 	for _, name := range slices.Concat([]string{DeadLetter, durability, replicas, retain, retainBytes, HomeSetting}, needingHome) {

@@ -45,7 +45,7 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 			return refuse("%s", home)
 		}
 	}
-	if err := after.checkTurns(c); err != nil {
+	if err := after.checkKeySettings(c); err != nil {
 		return refuse("%v", err)
 	}
 	now, next := r.For(topics), after.For(topics)

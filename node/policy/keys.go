@@ -79,9 +79,9 @@ func (l Limits) keyIsOneValue() bool {
 	return !l.Key.IsZero() && !l.Key.Several() && l.Key.String() != "topic"
 }
 
-// checkTurns returns an error if a change sets key-weight or key-rate, and none of its queues has a key that fits. r holds the
+// checkKeySettings returns an error if a change sets key-weight or key-rate, and none of its queues has a key that fits. r holds the
 // rules after the change.
-func (r Rules) checkTurns(c Change) error {
+func (r Rules) checkKeySettings(c Change) error {
 	var asked Limits
 	_, _ = asked.set(keyWeight, c.Set[keyWeight]), asked.set(KeyRate, c.Set[KeyRate]) // a missing one stays off
 	setting, example := KeyRate, "/tenant"
@@ -111,7 +111,7 @@ func (r Rules) checkTurns(c Change) error {
 // MissingKeys describes each rule that sets key-weight or key-rate although the rules give none of its queues a key that fits.
 func (r Rules) MissingKeys() (all []string) {
 	for _, rule := range r {
-		if err := r.checkTurns(Change{Pattern: rule.Pattern, Set: rule.Policy}); err != nil {
+		if err := r.checkKeySettings(Change{Pattern: rule.Pattern, Set: rule.Policy}); err != nil {
 			all = append(all, fmt.Sprintf("policy %s: %v", rule.Pattern, err))
 		}
 	}

@@ -232,7 +232,7 @@ func (r Rules) matching(topic, channel string) inForce {
 			continue
 		}
 		for name, text := range rule.Policy {
-			if rule.follows(name) {
+			if rule.isSupported(name) {
 				found[name] = Effective{name, text, rule.Pattern, rule.Source}
 			}
 		}
