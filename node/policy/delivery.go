@@ -50,7 +50,8 @@ func setRetryDelay(l *Limits, text string) (string, error) {
 	case b.Longest > maxRetryDelay:
 		return "", errors.New("must not be longer than a year")
 	}
-	if l.RetryDelay = b; !grows {
+	l.RetryDelay = b
+	if !grows {
 		return typed.FormatDuration(b.First), nil
 	}
 	return typed.FormatDuration(b.First) + ".." + typed.FormatDuration(b.Longest), nil

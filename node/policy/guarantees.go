@@ -80,7 +80,8 @@ func (r Rules) Ends(c Change) (all []string) {
 // EndsUnder returns a warning for each guarantee, such as order or dedupe, that a pattern's queues have under r and
 // lose under after.
 func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
-	said, present, future := map[string]bool{"": true}, newResolver(r), newResolver(after)
+	said := map[string]bool{"": true}
+	present, future := newResolver(r), newResolver(after)
 	for _, name := range r.reachOf(pattern) {
 		now, next := present.forPattern(name), future.forPattern(name)
 		for _, endOf := range guaranteeChecks {

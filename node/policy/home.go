@@ -124,8 +124,10 @@ func (r Rules) HomeWish(c Change) (wish string, replicas int) {
 	after := c.Apply(before)
 	others := r.With(c.Pattern, after)
 	replicas = others.inForce(c.Pattern, "").replicasAsked()
-	if wish := c.Set[HomeSetting]; wish != "" && (wish != before[HomeSetting] || wish == NoHome || ParseHome(wish).Replicas == replicas) {
-		return wish, replicas // the change names a home, and does not merely repeat one with other replicas
+	named := c.Set[HomeSetting]
+	repeatsUnfitHome := named == before[HomeSetting] && named != NoHome && ParseHome(named).Replicas != replicas
+	if named != "" && !repeatsUnfitHome {
+		return named, replicas
 	}
 	if after[HomeSetting] == NoHome && !after.needsHome() {
 		return NoHome, replicas // it stays exempt from the home of a wider pattern

@@ -16,7 +16,8 @@ func (x *Index) Concerned(patterns ...string) (all []string) {
 	seen := map[string]bool{"": true}
 	add := func(topics string) {
 		if !seen[topics] {
-			seen[topics], all = true, append(all, topics)
+			seen[topics] = true
+			all = append(all, topics)
 		}
 	}
 	for _, pattern := range patterns {
@@ -64,7 +65,8 @@ func (x *Index) Doubts(rule Rule) []string {
 // deciding returns the rules of some topics, given as names or patterns, and those of the topics
 // from which dead letters may reach them.
 func (x *Index) deciding(asked []string) Rules {
-	found, others := map[*entry]bool{}, sourceKinds{index: x, seen: map[string]bool{}, repeated: map[string]bool{}}
+	found := map[*entry]bool{}
+	others := sourceKinds{index: x, seen: map[string]bool{}, repeated: map[string]bool{}}
 	for _, topics := range asked {
 		x.eachOverlapping(topics, func(e *entry) { found[e] = true })
 		if len(found) == len(x.all) {
@@ -78,7 +80,8 @@ func (x *Index) deciding(asked []string) Rules {
 			if followed[sender.topics] || !isNeeded(sender) {
 				continue
 			}
-			followed[sender.topics], open = true, append(open, sender.topics)
+			followed[sender.topics] = true
+			open = append(open, sender.topics)
 			x.eachOverlapping(sender.topics, func(e *entry) {
 				if isNeeded(e) {
 					found[e] = true

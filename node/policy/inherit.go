@@ -78,7 +78,8 @@ func (v *resolver) spread(sources map[*resolvedTopic][]*ruleGroup, isOrigin, pas
 	origins := map[*resolvedTopic]*storage{}
 	for t := range sources {
 		if s := v.storageOf(t); isOrigin(s) {
-			origins[t], open = s, append(open, t)
+			origins[t] = s
+			open = append(open, t)
 		}
 	}
 	slices.SortFunc(open, func(a, b *resolvedTopic) int { return strings.Compare(a.name, b.name) })
@@ -94,11 +95,12 @@ func (v *resolver) spread(sources map[*resolvedTopic][]*ruleGroup, isOrigin, pas
 			var overridden []*groupedRule
 			for _, sender := range senders {
 				switch to := v.topic(sender.letters); {
-				case origins[to] != nil:
-				case v.deadLetterTopicOf(from, sender.channels) != to.name:
+				case origins[to] != nil: // it was reached before
+				case v.deadLetterTopicOf(from, sender.channels) != to.name: // a more specific rule wins for this source
 					overridden = append(overridden, sender)
 				default:
-					if origins[to] = origins[from]; passesOn(v.storageOf(to)) {
+					origins[to] = origins[from]
+					if passesOn(v.storageOf(to)) {
 						open = append(open, to)
 					}
 				}
@@ -120,14 +122,14 @@ func (v *resolver) sources() map[*resolvedTopic][]*ruleGroup {
 	setsSafety := func(rule *groupedRule) bool { return rule.Policy.setsSafety() }
 	for _, g := range v.groups {
 		switch {
-		case len(g.senders) == 0:
-		case hasStar(g.topics):
+		case len(g.senders) == 0: // its topics get no dead-letter topic from it
+		case hasStar(g.topics): // each overlap with a rule about storage may be stored differently
 			for _, other := range aboutStorage {
 				if name, overlaps := commonName(g.topics, other.Pattern); overlaps {
 					all[v.topic(name)] = append(all[v.topic(name)], g)
 				}
 			}
-		case v.winner(v.topic(g.topics), "", setsSafety) != nil:
+		case v.winner(v.topic(g.topics), "", setsSafety) != nil: // it is a single topic, with a rule about storage
 			all[v.topic(g.topics)] = append(all[v.topic(g.topics)], g)
 		}
 	}

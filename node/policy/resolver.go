@@ -82,7 +82,8 @@ func newResolver(rules Rules) *resolver {
 		rule.group.add(rule)
 		if letters != "" {
 			t := v.topic(letters)
-			if t.senders = append(t.senders, rule); len(t.senders) == 1 {
+			t.senders = append(t.senders, rule)
+			if len(t.senders) == 1 {
 				v.deadLetterTopics = append(v.deadLetterTopics, t)
 			}
 		}
