@@ -46,7 +46,7 @@ type conn struct {
 	// in and out are the socket with the negotiated encryption and compression. Every write is sent
 	// at once.
 	in  io.Reader
-	out io.Writer // every write is sent at once
+	out io.Writer
 
 	server serverInfo
 }

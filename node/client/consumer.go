@@ -17,7 +17,7 @@ import (
 type Consumer struct {
 	logs
 
-	// StopChan is closed when the consumer has stopped, after [Consumer.Stop].
+	// StopChan is closed when the consumer has stopped, after a call of Stop.
 	StopChan chan int
 
 	// NoTouch disables the automatic TOUCH of messages that a handler is working on, so that they time out if it takes too long.
@@ -43,11 +43,12 @@ type Consumer struct {
 
 	// ctx ends when Stop calls cancel, and all links and lookups end with it.
 	ctx    context.Context
-	cancel context.CancelFunc // begins the stop
+	cancel context.CancelFunc
 
 	// running counts the goroutines of connections and handlers, for which a stop waits.
 	running sync.WaitGroup
-	stop    stopping
+
+	stop stopping
 
 	// mu guards the fields below that are not atomic.
 	mu sync.Mutex

@@ -18,8 +18,8 @@
 // Set Config.MaxInFlight to the number of handlers. Raise it only if jobs take a few milliseconds or
 // less, so that handlers would wait for the network: prefetched messages wait here although other
 // consumers are idle. The number is divided among the nodes, so multiply it by their number if they
-// do not relay, as with stock nsqd or relay=false. No more messages than that wait for handlers, and
-// they do not time out while they wait. A Worker needs no such setting.
+// do not relay, as with stock nsqd or relay=false. No more messages than MaxInFlight wait for handlers,
+// and they do not time out while they wait. A Worker needs no such setting.
 //
 // All may be used from several goroutines. docs/appendix/go-client.md lists the differences from go-nsq. For tests, package
 // cmd/server/servertest starts a node or a mesh in one line.

@@ -94,6 +94,7 @@ type subscription struct {
 
 	// inFlight counts the received messages without an answer, including those that wait for a handler.
 	inFlight int
+
 	received int64
 
 	// lastMessage is when messages last arrived. An idle connection loses its turn sooner.

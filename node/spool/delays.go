@@ -48,6 +48,7 @@ type Delays struct {
 	// onDue tells the channel that messages have become due. It is nil before Start, and no timer
 	// runs until then.
 	onDue func()
+
 	timer *time.Timer
 
 	// wakeAt is when timer fires, in Unix nanoseconds. It has the value never while no timer is set.

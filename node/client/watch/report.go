@@ -19,7 +19,7 @@ type Report struct {
 	// Snapshot is set if the report has the complete state, and not only the changes.
 	Snapshot bool `json:"snapshot"`
 
-	// Topics may also hold the topics of other watchers. Use [Report.Find] to get one.
+	// Topics may also hold the topics of other watchers. Use Find to get one.
 	Topics []Topic `json:"topics"`
 
 	// Publishers lists the nodes that accept publishes. It is nil if the report has no news of them.
