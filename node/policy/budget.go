@@ -6,7 +6,9 @@ const MaxBytes = "max-bytes"
 // Budget is a value of MaxBytes. All topics that have it from the same pattern share it.
 type Budget struct {
 	Pattern string
-	Bytes   int64 // on each node; 0 is no limit
+
+	// Bytes is the limit on each node. Zero means no limit.
+	Bytes int64
 }
 
 // Budgets returns all max-bytes limits, each with the pattern of the topics that share it.

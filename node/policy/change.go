@@ -14,17 +14,24 @@ import (
 type Change struct {
 	Verb    Verb
 	Pattern string
-	Set     Policy
-	Unset   []string // names of settings
+
+	// Set holds the settings to add or change, and Unset names those to remove.
+	Set   Policy
+	Unset []string
 }
 
 // Verb says what a Change does with the settings that it does not name. It is the last part of the HTTP path.
 type Verb string
 
 const (
-	Replace Verb = "set"    // removes them, except those that clients rely on (guarantees.go)
-	Merge   Verb = "change" // leaves them
-	Delete  Verb = "delete" // removes them all
+	// Replace removes the other settings, except those that clients rely on; see guarantees.go.
+	Replace Verb = "set"
+
+	// Merge leaves the other settings as they are.
+	Merge Verb = "change"
+
+	// Delete removes all settings.
+	Delete Verb = "delete"
 )
 
 // ParseChange reads the settings of a change from a JSON object. Numbers and booleans need no quotes, and null removes a setting.

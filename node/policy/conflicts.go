@@ -14,6 +14,7 @@ func (l Limits) conflict() string {
 	return cmp.Or(l.replaceConflict(), l.scheduleConflict())
 }
 
+// replaceConflict returns why replace cannot work beside the other settings, or "".
 func (l Limits) replaceConflict() string {
 	switch {
 	case l.Replace.IsZero():

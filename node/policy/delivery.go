@@ -28,8 +28,10 @@ func (b Backoff) After(attempts uint16) (shortest, longest time.Duration) {
 	return max(b.Longest-b.Longest/6, b.First), b.Longest // 5/6 of Longest, plus 20%, is Longest
 }
 
-const maxRetryDelay = 365 * 24 * time.Hour // far from an overflow
+// maxRetryDelay keeps the doubling of delays far from an overflow.
+const maxRetryDelay = 365 * 24 * time.Hour
 
+// setRetryDelay is the setter of retry-delay, which is one duration or a range FIRST..LONGEST.
 func setRetryDelay(l *Limits, text string) (string, error) {
 	first, longest, grows := strings.Cut(text, "..")
 	if !grows {
@@ -95,6 +97,8 @@ func rate(store func(*Limits, Rate)) setter {
 	})
 }
 
+// parseRate reads COUNT/DURATION, where a bare unit means one of it, as in 50/s. A count of 0 needs
+// no duration.
 func parseRate(text string) (Rate, error) {
 	count, per, _ := strings.Cut(text, "/")
 	if per = strings.TrimSpace(per); per != "" && (per[0] < '0' || per[0] > '9') {
@@ -116,8 +120,13 @@ func parseRate(text string) (Rate, error) {
 
 // Filter is the value of filter. Filters are comparable, and the zero value lets all messages pass.
 type Filter struct {
-	field    field.Field
-	values   string // with a line break between them
+	field field.Field
+
+	// values holds the values to compare with, unescaped and separated by line breaks. It is no
+	// slice, so that filters stay comparable.
+	values string
+
+	// excludes is set for !=, which drops the messages with these values instead of all others.
 	excludes bool
 }
 
@@ -155,6 +164,8 @@ var (
 	escapedSign = regexp.MustCompile(`\\(.)`)
 )
 
+// setFilter is the setter of filter, which is FIELD=VALUES or FIELD!=VALUES. An empty text or 0 turns
+// it off.
 func setFilter(l *Limits, text string) (string, error) {
 	if text = strings.TrimSpace(text); text == "0" || text == "" {
 		l.Filter = Filter{}

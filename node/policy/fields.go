@@ -16,8 +16,10 @@ const (
 )
 
 const (
-	defaultMaxIDs = 40_000_000 // five minutes at 130,000 messages a second
-	mostMaxIDs    = 1_000_000_000
+	// defaultMaxIDs is enough for five minutes at 130,000 messages a second.
+	defaultMaxIDs = 40_000_000
+
+	mostMaxIDs = 1_000_000_000
 )
 
 // MaxIDs returns how many ids dedupe remembers for a topic. Beyond that it forgets ids before DedupeWindow is over.

@@ -94,6 +94,8 @@ func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
 	return all
 }
 
+// guaranteeChecks has a function for each guarantee. It returns a warning if a change from now to
+// next ends that guarantee, and otherwise "".
 var guaranteeChecks = []func(now, next Limits) string{
 	endOfOrder, endOfDedupe, endOfReplace, endOfReschedules, endOfLongDelays, endOfSchedule, endOfRestore,
 }

@@ -41,8 +41,11 @@ const (
 
 // Home is a replicated journal, or a node with its local journal. The zero value is none.
 type Home struct {
-	Replicas int    // of the journal; 1 for a node
-	ID       string // of the journal or the node
+	// Replicas is the number of the journal's replicas, or 1 if the home is a node.
+	Replicas int
+
+	// ID is the id of the journal or the node.
+	ID string
 }
 
 // IsZero reports whether there is no home.
@@ -321,6 +324,8 @@ func setDedupeWindow(l *Limits, text string) (string, error) {
 	return duration(func(l *Limits, d time.Duration) { l.DedupeWindow = d })(l, text)
 }
 
+// setHome is the setter of home. Only the form of Home.String fills l.Home; any other text is just
+// kept in l.homeText.
 func setHome(l *Limits, text string) (string, error) {
 	if text = strings.TrimSpace(text); text == "" {
 		return "", errors.New("must be auto or the name of a node")

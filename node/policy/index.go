@@ -16,12 +16,21 @@ import (
 //
 // An Index never changes, and is safe for concurrent use.
 type Index struct {
-	all     []*entry // in the order of Rules
-	named   []*entry // those for one topic, by its name
-	starred []*entry // the others, by their topic part
-	senders []*entry // those with a dead-letter topic, by its name
+	// all holds every entry, in the order of Rules.
+	all []*entry
 
-	rules  func() Rules
+	// named holds the entries for a single topic, sorted by its name.
+	named []*entry
+
+	// starred holds the entries with a star in their topic part, sorted by that part.
+	starred []*entry
+
+	// senders holds the entries that name a dead-letter topic, sorted by its name.
+	senders []*entry
+
+	// rules returns the entries as Rules, which it builds on its first call.
+	rules func() Rules
+
 	parsed *parsedLimits
 
 	// letterPolicies maps the name of a dead-letter topic to its *letterPolicy. That depends on the rules
@@ -29,18 +38,30 @@ type Index struct {
 	letterPolicies sync.Map
 
 	// sharedMu guards the fields below, which serve inheritedBy.
-	sharedMu  sync.Mutex
-	rulesRead int       // for single dead-letter topics
-	shared    *resolver // of all rules; nil until it pays
+	sharedMu sync.Mutex
+
+	// rulesRead counts the rules that were read to resolve dead-letter topics one by one.
+	rulesRead int
+
+	// shared resolves all rules together. It is nil until rulesRead reaches their number.
+	shared *resolver
 }
 
 // entry is a rule with the keys by which an Index finds it.
 type entry struct {
 	Rule
-	id              uint64 // unique among the indexes that share a parsedLimits
-	topics          string // the topic part of the pattern
-	deadLetterTopic string // the dead-letter topic, or ""
-	storageKey      string // see Rule.storage
+
+	// id is unique among the indexes that share a parsedLimits.
+	id uint64
+
+	// topics is the topic part of the pattern.
+	topics string
+
+	// deadLetterTopic is empty if the rule names none.
+	deadLetterTopic string
+
+	// storageKey caches the result of Rule.storageKey.
+	storageKey string
 
 	// onlyChannel is the channel that the pattern names, or "" if it applies to several.
 	onlyChannel string
@@ -53,17 +74,25 @@ func (e *entry) applies(topic, channel string) bool {
 
 // letterPolicy describes a dead-letter topic. Each part is computed when it is first needed.
 type letterPolicy struct {
-	rules     func() Rules
+	// rules returns the rules that decide the topic's policy: its own, and those of its sources.
+	rules func() Rules
+
+	// inherited returns the durability and replicas that the topic gets from its sources.
 	inherited func() inForce
-	limits    func() Limits
+
+	// limits returns the topic's effective policy.
+	limits func() Limits
 }
 
 // parsedLimits holds effective policies by the ids of the rules that they come from. A changed rule
 // gets a new id, so nothing here is ever outdated, and an Index passes it on to its successors.
 type parsedLimits struct {
+	// lastID is the id of the newest entry.
 	lastID atomic.Uint64
 
-	mu    sync.RWMutex
+	mu sync.RWMutex
+
+	// byIDs is keyed by the ids of the rules that apply to a queue, as varints. mu guards it.
 	byIDs map[string]*Limits
 }
 
@@ -77,7 +106,8 @@ func NewIndex(rules []Rule) *Index {
 	return x
 }
 
-// WithAll is like Rules.WithAll.
+// WithAll returns a new Index in which the mesh has these policies, by pattern. An empty one removes
+// its rule.
 func (x *Index) WithAll(policies map[string]Policy) *Index {
 	withRoom := func(list []*entry) []*entry { return append(make([]*entry, 0, len(list)+1), list...) }
 	next := &Index{
@@ -201,7 +231,8 @@ func (x *Index) SinglesOut(topic, channel string) (found bool) {
 	return found
 }
 
-// applying is like resolver.rulesOf.
+// applying returns the rules that apply to a queue, and those that send dead letters to its topic,
+// the most general first.
 func (x *Index) applying(topic, channel string) Rules {
 	found := slices.Collect(matchedBy(topic, x.senders, lettersOf))
 	x.eachOverlapping(topic, func(e *entry) {

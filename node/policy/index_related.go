@@ -99,7 +99,10 @@ func (x *Index) deciding(asked []string) Rules {
 // topic, but it inherits the same from all that are stored alike, so one of each kind is enough.
 type sourceKinds struct {
 	index *Index
-	seen  map[string]bool // those that some topic has had so far
+
+	// seen holds the kinds of the topics so far. A kind is made of the storage keys of a topic's own
+	// rules, and the ids of the patterns that match it.
+	seen map[string]bool
 
 	// repeated remembers the result of repeats, which is asked again for each rule of a topic.
 	repeated map[string]bool

@@ -11,6 +11,8 @@ import (
 
 // storage says how safe a topic is by its own rules.
 type storage struct {
+	// settings holds the topic's settings without inherited ones. durability and replicas follow from
+	// them.
 	settings   inForce
 	durability Durability
 	replicas   int
@@ -19,6 +21,7 @@ type storage struct {
 	namesHome bool
 }
 
+// storageOf returns how safe a topic is before it inherits anything. It computes that only once.
 func (v *resolver) storageOf(t *resolvedTopic) *storage {
 	if t.storage == nil {
 		own := v.withoutInherited(t.name, "")
@@ -111,8 +114,12 @@ func (v *resolver) spread(sources map[*resolvedTopic][]*ruleGroup, isOrigin, pas
 	return origins
 }
 
-// sources returns the topics, as names or patterns, from which a dead-letter topic may inherit: those that have a rule
-// about storage, or are dead-letter topics themselves. Each comes with the groups whose rules may send its letters.
+// sources returns the topics, as names or patterns, from which a dead-letter topic may inherit its
+// safety: those that have a rule about storage, or are dead-letter topics themselves. Each comes with
+// the groups whose rules may send its dead letters.
+//
+// For example, if orders* names a dead-letter topic and *.eu has replicas=3, then orders*.eu is a
+// source, with the group of orders*.
 func (v *resolver) sources() map[*resolvedTopic][]*ruleGroup {
 	all := map[*resolvedTopic][]*ruleGroup{}
 	for _, t := range v.deadLetterTopics {
@@ -175,7 +182,9 @@ type Inherited struct {
 	Topic   string `json:"topic"`
 	Setting string `json:"setting"`
 	Value   string `json:"value"`
-	From    string `json:"from"` // the pattern of the policy that sets it for a source
+
+	// From is the pattern of the policy that gives the setting to a source.
+	From string `json:"from"`
 }
 
 // Inherited returns the durability and replicas that dead-letter topics take over from their sources, sorted by topic.

@@ -9,9 +9,14 @@ import (
 
 // Clash describes settings that work against replace or schedule.
 type Clash struct {
-	Topics   string // a name or a pattern
-	Text     string
-	Disables bool // the setting has no effect; otherwise it fails only for some publishes
+	// Topics is the name or pattern of the affected topics.
+	Topics string
+
+	Text string
+
+	// Disables is set if replace or schedule has no effect at all. Otherwise it fails only for some
+	// publishes.
+	Disables bool
 }
 
 // Clashes returns each way in which the rules keep replace or schedule from working. It leaves out the topics that a

@@ -19,7 +19,7 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 		return nil, fmt.Errorf("%w: %s: %s", ErrInvalid, c.Pattern, fmt.Sprintf(format, args...))
 	}
 	for _, name := range c.Unset {
-		_, stored := r.Of(c.Pattern)[name] // perhaps by a later release
+		_, stored := r.Of(c.Pattern)[name] // a later release may have stored it
 		if _, err := findSetting(name); err != nil && !stored {
 			return refuse("%v", err)
 		}

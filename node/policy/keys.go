@@ -22,13 +22,16 @@ const maxKeyWeight = 10_000
 
 // Weight gives the key with a value several turns for each turn of another key.
 type Weight struct {
-	Value string // as field.Compare takes it
+	// Value is the key without its escapes, as field.Compare takes it.
+	Value string
+
 	Turns int
 }
 
 // Weights is the value of key-weight. Weights are comparable, and the zero value gives each key one turn.
 type Weights struct {
-	text string // in its normal form
+	// text is the list in its normal form. It is parsed on demand, so that Limits stays comparable.
+	text string
 }
 
 // List returns the weights in the order in which they are written.

@@ -14,11 +14,20 @@ import (
 // what its author means, as in /action=order;created, so it only gets a warning.
 
 var (
-	joinedWeights = regexp.MustCompile(`:\s*\d+[\s;&+]+[^\s,]`)             // urgent:10 normal:3
-	joinedFields  = regexp.MustCompile(`([^,\s]\s+|[&|]|\w\+)(/|bytes:)|;`) // /shop /order
-	strayComma    = regexp.MustCompile(`,\s*([^\s/:,][^:,]*)?(,|$)`)        // /shop,order
-	joinedValues  = regexp.MustCompile(`(^|,)[\pL\w.-]+ *;[^\\,]*(,|$)`)    // paid;refunded
-	bracketedList = regexp.MustCompile(`^[({][^(){}]*[^\\)}],[^({]*[)}]$`)  // (paid,refunded)
+	// joinedWeights matches a list such as "urgent:10 normal:3".
+	joinedWeights = regexp.MustCompile(`:\s*\d+[\s;&+]+[^\s,]`)
+
+	// joinedFields matches a list such as "/shop /order".
+	joinedFields = regexp.MustCompile(`([^,\s]\s+|[&|]|\w\+)(/|bytes:)|;`)
+
+	// strayComma matches a list such as "/shop,order".
+	strayComma = regexp.MustCompile(`,\s*([^\s/:,][^:,]*)?(,|$)`)
+
+	// joinedValues matches a list such as "paid;refunded".
+	joinedValues = regexp.MustCompile(`(^|,)[\pL\w.-]+ *;[^\\,]*(,|$)`)
+
+	// bracketedList matches a list such as "(paid,refunded)".
+	bracketedList = regexp.MustCompile(`^[({][^(){}]*[^\\)}],[^({]*[)}]$`)
 )
 
 // lookalikes maps the separators of other keyboards and of pasted text to those that the checks know.
@@ -76,7 +85,8 @@ func (p Policy) separatorNotes() []string {
 	return nil
 }
 
-// Doubts describes the settings of one of the rules that may not do what their author expects.
+// Doubts returns warnings about the settings of one of the rules that may not do what their author
+// expects.
 func (r Rules) Doubts(rule Rule) []string {
 	weights := r.weightNotes(Change{Pattern: rule.Pattern, Set: Policy{keyWeight: rule.Policy[keyWeight]}})
 	all := slices.Concat(rule.Policy.listMistakes(), rule.Policy.separatorNotes(), weights)

@@ -39,11 +39,17 @@ type ruleGroup struct {
 	applying map[string][]*groupedRule
 }
 
+// groupedRule is a rule in a resolver, with its settings for dead letters parsed.
 type groupedRule struct {
 	*Rule
-	rank     int // its index in the rules; the higher one wins
-	group    *ruleGroup
-	channels string // the channel part of the pattern
+
+	// rank is the rule's index in the resolver's rules. The higher one wins.
+	rank int
+
+	group *ruleGroup
+
+	// channels is the channel part of the pattern, which is empty in a rule for topics.
+	channels string
 
 	// setsLetters is set if it has a valid dead-letter-topic, and letters is that. It may be empty.
 	setsLetters bool
@@ -66,6 +72,8 @@ type resolvedTopic struct {
 	storage *storage
 }
 
+// newResolver groups sorted rules by the topic part of their patterns, and finds the dead-letter
+// topics. All else is computed on demand.
 func newResolver(rules Rules) *resolver {
 	v := &resolver{rules: rules, groups: map[string]*ruleGroup{}, topics: map[string]*resolvedTopic{}}
 	var parsed Limits

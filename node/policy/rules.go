@@ -14,7 +14,9 @@ import (
 type Rule struct {
 	Pattern string `json:"pattern"`
 	Policy  Policy `json:"policy"`
-	Source  string `json:"source"` // Mesh or File
+
+	// Source is "mesh" for a policy that all nodes share, or "file" for one in a node's config file.
+	Source string `json:"source"`
 }
 
 // The sources of a rule. For the same pattern, the mesh overrides the node's own config file.
@@ -119,7 +121,7 @@ func (r Rules) LongestTTL(topic string) time.Duration {
 
 // DeliveryTTL is like LongestTTL, but ignores the topic's own message-ttl if a rule overrides that for all channels.
 func (r Rules) DeliveryTTL(topic string) time.Duration {
-	if !slices.ContainsFunc(r, func(one Rule) bool { return one.Policy[MessageTTL] != "" }) { // which saves matching the rules
+	if !slices.ContainsFunc(r, func(one Rule) bool { return one.Policy[MessageTTL] != "" }) { // this saves matching the rules
 		return 0
 	}
 	return r.raiseTTL(topic, r.withoutInherited(topic, "*").enforced().MessageTTL)

@@ -18,6 +18,7 @@ const ScheduleSetting = "schedule"
 // anyTick has the fields that each tick has.
 var anyTick = timetable.Body(time.Unix(0, 0).UTC())
 
+// setSchedule is the setter of schedule, which is a cron line, an interval or "off".
 func setSchedule(l *Limits, text string) (string, error) {
 	if slices.Contains(offWords, typed.Name(text)) {
 		l.Schedule = ""
@@ -43,6 +44,7 @@ func checkScheduled(topic string) error {
 	return nil
 }
 
+// scheduleConflict returns why a schedule cannot work beside the other settings, or "".
 func (l Limits) scheduleConflict() string {
 	if l.Schedule == "" {
 		return ""

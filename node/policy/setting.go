@@ -14,49 +14,126 @@ import (
 
 // Limits is the effective policy of a topic or channel, in addition to the node's options. The zero value limits nothing.
 type Limits struct {
-	MaxAttempts    uint16        // deliveries of a message on a channel; 0 is no limit
-	DeadLetter     string        // topic for messages that were rejected or reached MaxAttempts; "" drops them
-	MessageTTL     time.Duration // from publish to delivery; 0 is no limit
-	MaxDepth       int64         // messages waiting in one channel, or in a topic without channels; 0 is no limit
-	DropOldest     bool          // make room in a full queue instead of rejecting the publish
-	Budget         Budget        // of bytes, which it shares with other topics
-	IdleDelete     time.Duration // delete a topic that was idle this long; 0 is never
-	MaxDefer       time.Duration // longest delay of a publish or requeue; 0 leaves it to --max-req-timeout
-	Durability     Durability
-	Replicas       int           // nodes that store each message, synced; 0 or 1 is this one alone
-	Retain         time.Duration // how long finished messages are kept for replay; 0 is no limit if RetainBytes is set
-	RetainBytes    int64         // size of a topic, with finished messages, above which the oldest are removed; 0 is no limit
-	RetainFromFile bool          // a config file sets Retain or RetainBytes, so other nodes may not know them
-	NewChannelFrom string        // where new channels begin in the retained messages; "" is at the end
-	NoRelay        bool
-	NoAutoCreate   bool
-	MaxTopics      int  // see Rules.TopicLimit
-	Restoring      bool // the topic takes no clients, and removes no message
+	// MaxAttempts limits the deliveries of a message on a channel. Zero means no limit.
+	MaxAttempts uint16
 
-	RetryDelay  Backoff
-	MaxRate     Rate // deliveries of a channel in the whole mesh
-	MaxInFlight int  // messages of a channel in the whole mesh; 0 is no limit
-	Filter      Filter
+	// DeadLetter is the topic for messages that were rejected or reached MaxAttempts. If it is empty,
+	// they are dropped.
+	DeadLetter string
 
-	RequeueOnDisconnect bool          // the messages of a consumer whose connection has ended do not wait for their timeout
-	ChannelIdleDelete   time.Duration // delete a channel that had no consumer in the whole mesh for this long; 0 is never
+	// MessageTTL is the age, counted from its publish, at which a message is dropped. Zero means no limit.
+	MessageTTL time.Duration
 
-	Key           field.Field // messages with the same value are delivered one after another
-	KeyInFlight   int         // see Places
-	KeyWeights    Weights
-	KeyRate       Rate        // deliveries of each key on a channel
-	Dedupe        field.Field // a publish is left out if one with the same value was stored within DedupeWindow
-	DedupeWindow  time.Duration
-	DedupeMaxIDs  int64       // see MaxIDs
-	Replace       field.Field // a publish finishes the earlier unfinished messages with the same value
-	RequireFields bool        // refuse a publish whose body lacks Key, Dedupe or Replace
+	// MaxDepth limits the messages that wait on each node in one channel, or in a topic without
+	// channels. Zero means no limit.
+	MaxDepth int64
 
-	Schedule string // when the mesh publishes a tick; "" is never
+	// DropOldest makes a queue at MaxDepth drop its oldest messages, instead of refusing the publish.
+	DropOldest bool
+
+	// Budget limits the bytes that the topic holds together with the others of a pattern.
+	Budget Budget
+
+	// IdleDelete is the time without consumers and publishes after which an empty topic is deleted.
+	// Zero means never.
+	IdleDelete time.Duration
+
+	// MaxDefer is the longest delay of a publish or requeue; see DeferLimit. Zero leaves it to
+	// --max-req-timeout.
+	MaxDefer time.Duration
+
+	Durability Durability
+
+	// Replicas is the number of nodes that store and sync each message. With 0 or 1, the topic is not
+	// replicated.
+	Replicas int
+
+	// Retain is how long finished messages are kept for replay. Zero keeps none, unless RetainBytes
+	// is set: then it means no limit.
+	Retain time.Duration
+
+	// RetainBytes is the size of a topic on a node above which its oldest finished messages are
+	// removed. Zero means no limit.
+	RetainBytes int64
+
+	// RetainFromFile is set if Retain or RetainBytes comes from a config file, so that other nodes
+	// may not know it.
+	RetainFromFile bool
+
+	// NewChannelFrom says where a new channel begins in the retained messages: "start", "end", or a
+	// duration before now. Empty means the end.
+	NewChannelFrom string
+
+	// NoRelay keeps messages from going to consumers on other nodes.
+	NoRelay bool
+
+	// NoAutoCreate keeps a publish or subscription from creating the topic.
+	NoAutoCreate bool
+
+	// MaxTopics limits the topics in the mesh that match the pattern which sets it; see
+	// Rules.TopicLimit. Zero means no limit.
+	MaxTopics int
+
+	// Restoring is set while a restore fills the topic. It then takes no clients, and removes no
+	// unfinished message.
+	Restoring bool
+
+	RetryDelay Backoff
+
+	// MaxRate limits the deliveries of a channel in the whole mesh.
+	MaxRate Rate
+
+	// MaxInFlight limits a channel's messages in flight in the whole mesh. Zero means no limit.
+	MaxInFlight int
+
+	Filter Filter
+
+	// RequeueOnDisconnect requeues a consumer's messages when its connection ends, instead of at
+	// their timeout.
+	RequeueOnDisconnect bool
+
+	// ChannelIdleDelete is the time without a consumer in the whole mesh after which a channel is
+	// deleted. Zero means never.
+	ChannelIdleDelete time.Duration
+
+	// Key is a field of the body. Messages with the same value there are delivered one after another.
+	Key field.Field
+
+	// KeyInFlight is how many messages of one key may be in flight at once. Zero means 1, which keeps
+	// their order.
+	KeyInFlight int
+
+	KeyWeights Weights
+
+	// KeyRate limits the deliveries of each key on a channel.
+	KeyRate Rate
+
+	// Dedupe is a field of the body. A publish is left out if one with the same value there was
+	// stored within DedupeWindow.
+	Dedupe       field.Field
+	DedupeWindow time.Duration
+
+	// DedupeMaxIDs limits the ids that dedupe remembers. Zero means the default; see MaxIDs.
+	DedupeMaxIDs int64
+
+	// Replace is a field of the body. A publish finishes the earlier unfinished messages with the
+	// same value there.
+	Replace field.Field
+
+	// RequireFields refuses a publish whose body lacks the field of Key, Dedupe or Replace.
+	RequireFields bool
+
+	// Schedule is the cron line or interval by which the mesh publishes ticks to the topic. Empty
+	// means never.
+	Schedule string
 
 	// Home stores all publishes. Rules give only one that a policy names; a node puts in the present one, and its HomeSafety.
 	Home       Home
 	HomeSafety Safety
-	homeText   string // of the setting
+
+	// homeText is the value of the setting home, which may also be AutoHome, NoHome or a node's name.
+	// It is empty if that is unset.
+	homeText string
 
 	// Thresholds for alerts on the admin pages. 0 uses the node's options, -1 means never.
 	AlertDepth  int64
@@ -67,9 +144,14 @@ type Limits struct {
 type Durability uint8
 
 const (
-	InMemory Durability = iota // a clean stop
-	OnDisk                     // a killed process as well: the operating system has the message
-	Synced                     // a power cut as well: the disk has it
+	// InMemory survives only a clean stop.
+	InMemory Durability = iota
+
+	// OnDisk also survives a killed process, because the operating system has the message.
+	OnDisk
+
+	// Synced also survives a power cut, because the disk has the message.
+	Synced
 )
 
 var durabilities = []string{"memory", "disk", "fsync"}
@@ -132,20 +214,36 @@ func (l Limits) Retains() bool { return l.Retain > 0 || l.RetainBytes > 0 }
 
 // Setting describes a setting of a policy.
 type Setting struct {
-	Name       string
-	Group      string // what it is for, as the title of a part of a form
-	marks      marks
+	Name string
+
+	// Group is the heading under which a form shows the setting.
+	Group string
+
+	marks marks
+
+	// Form describes the syntax of a value, such as "duration", and Help its meaning. Users see both.
 	Form, Help string
-	set        setter
+
+	set setter
 }
 
+// marks is a set of properties of a setting.
 type marks uint8
 
 const (
-	forChannels marks = 1 << iota // a pattern for channels may have it
-	kept                          // clients rely on it, so it goes only when a user names it (guarantees.go)
-	protocol10                    // a node with an older protocol would ignore it
-	harmless                      // it removes no message, whatever its value and whatever other policies set
+	// forChannels allows the setting in a pattern for channels.
+	forChannels marks = 1 << iota
+
+	// kept means that clients rely on the setting, so it is removed only when a user names it; see
+	// guarantees.go.
+	kept
+
+	// protocol10 means that a node with an older protocol would ignore the setting.
+	protocol10
+
+	// harmless means that the setting removes no message, whatever its value and whatever other
+	// policies set.
+	harmless
 )
 
 // The groups of settings.
@@ -292,6 +390,8 @@ var settings = []Setting{
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.AlertBehind = cmp.Or(d, -1) }))},
 }
 
+// findSetting returns the setting with exactly this name. Its error gives the right spelling, or else
+// lists all settings.
 func findSetting(name string) (*Setting, error) {
 	if i := slices.IndexFunc(settings, func(s Setting) bool { return s.Name == name }); i >= 0 {
 		return &settings[i], nil

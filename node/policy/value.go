@@ -53,6 +53,8 @@ func size(store func(*Limits, int64)) setter {
 	}
 }
 
+// duration returns a setter that accepts a duration that is not negative. It keeps the user's
+// spelling if Go can parse that.
 func duration(store func(*Limits, time.Duration)) setter {
 	return func(l *Limits, text string) (string, error) {
 		d, err := typed.Duration(text)
