@@ -76,8 +76,7 @@ type group struct {
 
 	// wakeServe tells the goroutine of serve, and wakeManager that of manage, that the member's role
 	// or the mesh may have changed. Each holds one signal.
-	wakeServe chan struct{}
-
+	wakeServe   chan struct{}
 	wakeManager chan struct{}
 
 	// catchingUp is set for a replica that was on disk at the node's start, until it has first caught
@@ -118,8 +117,7 @@ type state struct {
 	membership
 
 	// member and replica are nil while the replica is closed.
-	member Member
-
+	member  Member
 	replica Replica
 
 	// closedLog lets a closed replica supply entries to others. It is nil until a repair has needed

@@ -17,8 +17,7 @@ import (
 const (
 	// interval is the usual time between two rounds of comparisons, and pause is the least.
 	interval = 15 * time.Second
-
-	pause = 200 * time.Millisecond
+	pause    = 200 * time.Millisecond
 
 	// stepCheckInterval is the time between two checks whether this node's clock was set.
 	stepCheckInterval = time.Second

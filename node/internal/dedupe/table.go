@@ -15,8 +15,7 @@ import (
 type table struct {
 	// window is how long an id is remembered, and limit is the most ids to hold.
 	window time.Duration
-
-	limit uint64
+	limit  uint64
 
 	// first is the number of the oldest entry, and next is the one that the next entry gets.
 	first, next uint64

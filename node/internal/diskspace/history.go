@@ -13,8 +13,7 @@ type history struct {
 	mu sync.Mutex
 
 	// turn is the only journal that may remove retained messages before turnUntil.
-	turn *journalSpace
-
+	turn      *journalSpace
 	turnUntil time.Time
 
 	// removed counts the messages that were removed since the node's start.

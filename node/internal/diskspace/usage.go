@@ -35,8 +35,7 @@ type Use struct {
 const (
 	// shortestLife and longestLife bound the time for which a measurement is reused.
 	shortestLife = 250 * time.Millisecond
-
-	longestLife = 5 * time.Second
+	longestLife  = 5 * time.Second
 
 	// lifeFactor sets that time within the bounds, as a multiple of how long the measurement took.
 	lifeFactor = 20

@@ -107,8 +107,7 @@ type Drainer struct {
 
 	// running is the parent of each drain's context. Run cancels it with stop.
 	running context.Context
-
-	stop context.CancelFunc
+	stop    context.CancelFunc
 
 	// commands is held by Drain and Cancel, so that no drain starts while a cancel waits for the end of
 	// the previous one. It is taken before mu.

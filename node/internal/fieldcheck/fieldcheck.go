@@ -30,8 +30,7 @@ type Sample struct {
 
 	// WithoutID counts those that lack the field of dedupe, and ZeroID those in which it is 0 or false.
 	WithoutID int `json:"without_id"`
-
-	ZeroID int `json:"zero_id"`
+	ZeroID    int `json:"zero_id"`
 
 	// Keys holds the checksums of up to two different keys, which shows whether all messages share one.
 	Keys []uint32 `json:"keys"`

@@ -156,8 +156,7 @@ type state struct {
 
 	// needed is the safety that a forwarding node has asked for at neededAt. For needTime it raises
 	// that of this node's policy; see Need.
-	needed policy.Safety
-
+	needed   policy.Safety
 	neededAt time.Time
 
 	// began is when the present work on the home began, or zero if there is none.

@@ -27,8 +27,7 @@ const (
 
 	// firstRetry and lastRetry are the shortest and the longest pause after a failed task.
 	firstRetry = 50 * time.Millisecond
-
-	lastRetry = 2 * time.Second
+	lastRetry  = 2 * time.Second
 
 	// warnAfter is how long a task may fail before that is logged. A new journal takes a moment to get
 	// its members.

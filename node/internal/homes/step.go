@@ -42,8 +42,7 @@ type step struct {
 	Now int64
 
 	// Stream names the log to which doAppend adds Messages.
-	Stream string
-
+	Stream   string
 	Messages []message.Message
 
 	// Outlines holds, for doComplete, the cursors and settings of each log, by its name.

@@ -20,8 +20,7 @@ type LastBackup struct {
 
 	// saving is held during Record, so that the file and last agree.
 	saving sleep.Mutex
-
-	last atomic.Pointer[savedBackup] // nil if there has been none
+	last   atomic.Pointer[savedBackup] // nil if there has been none
 }
 
 type savedBackup struct {

@@ -66,8 +66,7 @@ type Lease struct {
 
 	// reported is the last report, which was sent at reportedAt. An equal one is sent only to renew
 	// the lease.
-	reported report
-
+	reported   report
 	reportedAt time.Time
 
 	// timer triggers that renewal.

@@ -68,8 +68,7 @@ type holder struct {
 	id string
 
 	// report is the node's latest, which came at heardAt.
-	report report
-
+	report  report
 	heardAt time.Time
 
 	// grant is the latest for the node, which was last sent at sentAt.
@@ -86,8 +85,7 @@ type holder struct {
 	// turnSeq and turnAt are the number and time of the grant that began the node's turn: it gave
 	// slots to a node that had none.
 	turnSeq uint64
-
-	turnAt time.Time
+	turnAt  time.Time
 
 	// refillSeq is the number of the node's last grant with tokens. The node with the lowest is
 	// refilled first.

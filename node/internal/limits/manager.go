@@ -59,10 +59,10 @@ type Manager struct {
 	leases map[Name]*Lease
 
 	// mesh is the list of members as read at polledAt. Only the loop uses it and the fields below.
-	mesh Mesh
-
+	mesh     Mesh
 	polledAt time.Time
-	ledgers  map[Name]*ledger
+
+	ledgers map[Name]*ledger
 
 	// stale lists the ledgers whose limits are divided again at the end of the round.
 	stale []*ledger

@@ -31,15 +31,13 @@ type report struct {
 
 	// Term and Seq identify the last grant that the node has applied, and so confirm it.
 	Term uint64 `json:"term"`
-
-	Seq uint64 `json:"seq"`
+	Seq  uint64 `json:"seq"`
 
 	// At is when the report was sent, on the node's own clock. A grant echoes it as ReportAt.
 	At time.Duration `json:"at"`
 
 	// Slots, Tokens and Sole say what the node holds; see Lease.
-	Slots int `json:"slots,omitempty"`
-
+	Slots  int     `json:"slots,omitempty"`
 	Tokens float64 `json:"tokens,omitempty"`
 	Sole   bool    `json:"sole,omitempty"`
 
@@ -62,8 +60,7 @@ type report struct {
 	SinceDelivery time.Duration `json:"rested"`
 
 	// Strays, Adopted and Recovering repeat those fields of Use.
-	Strays int `json:"strays,omitempty"`
-
+	Strays     int  `json:"strays,omitempty"`
 	Adopted    int  `json:"adopted,omitempty"`
 	Recovering bool `json:"recovering,omitempty"`
 }
@@ -77,8 +74,7 @@ func (r report) isEmpty() bool {
 type grant struct {
 	// Term identifies the ledger, and Seq orders its grants.
 	Term uint64 `json:"term"`
-
-	Seq uint64 `json:"seq"`
+	Seq  uint64 `json:"seq"`
 
 	// ReportAt echoes report.At. The lease runs from then, so that a late grant cannot extend it.
 	ReportAt time.Duration `json:"answers"`

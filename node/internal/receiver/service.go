@@ -68,8 +68,7 @@ type Service struct {
 
 	// byIdentity finds the worker of a poll, and byNumber that of a receipt. Both hold all workers.
 	byIdentity map[Identity]*worker
-
-	byNumber map[uint64]*worker
+	byNumber   map[uint64]*worker
 
 	// lastWorker is the number of the newest worker.
 	lastWorker uint64

@@ -104,8 +104,7 @@ type write struct {
 	ids []messageID
 
 	// revoked lists the messages that Choose has picked, and revokedIDs has the id of each, for Written.
-	revoked []journal.Revocation
-
+	revoked    []journal.Revocation
 	revokedIDs []digest
 }
 

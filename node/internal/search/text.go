@@ -17,8 +17,7 @@ import (
 // textMatcher looks for a text in bodies.
 type textMatcher struct {
 	// literal is the text as it was typed, or in lower case with ignoreCase.
-	literal string
-
+	literal    string
 	ignoreCase bool
 
 	// words holds the parts that every spelling of the text has. They rule out most bodies cheaply.

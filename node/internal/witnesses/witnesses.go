@@ -68,7 +68,6 @@ type Witnesses struct {
 
 	// second is the start of the present second, in which events counts the new ones to notice a flood.
 	second time.Time
-
 	events int
 
 	// gathered holds the events that wait to be sent, as one batch, or nil.
