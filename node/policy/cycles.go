@@ -50,9 +50,8 @@ func (r Rules) deadLetterGraph() deadLetterGraph {
 // targetsOf returns the dead-letter topics to which any channel of a topic may send, sorted. dead-letter-topic and
 // max-attempts work only together but can come from different rules, so it also checks where their stars overlap.
 func (v *resolver) targetsOf(t *resolvedTopic) (all []string) {
-	countsAttempts := func(rule *groupedRule) bool { return rule.setsAttempts }
 	check := func(channel string) {
-		if counts := v.winner(t, channel, countsAttempts); counts != nil && counts.attempts > 0 {
+		if v.limitsAttempts(t, channel) {
 			all = append(all, v.deadLetterTopicOf(t, channel))
 		}
 	}

@@ -32,6 +32,28 @@ func (f inForce) droppingLimits() (all [][]Effective) {
 	return all
 }
 
+// channelLimits lists the settings of droppingLimits that a channel can have, other than max-attempts.
+var channelLimits = []string{MessageTTL, filter, ChannelIdleDelete}
+
+// sendsToItself reports whether some rule names t for the dead letters of its own channel, which turns max-attempts off.
+func (t *resolvedTopic) sendsToItself(channel string) bool {
+	return slices.ContainsFunc(t.senders, func(rule *groupedRule) bool {
+		return (rule.channels == channel || rule.channels == "" || hasStar(rule.channels)) && Applies(rule.Pattern, t.name, channel)
+	})
+}
+
+// mayGiveUp reports whether the rules give a channel max-attempts and no dead-letter topic.
+func (v *resolver) mayGiveUp(topic, channel string) bool {
+	t := v.topic(topic)
+	return v.deadLetterTopicOf(t, channel) == "" && v.limitsAttempts(t, channel)
+}
+
+// limitsAttempts reports whether the rules give a channel a max-attempts above 0.
+func (v *resolver) limitsAttempts(t *resolvedTopic, channel string) bool {
+	rule := v.winner(t, channel, func(rule *groupedRule) bool { return rule.setsAttempts })
+	return rule != nil && rule.attempts > 0
+}
+
 // isForSources reports whether a limit matches a dead-letter topic only by accident: all its settings come from patterns
 // that also cover a source of the dead letters, as orders* covers both orders and orders_dead.
 func (r Rules) isForSources(topic string, limit []Effective) bool {

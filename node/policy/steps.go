@@ -106,8 +106,8 @@ func (w *walk) take(c Change) error {
 		return fmt.Errorf("%s %w", c.Pattern, errNoSafeOrder)
 	}
 	concerned := w.both.Concerned(c.Pattern)
-	between := newResolver(next.deciding(concerned))
-	for _, name := range w.both.deciding(concerned).touchedBy(c.Pattern) {
+	before, between := newResolver(w.now.deciding(concerned)), newResolver(next.deciding(concerned))
+	for _, name := range w.both.deciding(concerned).touchedBy(c.Pattern, before, between) {
 		if between.agreesWith(w.goal, name) || between.agreesWith(w.start, name) {
 			continue
 		}
@@ -158,24 +158,26 @@ var harms = []func(l, o Limits) bool{
 }
 
 // touchedBy returns the names on which to test a change of a pattern's policy: one for each combination of rules that
-// overlaps the pattern, or a dead-letter topic that it leads to.
-//
-// With hundreds of rules such as *:NAME, that would be each channel of each dead-letter topic. So a topic that many rules
-// concern is tested only as a whole and where the pattern overlaps it, unless the pattern's own policy names it.
-func (r Rules) touchedBy(pattern string) []string {
-	const manyRules = 32
+// overlaps the pattern, or a dead-letter topic that it leads to. before and after have the rules around the change.
+func (r Rules) touchedBy(pattern string, before, after *resolver) []string {
 	overlapping, letters := r.overlapping(pattern)
 	all, v := overlapsOf(pattern, overlapping), newResolver(r)
+	changedLimits := slices.DeleteFunc(slices.Clone(channelLimits), func(name string) bool {
+		return !slices.ContainsFunc(r, func(rule Rule) bool { return rule.Pattern == pattern && rule.sets(name) })
+	})
 	for _, t := range v.reachedFrom(letters) {
-		concerning := 0
-		for _, g := range v.groupsOf(t) {
-			concerning += len(g.all)
+		if !maps.Equal(before.inheritedBy(t.name), after.inheritedBy(t.name)) { // that is the same for all its channels
+			all = append(all, t.name)
 		}
 		isOwn := slices.ContainsFunc(t.senders, func(rule *groupedRule) bool { return rule.Pattern == pattern })
-		if isOwn || concerning < manyRules {
-			all = append(all, overlapsOf(t.name, v.patternsOf(t))...)
-		} else {
-			all = append(all, overlapsOf(t.name, []string{pattern})...)
+		switch part, overlaps := commonPattern(t.name, pattern); {
+		case isOwn: // the change decides which limits spare its letters, in any channel
+			all = append(all, overlapsOf(t.name, v.patternsToTest(t, channelLimits, after))...)
+		case !overlaps:
+		case onlyChannel(part) == "":
+			all = append(all, overlapsOf(part, v.patternsToTest(t, changedLimits, after))...)
+		case len(changedLimits) > 0 || t.sendsToItself(onlyChannel(part)) || after.mayGiveUp(t.name, onlyChannel(part)):
+			all = append(all, part)
 		}
 	}
 	return all
@@ -226,14 +228,25 @@ func (v *resolver) reachedFrom(topics []string) (all []*resolvedTopic) {
 	return all
 }
 
-// patternsOf returns the patterns of the rules that concern a topic.
-func (v *resolver) patternsOf(t *resolvedTopic) (all []string) {
+// patternsToTest returns the patterns of the rules that concern a dead-letter topic. Hundreds of rules such as *:NAME may
+// concern each of hundreds of topics. So it leaves out a rule for a single channel, unless that sets one of limits, or
+// max-attempts may work differently in that channel than in those of other topics.
+func (v *resolver) patternsToTest(t *resolvedTopic, limits []string, after *resolver) (all []string) {
 	for _, g := range v.groupsOf(t) {
 		for _, rule := range g.all {
-			all = append(all, rule.Pattern)
+			channel := onlyChannel(rule.Pattern)
+			if channel == "" || slices.ContainsFunc(limits, rule.sets) || t.sendsToItself(channel) || after.mayGiveUp(t.name, channel) {
+				all = append(all, rule.Pattern)
+			}
 		}
 	}
 	return all
+}
+
+// sets reports whether a rule has a setting, even with an empty value.
+func (r Rule) sets(name string) bool {
+	_, has := r.Policy[name]
+	return has
 }
 
 // maxOverlaps bounds the names that are divided further, because patterns such as *a* and *b* overlap in every combination.

@@ -112,3 +112,37 @@ func TestNoStepLosesWhatBothEndsKeep(t *testing.T) {
 		}
 	}
 }
+
+// Each of these harms shows only in one channel of a dead-letter topic, because wide limits spare such topics.
+func TestStepsSpareDeadLettersAmongManyRules(t *testing.T) {
+	var others strings.Builder
+	for i := range 40 {
+		fmt.Fprintf(&others, "; *:s%[1]d dead-letter-topic=other%[1]d", i)
+	}
+	for _, c := range []struct{ from, to string }{
+		{
+			"*:ab dead-letter-topic=dead; *:c* max-attempts=3",
+			"*:ab dead-letter-topic=dead; *:c* max-attempts=3 dead-letter-topic=other; de*:*ab max-attempts=3",
+		},
+		{
+			"* message-ttl=1s; orders:archive dead-letter-topic=dead",
+			"* message-ttl=1s; *:cab message-ttl=0",
+		},
+		{
+			"*:c* max-attempts=3; orders:archive dead-letter-topic=dead",
+			"*:c* max-attempts=3; *:cab dead-letter-topic=other",
+		},
+	} {
+		now := Rules{}.WithAll(written(c.from + others.String()))
+		steps, _, err := now.Steps(now.Goal(written(c.to+others.String()), true), asANode)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, step := range steps {
+			now, _ = asANode(now, step)
+			if limits := now.inForce("dead", "cab").droppingLimits(); limits != nil {
+				t.Errorf("on the way to %s, dead letters are dropped by %v", c.to, limits)
+			}
+		}
+	}
+}
