@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -69,6 +71,27 @@ func (p *proxy) adopt(m message.Message, claims delivery.Claims, requeue []messa
 	c.contents.order.EnterInFlight(m)
 	p.unclaimed[id] = true
 	return p.apply(id, claims, requeue)
+}
+
+// withProxyAliases returns a copy of ids in which each message that a proxy holds has its id there.
+// That is an alias if the consumer's own node has become the leader: the plain id then names only the
+// relayed copy, whose answers go nowhere. It takes c.mu.
+func (c *Channel) withProxyAliases(ids []message.ID) []message.ID {
+	aliases := map[message.ID]message.ID{}
+	c.mu.Lock()
+	for _, s := range c.contents.inFlight.consumers() {
+		if s.isProxy() {
+			for _, f := range c.contents.inFlight.of(s) {
+				aliases[f.message.ID] = f.id
+			}
+		}
+	}
+	c.mu.Unlock()
+	ids = slices.Clone(ids)
+	for i, id := range ids {
+		ids[i] = cmp.Or(aliases[id], id)
+	}
+	return ids
 }
 
 // follow polls all nodes for what their consumers have done with the messages that the proxy holds

@@ -136,6 +136,9 @@ const maxReclaimed = 1024
 // Reclaim returns messages in flight to the channel, for any consumer that is ready, and returns how
 // many. The consumers are not told: their answers come too late, as after a timeout.
 func (c *Channel) Reclaim(r Reclaim) (n int) {
+	if r.Consumer == "" {
+		r.IDs = c.withProxyAliases(r.IDs)
+	}
 	for ids := range slices.Chunk(c.inFlightIDs(r), maxReclaimed) {
 		c.mu.Lock()
 		var requeue []message.Message

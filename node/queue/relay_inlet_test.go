@@ -258,3 +258,23 @@ func TestRelayedMessagesArePublishedAgainWithTheirOwnBodies(t *testing.T) {
 		}
 	})
 }
+
+func TestNewLeaderReclaimsWhatItsOwnConsumerGotFromTheLast(t *testing.T) {
+	for _, onlyOwn := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			c, f := withSource(t, testOptions(t))
+			s, _ := subscribe(t, c, 1, Terms{})
+			stored := numbered(1, 1)[0]
+			f.inlet.Deliver([]message.Message{stored})
+			wantIDs(t, take(s), 1)
+			claims := delivery.Resolve(c.Claims([]Delivery{delivery.Of(&stored)}))
+			c.mu.Lock()
+			c.contents.requeueAndUnlock(newProxy(c).adopt(stored, claims, nil))
+
+			if n := c.Reclaim(Reclaim{IDs: []message.ID{1}, OnlyOwn: onlyOwn}); n != 1 {
+				t.Errorf("took %d messages back, want 1", n)
+			}
+			wantIDs(t, take(s), 1)
+		})
+	}
+}
