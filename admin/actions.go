@@ -372,14 +372,34 @@ func (a *Admin) untombstone(ctx context.Context, mesh memberList, target string)
 
 // takeMessages requeues, moves, drops or sends back messages that are in flight or waiting.
 func (a *Admin) takeMessages(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
-	params := append([]string{"client", act.Client, "to", act.To}, originLimits(ctx, &act)...)
+	if act.Client == "" && (act.Kind == Requeue || act.Kind == ReleaseMessage) {
+		return a.takeBack(ctx, mesh, act)
+	}
+	return a.takeOnNodes(ctx, mesh, act)
+}
+
+// takeBack requeues or releases messages. A relayed one is in flight on two nodes, and if both took it back, the second
+// could hit its next delivery. So its consumer's node acts only if the node that stores it may be left out.
+func (a *Admin) takeBack(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
+	targets, _ := mesh.targets(act.Topic, act.Nodes) // admit has checked the names
+	omitsNode := slices.ContainsFunc(mesh, func(m *member) bool { return m.hasTopic(act.Topic) && !slices.Contains(targets, m) })
+	if len(act.Nodes) > 0 && omitsNode && len(act.IDs) != 1 { // a count would not tell which messages are still to be taken
+		return a.takeOnNodes(ctx, mesh, act)
+	}
+	all, err := a.takeOnNodes(ctx, mesh, act, "relayed", "false")
+	mayHaveTaken := slices.ContainsFunc(all, func(r NodeResult) bool { return r.Messages > 0 || errors.Is(r.err, errTimeout) })
+	someFailed := slices.ContainsFunc(all, func(r NodeResult) bool { return !r.OK })
+	if !mayHaveTaken && (omitsNode || someFailed) {
+		return a.takeOnNodes(ctx, mesh, act)
+	}
+	return all, err
+}
+
+// takeOnNodes sends an action of takeMessages to each of its nodes, with further parameters.
+func (a *Admin) takeOnNodes(ctx context.Context, mesh memberList, act Action, params ...string) ([]NodeResult, error) {
+	params = slices.Concat(params, []string{"client", act.Client, "to", act.To}, originLimits(ctx, &act))
 	for _, id := range act.IDs {
 		params = append(params, "id", id)
-	}
-	// A relayed message is in flight on two nodes. If both took it back, the second could hit its next delivery.
-	reachesBoth := act.Client == "" && len(act.Nodes) != 1
-	if reachesBoth && (act.Kind == Requeue || act.Kind == ReleaseMessage) {
-		params = append(params, "relayed", "false")
 	}
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		var taken api.Affected

@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestActionTakesARelayedJobBackOnce(t *testing.T) {
@@ -31,4 +33,27 @@ func TestActionTakesARelayedJobBackOnce(t *testing.T) {
 		}
 	}
 	mustPost(t, "", atA+"/finish?receipt="+job.Receipt, "")
+}
+
+func TestActionTakesAJobBackWithoutTheNodeThatStoresIt(t *testing.T) {
+	t.Parallel()
+	named := func(name string) func(*Options) { return func(o *Options) { o.NodeName = name } }
+	a, b := startWith(t, named("a"), named("b"))
+	source := startNode(t, func(o *Options) { o.GossipSeeds = []string{a.Addresses().Gossip} })
+	mustPost(t, "", source.Addresses().HTTP+"/pub?topic=jobs", "x")
+	a.post(t, "/topic/create?topic=jobs")
+	a.post(t, "/channel/create?topic=jobs&channel=c")
+	poll := b.Addresses().HTTP + pollJobs + "&timeout=15m"
+	job := receiveOne(t, "", poll)
+	for i, ids := range []string{`["` + job.ID + `"]`, "[]"} {
+		action := `{"kind":"requeue","topic":"jobs","channel":"c","nodes":["a","b"],"ids":` + ids + "}"
+		testkit.Wait(t, "all nodes to be known", func() bool { return len(b.registry.View().Topic("jobs").Nodes()) == 3 })
+		if _, result := call(t, "", "POST", b.Addresses().AdminHTTP+"/api/v1/actions", action); !strings.Contains(result, " 1 message") {
+			t.Fatalf("%s answers %s", action, result)
+		}
+		if job = receiveOne(t, "", poll); job.Attempts != i+2 {
+			t.Fatalf("after %d actions came attempt %d", i+1, job.Attempts)
+		}
+	}
+	mustPost(t, "", b.Addresses().HTTP+"/finish?receipt="+job.Receipt, "")
 }
