@@ -20,7 +20,6 @@ import (
 	"net/http"
 	"net/url"
 	"path"
-	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -46,12 +45,11 @@ func New(a *admin.Admin) *Pages {
 
 func (p *Pages) parseTemplates() map[string]*template.Template {
 	all := map[string]*template.Template{}
-	base := template.Must(template.New("").Funcs(p.functions()).ParseFS(templateFiles, sharedTemplates...))
+	base := template.Must(template.New("").Funcs(p.functions()).ParseFS(templateFiles, "templates/shared/*.html"))
 	files, _ := fs.Glob(templateFiles, "templates/*.html") // the pattern is valid
 	for _, file := range files {
-		if !slices.Contains(sharedTemplates, file) {
-			all[strings.TrimSuffix(path.Base(file), ".html")] = template.Must(template.Must(base.Clone()).ParseFS(templateFiles, file))
-		}
+		name := strings.TrimSuffix(path.Base(file), ".html")
+		all[name] = template.Must(template.Must(base.Clone()).ParseFS(templateFiles, file))
 	}
 	return all
 }
@@ -298,11 +296,11 @@ func (p *Pages) setPreference(w http.ResponseWriter, req *http.Request, name, va
 	http.Redirect(w, req, p.Admin.LocalPath(req.FormValue("back")), http.StatusSeeOther)
 }
 
-//go:embed templates/*.html
+// templateFiles has a file for each page, which defines "content", and in shared the layout and the
+// parts that all pages can use. "content" gets a *visit, whose Body holds the data of that page.
+//
+//go:embed templates
 var templateFiles embed.FS
-
-// sharedTemplates lists the templates that all pages use; every other file is one page.
-var sharedTemplates = []string{"templates/layout.html", "templates/parts.html", "templates/nodes.html", "templates/policy_form.html"}
 
 func (p *Pages) functions() template.FuncMap {
 	return template.FuncMap{
