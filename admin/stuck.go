@@ -68,16 +68,28 @@ func (a *Admin) fetchTrends(ctx context.Context, members memberList) map[channel
 		for _, one := range answer.Channels {
 			name := channelName{one.Topic, one.Channel}
 			if sum, had := all[name]; had {
-				one.SpanMs, one.IdleMs = max(one.SpanMs, sum.SpanMs), min(one.IdleMs, sum.IdleMs)
-				one.In, one.Out, one.Lost, one.Grown = one.In+sum.In, one.Out+sum.Out, one.Lost+sum.Lost, one.Grown+sum.Grown
-				one.Requeues, one.Timeouts = one.Requeues+sum.Requeues, one.Timeouts+sum.Timeouts
-				one.FailedLately, one.FinishedLately = one.FailedLately+sum.FailedLately, one.FinishedLately+sum.FinishedLately
-				one.FailedInARow += sum.FailedInARow
+				one = sumTrends(one, sum)
 			}
 			all[name] = one
 		}
 	}
 	return all
+}
+
+// sumTrends merges the trends of one channel on two nodes. It is idle only as long as on both.
+func sumTrends(a, b api.Trend) api.Trend {
+	a.SpanMs = max(a.SpanMs, b.SpanMs)
+	a.IdleMs = min(a.IdleMs, b.IdleMs)
+	a.In += b.In
+	a.Out += b.Out
+	a.Lost += b.Lost
+	a.Grown += b.Grown
+	a.Requeues += b.Requeues
+	a.Timeouts += b.Timeouts
+	a.FailedLately += b.FailedLately
+	a.FinishedLately += b.FinishedLately
+	a.FailedInARow += b.FailedInARow
+	return a
 }
 
 // stuckDetector finds stuck topics and channels, and the reason for each.
@@ -118,97 +130,268 @@ func (d *stuckDetector) limits(topic, channel string) (t Thresholds, minDepth in
 	return t, max(minDepth, 1)
 }
 
-// diagnoseChannel finds the most urgent reason why a channel's messages do not get through, and sets Stuck to its kind
-// of alert and Why to its explanation. It also sets Growth, the change of the depth per second.
+// diagnosis is one reason why the messages of a channel may not get through.
+type diagnosis struct {
+	kind string
+
+	// explain returns the text of the alert, or "" if the diagnosis does not apply.
+	explain func(*symptoms) string
+}
+
+// channelDiagnoses are tried in order, and a channel gets the first that applies. A cause stands
+// before its effects: a paused channel is also deep. The order in which alerts are shown is that of
+// queueProblems.
+var channelDiagnoses = []diagnosis{
+	{Paused, (*symptoms).paused},
+	{NoConsumer, (*symptoms).noConsumer},
+	{unreachable, (*symptoms).cutOff},
+	{NotReady, (*symptoms).noneReady},
+	{NotReady, (*symptoms).backingOffAfterPostponing},
+	{filtersAll, (*symptoms).filterPassesNothing},
+	{Failing, (*symptoms).failing},
+	{Unfinished, (*symptoms).finishingNothing},
+	{Throttled, (*symptoms).backlogFromThrottle},
+	{BusyKeys, (*symptoms).backlogFromKeys},
+	{Behind, (*symptoms).fallingBehind},
+	{Deep, (*symptoms).tooDeep},
+	{TimingOut, (*symptoms).timingOut},
+	{Losing, (*symptoms).losing},
+	{BusyKeys, (*symptoms).stalledKeys},
+}
+
+// symptoms holds what the diagnoses know about one channel.
+type symptoms struct {
+	*ChannelRow
+
+	// trend is the channel's recent activity on all nodes. It is zero if no node reports any.
+	trend api.Trend
+
+	limits Thresholds
+
+	// minDepth is the depth from which a pause or a lack of consumers raises an alert.
+	minDepth int64
+
+	// filterWarning is empty unless the channel's filter looks mistyped and passes nothing.
+	filterWarning string
+}
+
+// diagnoseChannel sets a channel's Stuck and Why, which must be empty, from the first diagnosis that
+// applies. It also sets Growth, and adds the limit's value to Throttled.
 func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
-	trend, known := d.trends[channelName{c.Topic, c.Name}]
-	seconds := float64(trend.SpanMs) / 1000
-	c.Growth = UnknownRate
-	if known && seconds > 0 {
-		c.Growth = Rate(float64(trend.Grown) / seconds)
-	}
-	hasWork := c.Depth+c.InFlight > 0
-	if !hasWork {
-		c.Growth = 0
-	}
-	if len(c.Nodes) == 0 { // the node's own alert covers this
+	trend := d.trends[channelName{c.Topic, c.Name}]
+	c.Growth = growthOf(c, trend)
+	if len(c.Nodes) == 0 { // the alerts of its absent nodes cover this
 		return
 	}
-	filtered := d.describeFilter(c, trend)
-	if !hasWork && filtered == "" && trend.Lost+trend.FailedLately+trend.FailedInARow == 0 {
+	filterWarning := d.describeFilter(c, trend)
+	lostOrFailed := trend.Lost+trend.FailedLately+trend.FailedInARow != 0
+	if !c.hasWork() && filterWarning == "" && !lostOrFailed {
 		return
 	}
 	d.describeThrottle(c)
-	limits, minDepth := d.limits(c.Topic, c.Name)
-	say := func(kind, text string, args ...any) { c.Stuck, c.Why = kind, fmt.Sprintf(text, args...) }
-	idle := time.Duration(trend.IdleMs) * time.Millisecond
-	waiting, consumers := Plural(c.Depth, "message"), Plural(c.Clients, "consumer")
-	retried, removed := trend.Timeouts+trend.Requeues, trend.Out
-	if c.Lost.Filtered > 0 { // the filter also removes messages, so count all that have left the channel
-		removed = max(removed, trend.In-trend.Grown)
-	}
-	noneReady := c.Clients > 0 && c.Ready == 0 && !c.rdyUnknown && c.InFlight == 0 && idle >= notReadyTime
-	paced := strings.HasPrefix(c.Throttled, policy.KeyRate) // which is there to make a busy key wait, however long
-	noneFinished := hasWork && trend.Out == 0 && ((retried > 0 && idle >= alertIdle) || (c.InFlight > 0 && idle >= alertSilence && !paced))
-	growing := trend.Grown > 0 && trend.In > trend.Out && seconds >= alertIdle.Seconds()
-	// At the recent rate, clearing the backlog would take longer than limits.Behind.
-	behind := growing && limits.Behind > 0 && float64(c.Depth) > limits.Behind.Seconds()*float64(removed)/seconds
-	timingOut, failures := c.Rates.Timeouts >= alertTimeouts, describeFailures(c, trend, limits)
-	cutOff := c.reach.describe()
-	switch {
-	case c.Paused > 0 && c.Depth >= minDepth:
-		say(Paused, "paused with %s waiting", waiting)
-	case c.Clients == 0 && c.Depth >= minDepth && c.Paused == 0 && !names.Ephemeral(c.Name): // that one is closing
-		say(NoConsumer, "%s waiting and no consumer", waiting)
-		if len(c.Away) > 0 {
-			c.Why += " on the nodes that answer"
-		}
-	case cutOff != "" && c.Paused == 0:
-		say(unreachable, "%s", cutOff)
-	case noneReady && c.Depth > 0 && c.Paused == 0:
-		say(NotReady, "%s waiting; %s connected, none ready: they are backing off after errors, or hanging", waiting, consumers)
-	case onlyPostpones(c, trend) && c.Ready < c.Clients && !c.rdyUnknown && c.Depth > 0 && c.Paused == 0:
-		say(NotReady, "%s waiting; %s backing off: messages were postponed in the last %s, and none was finished",
-			waiting, consumers, FormatDuration(api.LatelySpan))
-	case filtered != "":
-		say(filtersAll, "%s", filtered)
-	case failures != "" && !timingOut:
-		say(Failing, "%s", failures)
-		if c.Held() > 0 {
-			c.Why += fmt.Sprintf("; %s waiting, %s deferred", waiting, Grouped(c.Deferred))
-		}
-		if trend.Lost > 0 {
-			c.Why += "; " + describeLosses(c, trend)
-		}
-	case known && c.Clients > 0 && noneFinished:
-		say(Unfinished, "%s waiting; %s finished nothing for %s", waiting, consumers, FormatDuration(idle))
-		if trend.Timeouts > 0 {
-			c.Why += ", " + Plural(trend.Timeouts, "message") + " timed out"
-		}
-		if trend.Requeues > 0 {
-			c.Why += ", " + Plural(trend.Requeues, "message") + " requeued"
-		}
-	case behind && !paced:
-		say(Behind, "%s waiting; %.3g/s come in, consumers finish %.3g/s", waiting, float64(trend.In)/seconds, float64(trend.Out)/seconds)
-	case limits.Depth > 0 && c.Depth >= limits.Depth:
-		say(Deep, "%s waiting", waiting)
-	case timingOut:
-		say(TimingOut, "%.3g messages time out per second", float64(c.Rates.Timeouts))
-	case trend.Lost > 0:
-		say(Losing, "%s", describeLosses(c, trend))
-	}
-	if c.Throttled != "" && (c.Stuck == Behind || c.Stuck == Deep) {
-		say(Throttled, "%s waiting, %s", waiting, c.HeldBack())
-	}
-	if keys := c.WaitsForKeys(); keys != "" {
-		old := limits.Behind > 0 && c.OldestMs > limits.Behind.Milliseconds() // one key is enough, however well the others go
-		if c.Stuck == Behind || c.Stuck == Deep || (c.Stuck == "" && (old || c.Keys.Full)) {
-			say(BusyKeys, "%s", keys)
+	s := &symptoms{ChannelRow: c, trend: trend, filterWarning: filterWarning}
+	s.limits, s.minDepth = d.limits(c.Topic, c.Name)
+	for _, candidate := range channelDiagnoses {
+		if why := candidate.explain(s); why != "" {
+			c.Stuck, c.Why = candidate.kind, why
+			break
 		}
 	}
 	if c.Why != "" && c.Withheld != "" && c.Depth > 0 {
 		c.Why += "; " + c.Withheld
 	}
+}
+
+func (c *ChannelRow) hasWork() bool { return c.Depth+c.InFlight > 0 }
+
+// growthOf returns the recent change of a channel's depth per second, or 0 once it has no work.
+func growthOf(c *ChannelRow, t api.Trend) Rate {
+	switch {
+	case !c.hasWork():
+		return 0
+	case t.SpanMs <= 0:
+		return UnknownRate
+	}
+	return Rate(float64(t.Grown) / spanSeconds(t))
+}
+
+func spanSeconds(t api.Trend) float64 { return float64(t.SpanMs) / 1000 }
+
+func (s *symptoms) waitingText() string { return Plural(s.Depth, "message") + " waiting" }
+
+func (s *symptoms) consumersText() string { return Plural(s.Clients, "consumer") }
+
+// idle returns the time since a message was last finished or postponed, or 0 without a trend.
+func (s *symptoms) idle() time.Duration { return time.Duration(s.trend.IdleMs) * time.Millisecond }
+
+func (s *symptoms) shouldDeliver() bool { return s.Depth > 0 && s.Paused == 0 }
+
+// isPaced reports whether key-rate holds messages back. It is meant to make a busy key wait,
+// however long.
+func (s *symptoms) isPaced() bool { return strings.HasPrefix(s.Throttled, policy.KeyRate) }
+
+func (s *symptoms) isDeep() bool { return s.limits.Depth > 0 && s.Depth >= s.limits.Depth }
+
+func (s *symptoms) isTimingOut() bool { return s.Rates.Timeouts >= alertTimeouts }
+
+// isBehind reports whether the backlog grows, and would take longer than limits.Behind to clear at
+// the recent rate.
+func (s *symptoms) isBehind() bool {
+	t := s.trend
+	growing := t.Grown > 0 && t.In > t.Out && t.SpanMs >= alertIdle.Milliseconds()
+	if !growing || s.limits.Behind <= 0 || s.isPaced() {
+		return false
+	}
+	removed := t.Out
+	if s.Lost.Filtered > 0 { // the filter also removes messages, so count all that have left
+		removed = max(removed, t.In-t.Grown)
+	}
+	return float64(s.Depth) > s.limits.Behind.Seconds()*float64(removed)/spanSeconds(t)
+}
+
+func (s *symptoms) hasLargeBacklog() bool { return s.isBehind() || s.isDeep() }
+
+func (s *symptoms) paused() string {
+	if s.Paused == 0 || s.Depth < s.minDepth {
+		return ""
+	}
+	return "paused with " + s.waitingText()
+}
+
+// noConsumer leaves out an ephemeral channel, which is closing if it has no consumer.
+func (s *symptoms) noConsumer() string {
+	if s.Clients != 0 || s.Depth < s.minDepth || names.Ephemeral(s.Name) {
+		return ""
+	}
+	why := s.waitingText() + " and no consumer"
+	if len(s.Away) > 0 {
+		why += " on the nodes that answer"
+	}
+	return why
+}
+
+// cutOff applies if messages wait on a node to which the consumers' nodes cannot connect.
+func (s *symptoms) cutOff() string {
+	if s.Paused > 0 {
+		return ""
+	}
+	return s.reach.describe()
+}
+
+// noneReady applies if all consumers have RDY 0, and have done no work for notReadyTime.
+func (s *symptoms) noneReady() string {
+	allAtZero := s.Clients > 0 && s.Ready == 0 && !s.rdyUnknown
+	inactive := s.InFlight == 0 && s.idle() >= notReadyTime
+	if !s.shouldDeliver() || !allAtZero || !inactive {
+		return ""
+	}
+	return fmt.Sprintf("%s; %s connected, none ready: they are backing off after errors, or hanging",
+		s.waitingText(), s.consumersText())
+}
+
+// backingOffAfterPostponing applies if some consumers have RDY 0 while messages are only postponed.
+// noneReady misses that, because each postponed message ends the idle time.
+func (s *symptoms) backingOffAfterPostponing() string {
+	someAtZero := s.Ready < s.Clients && !s.rdyUnknown
+	if !s.shouldDeliver() || !someAtZero || !onlyPostpones(s.ChannelRow, s.trend) {
+		return ""
+	}
+	return fmt.Sprintf("%s; %s backing off: messages were postponed in the last %s, and none was finished",
+		s.waitingText(), s.consumersText(), FormatDuration(api.LatelySpan))
+}
+
+func (s *symptoms) filterPassesNothing() string { return s.filterWarning }
+
+// failing applies if many deliveries fail. It leaves frequent timeouts to the later diagnoses.
+func (s *symptoms) failing() string {
+	why := describeFailures(s.ChannelRow, s.trend, s.limits)
+	if why == "" || s.isTimingOut() {
+		return ""
+	}
+	if s.Held() > 0 {
+		why += fmt.Sprintf("; %s, %s deferred", s.waitingText(), Grouped(s.Deferred))
+	}
+	if s.trend.Lost > 0 {
+		why += "; " + describeLosses(s.ChannelRow, s.trend)
+	}
+	return why
+}
+
+// finishingNothing applies if consumers take messages and finish none. It waits longer while no
+// delivery fails, because the jobs may just be long.
+func (s *symptoms) finishingNothing() string {
+	t := s.trend
+	if s.Clients == 0 || !s.hasWork() || t.Out != 0 {
+		return ""
+	}
+	onlyRetries := t.Timeouts+t.Requeues > 0 && s.idle() >= alertIdle
+	hangs := s.InFlight > 0 && s.idle() >= alertSilence && !s.isPaced()
+	if !onlyRetries && !hangs {
+		return ""
+	}
+	why := fmt.Sprintf("%s; %s finished nothing for %s", s.waitingText(), s.consumersText(), FormatDuration(s.idle()))
+	if t.Timeouts > 0 {
+		why += ", " + Plural(t.Timeouts, "message") + " timed out"
+	}
+	if t.Requeues > 0 {
+		why += ", " + Plural(t.Requeues, "message") + " requeued"
+	}
+	return why
+}
+
+func (s *symptoms) backlogFromThrottle() string {
+	if s.Throttled == "" || !s.hasLargeBacklog() {
+		return ""
+	}
+	return s.waitingText() + ", " + s.HeldBack()
+}
+
+func (s *symptoms) backlogFromKeys() string {
+	if !s.hasLargeBacklog() {
+		return ""
+	}
+	return s.WaitsForKeys()
+}
+
+func (s *symptoms) fallingBehind() string {
+	if !s.isBehind() {
+		return ""
+	}
+	seconds := spanSeconds(s.trend)
+	return fmt.Sprintf("%s; %.3g/s come in, consumers finish %.3g/s",
+		s.waitingText(), float64(s.trend.In)/seconds, float64(s.trend.Out)/seconds)
+}
+
+func (s *symptoms) tooDeep() string {
+	if !s.isDeep() {
+		return ""
+	}
+	return s.waitingText()
+}
+
+func (s *symptoms) timingOut() string {
+	if !s.isTimingOut() {
+		return ""
+	}
+	return fmt.Sprintf("%.3g messages time out per second", float64(s.Rates.Timeouts))
+}
+
+func (s *symptoms) losing() string {
+	if s.trend.Lost <= 0 {
+		return ""
+	}
+	return describeLosses(s.ChannelRow, s.trend)
+}
+
+// stalledKeys applies even to a small backlog, if a message has waited long behind its key or the
+// channel can hold no more such messages. One key is enough, however well the others go.
+func (s *symptoms) stalledKeys() string {
+	waitedLong := s.limits.Behind > 0 && s.OldestMs > s.limits.Behind.Milliseconds()
+	full := s.Keys != nil && s.Keys.Full
+	if !waitedLong && !full {
+		return ""
+	}
+	return s.WaitsForKeys()
 }
 
 // onlyPostpones reports whether a channel's consumers have lately postponed messages, and finished none. Only those two
