@@ -42,6 +42,12 @@ func hasClashes(s *MeshState) (list []Alert) {
 	if len(list) > 0 { // a clash in only some files would also count as a disagreement
 		return list
 	}
+	return disagreementAlerts(groups)
+}
+
+// disagreementAlerts compares each group's config files with those of the first group that has a
+// permanent node, and returns an alert wherever they differ in replace or schedule.
+func disagreementAlerts(groups []fileGroup) (list []Alert) {
 	first := slices.IndexFunc(groups, func(g fileGroup) bool { return g.permanent })
 	for i, g := range groups {
 		if first < 0 || i == first {

@@ -95,9 +95,14 @@ func (a *Admin) Disk(ctx context.Context, node string) (*Disk, error) {
 		if d.Limited { // the user may see only some topics
 			rest = api.DiskRest{}
 		}
-		n := NodeDisk{m.Name, sum.Bytes() + rest.Bytes(), sum.Waiting, sum.Retained, sum.Copies, rest.Bytes(), answer.Free}
+		n := NodeDisk{
+			Node: m.Name, Total: sum.Bytes() + rest.Bytes(), Free: answer.Free,
+			Waiting: sum.Waiting, Retained: sum.Retained, Copies: sum.Copies, Rest: rest.Bytes(),
+		}
 		d.Nodes, d.Total = append(d.Nodes, n), d.Total+n.Total
-		d.Rest = api.DiskRest{Journals: d.Rest.Journals + rest.Journals, Delivered: d.Rest.Delivered + rest.Delivered, Other: d.Rest.Other + rest.Other}
+		d.Rest.Journals += rest.Journals
+		d.Rest.Delivered += rest.Delivered
+		d.Rest.Other += rest.Other
 	}
 	slices.SortFunc(d.Topics, func(a, b api.TopicDisk) int {
 		return cmp.Or(cmp.Compare(b.Bytes(), a.Bytes()), strings.Compare(a.Topic, b.Topic))

@@ -47,29 +47,17 @@ func (s *Safeties) homeStatus(topic string) (status api.Home) {
 
 // homeOf returns the state of a topic's home, which is the node or replicated journal that stores it, or nil for none.
 func (s *Safeties) homeOf(h policy.Home) *Home {
-	const replace = "; if it is gone for good, set home=auto in the policy"
 	if h.IsZero() {
 		return nil
 	}
 	if h.Replicas == 1 { // h.ID names a node, not a journal
-		switch m := s.members.named(h.ID); {
-		case m == nil && len(s.members) == 1 && s.members[0].ID == "": // a node without gossip does not say its id
-			return &Home{Node: s.members[0].Name}
-		case m == nil:
-			return &Home{Down: "its home is a node that the mesh does not know" + replace}
-		case !m.reachable():
-			return &Home{Node: m.Name, Down: "its home " + m.Name + " " + m.unreachableError().Error() + replace}
-		case m.Stopping:
-			return &Home{Node: m.Name, Down: "its home " + m.Name + " is stopping"}
-		default:
-			return &Home{Node: m.Name}
-		}
+		return s.homeOnNode(h.ID)
 	}
 	home := &Home{Journal: h.ID, Unknown: !s.journalsKnown}
 	i := slices.IndexFunc(s.journals, func(j api.Journal) bool { return j.ID == h.ID })
 	if i < 0 {
 		if s.journalsKnown {
-			home.Down = "no node that answers has a replica of its home" + replace
+			home.Down = "no node that answers has a replica of its home" + lostHomeAdvice
 		}
 		return home
 	}
@@ -80,3 +68,21 @@ func (s *Safeties) homeOf(h policy.Home) *Home {
 	}
 	return home
 }
+
+// homeOnNode returns the state of a home without replicas, which is the node with the id.
+func (s *Safeties) homeOnNode(id string) *Home {
+	switch m := s.members.named(id); {
+	case m == nil && len(s.members) == 1 && s.members[0].ID == "": // a node without gossip does not say its id
+		return &Home{Node: s.members[0].Name}
+	case m == nil:
+		return &Home{Down: "its home is a node that the mesh does not know" + lostHomeAdvice}
+	case !m.reachable():
+		return &Home{Node: m.Name, Down: "its home " + m.Name + " " + m.unreachableError().Error() + lostHomeAdvice}
+	case m.Stopping:
+		return &Home{Node: m.Name, Down: "its home " + m.Name + " is stopping"}
+	default:
+		return &Home{Node: m.Name}
+	}
+}
+
+const lostHomeAdvice = "; if it is gone for good, set home=auto in the policy"

@@ -185,7 +185,10 @@ func (p *planner) topics(ctx context.Context) (all []api.Topic) {
 func (p *planner) withAffectedChannels(topics []api.Topic) []api.Topic {
 	for i := range topics {
 		topics[i].Channels = slices.DeleteFunc(slices.Clone(topics[i].Channels), func(c api.Channel) bool {
-			return c.Name != p.act.Channel && (p.act.Channel != "" || names.Tail(c.Name)) // the channel of a tail command has only copies
+			if p.act.Channel != "" {
+				return c.Name != p.act.Channel
+			}
+			return names.Tail(c.Name) // the channel of a tail command has only copies
 		})
 	}
 	return topics
@@ -254,7 +257,10 @@ func (p *planner) countQueue(ctx context.Context) api.Dropped {
 		p.nodes = filter(p.nodes, (*member).reachable) // the action never reaches a node that is down
 	}
 	all := api.Dropped{Topics: p.topics(ctx)}
-	if l := p.rules(ctx, topic).For(topic); empties || p.act.Channel != "" || (l.Retain == 0 && l.RetainBytes == 0) {
+	limits := p.rules(ctx, topic).For(topic)
+	retains := limits.Retain != 0 || limits.RetainBytes != 0
+	deletesTopic := !empties && p.act.Channel == ""
+	if !retains || !deletesTopic {
 		return all // measuring a disk is expensive
 	}
 	for _, d := range countOn[api.Disk](ctx, p, p.nodes.withoutStock(), "/disk"+Query("topic", topic)) {

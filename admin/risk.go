@@ -246,27 +246,7 @@ func (n NodeRisk) Fates() [3]string {
 
 // advise returns what to do, the most urgent first.
 func (r *Risk) advise() (all []string) {
-	var restarts, silent, volatile []string
-	for _, n := range r.Down() {
-		if n.Status == "alive" || n.Status == "suspect" {
-			silent = append(silent, n.Node)
-			continue
-		}
-		if n.replaced {
-			restarts = append(restarts, afterReplacement(n.Node))
-			continue
-		}
-		start := "Start " + n.Node + " again on its data directory"
-		if n.Status != "left" {
-			start += ", or fix its network"
-		}
-		restarts = append(restarts, start+". If its disk is lost, run `nsqmesh mesh forget "+n.Node+"` and add an empty node.")
-		for _, t := range n.Topics {
-			if t.InMemory > 0 && n.Status != "left" {
-				volatile = append(volatile, t.Topic)
-			}
-		}
-	}
+	restarts, silent, volatile := r.classifyDownNodes()
 	if len(r.Stopped)+len(r.AtRisk) > 0 {
 		all = append(all, "Stop no other node until `nsqmesh journal status` succeeds. It says which replicas do not count, and why.")
 	}
@@ -291,6 +271,32 @@ func (r *Risk) advise() (all []string) {
 		all = append(all, fmt.Sprintf("Publish the lost messages again if you can. `nsqmesh policy change %s durability=disk` keeps them through the next crash.", volatile[0]))
 	}
 	return all
+}
+
+// classifyDownNodes returns the advice for each node that must be started again, the names of the
+// nodes that gossip but do not answer, and the topics that had messages in a dead node's memory.
+func (r *Risk) classifyDownNodes() (restarts, silent, volatile []string) {
+	for _, n := range r.Down() {
+		if n.Status == "alive" || n.Status == "suspect" {
+			silent = append(silent, n.Node)
+			continue
+		}
+		if n.replaced {
+			restarts = append(restarts, afterReplacement(n.Node))
+			continue
+		}
+		start := "Start " + n.Node + " again on its data directory"
+		if n.Status != "left" {
+			start += ", or fix its network"
+		}
+		restarts = append(restarts, start+". If its disk is lost, run `nsqmesh mesh forget "+n.Node+"` and add an empty node.")
+		for _, t := range n.Topics {
+			if t.InMemory > 0 && n.Status != "left" {
+				volatile = append(volatile, t.Topic)
+			}
+		}
+	}
+	return restarts, silent, volatile
 }
 
 // DrainWarnings returns a warning if too few nodes for the replicas of some topics remain once a node is drained.

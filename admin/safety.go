@@ -219,16 +219,18 @@ func (s *Safeties) worstReplicas(replicas int, home policy.Home, nodes []string)
 	if len(all) == 0 {
 		return 0, Halted
 	}
-	ofOthers := func(j api.Journal) bool {
-		return j.Owner != "" && !slices.Contains(nodes, j.Owner) && !slices.Contains(nodes, j.Leader)
+	mayHoldTopic := func(j api.Journal) bool {
+		return j.Owner == "" || slices.Contains(nodes, j.Owner) || slices.Contains(nodes, j.Leader)
 	}
-	if own := slices.DeleteFunc(slices.Clone(all), ofOthers); len(own) > 0 {
-		all = own
+	if used := filter(all, mayHoldTopic); len(used) > 0 {
+		all = used
 	}
-	copies, worst := replicas, 0
+	copies = replicas
+	worst := 0
 	for i := range all {
-		n, state := replicasOf(&all[i])
-		copies, worst = min(copies, n), max(worst, slices.Index(copyStates, state))
+		inSync, journalState := replicasOf(&all[i])
+		copies = min(copies, inSync)
+		worst = max(worst, slices.Index(copyStates, journalState))
 	}
 	return copies, copyStates[worst]
 }
@@ -242,10 +244,11 @@ func replicasOf(j *api.Journal) (int, CopyState) {
 	if inStep == 0 && !j.AtRisk { // only a leader reports which replicas are in step
 		inStep = alive
 	}
+	quorum := voters/2 + 1
 	switch {
-	case 2*alive <= voters: // no majority
+	case alive < quorum:
 		return inStep, Halted
-	case j.AtRisk || 2*(inStep-1) <= voters:
+	case j.AtRisk || inStep <= quorum:
 		return inStep, AtRisk
 	case inStep < j.Replicas:
 		return inStep, Short

@@ -29,23 +29,24 @@ func (s *Stakes) add(t Stakes) {
 func (s *statsAnswer) stakesOf(m *member, t *api.Topic) Stakes {
 	volatile := t.Volatile > 0 || (m.Stock && s.Cursor == "") // a stock nsqd, which sends no Cursor, does not report Volatile
 	flushed := m.Status == "left" && !names.Ephemeral(t.Name) // a clean stop writes memory to disk
-	var all, local, memory int64                              // of the channel that has the most
+	// Each count includes the next.
+	var all, unreplicated, memory int64
 	for i := range t.Channels {
 		c := &t.Channels[i]
 		if names.Tail(c.Name) || (names.Ephemeral(c.Name) && !volatile) { // it only duplicates messages that are stored anyway
 			continue
 		}
 		own := unfinished(c) - c.Replicated
-		all, local = max(all, unfinished(c)), max(local, own)
+		all, unreplicated = max(all, unfinished(c)), max(unreplicated, own)
 		if volatile && (!flushed || names.Ephemeral(c.Name)) {
 			memory = max(memory, min(own, unfinished(c)-c.BackendDepth))
 		}
 	}
-	all, local = all+t.Depth, local+t.Depth-t.Replicated
+	all, unreplicated = all+t.Depth, unreplicated+t.Depth-t.Replicated
 	if volatile && !flushed {
 		memory += min(t.Depth-t.Replicated, t.Depth-t.BackendDepth)
 	}
-	return Stakes{Replicated: all - local, OnDisk: local - memory, InMemory: memory}
+	return Stakes{Replicated: all - unreplicated, OnDisk: unreplicated - memory, InMemory: memory}
 }
 
 // inMemory returns the number of messages that a member had only in memory. s may be nil.

@@ -57,7 +57,8 @@ func (a *Admin) wholeState(ctx context.Context) (*MeshState, error) {
 		return cached(ctx, a.cache, cacheKey{target: "state"}, 0, build)
 	}
 	latest := a.latest.Load()
-	if latest == nil || latest.changes != a.changes.Load() || time.Since(latest.At) >= maxStateAge+latest.rebuildAfter {
+	hasAllChanges := latest != nil && latest.changes == a.changes.Load()
+	if !hasAllChanges || time.Since(latest.At) >= maxStateAge+latest.rebuildAfter {
 		return rebuild(ctx)
 	}
 	if time.Since(latest.At) >= max(cacheTTL, latest.rebuildAfter) {
@@ -107,18 +108,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 		return nil, err
 	}
 	began := time.Now()
-	var vitals replies[api.Vitals]
-	var asked sync.WaitGroup
-	asked.Go(func() {
-		s.trends, _ = cached(ctx, a.cacheOf(ctx), cacheKey{target: "trends"}, trendsTTL,
-			func() (map[channelName]api.Trend, error) { return a.fetchTrends(ctx, s.members), nil })
-	})
-	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget+"?refusals=true") })
-	asked.Go(func() { s.safeties = a.fetchSafeties(ctx, s.members, "") })
-	asked.Go(func() { a.fetchRateBase(ctx, s.members) })
-	counters := a.fetchCounters(ctx, s.members, false)
-	asked.Wait()
-
+	counters, vitals := a.queryMembers(ctx, s)
 	replied := time.Now()
 	for m, v := range vitals.answered() {
 		m.Vitals = v
@@ -132,13 +122,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	vitals.noteUnchecked("health", false)
 	s.safeties.policies.noteUnchecked("policies", false)
 	s.safeties.replicas.noteUnchecked("replicas", len(s.safeties.rules.Replicas()) > 0)
-	s.Coverage = counters.coverage("")
-	s.Totals.Nodes, s.Totals.Answering = s.Asked, len(s.members.answering())
-	s.Limited = s.safeties.rulesForbidden
-	for i := range s.Missing {
-		m := s.members.named(s.Missing[i].Node)
-		s.Missing[i].SeenMs, s.Missing[i].IdleSidecar = max(m.SeenMs, 0), m.idleSidecar
-	}
+	s.setCoverage(counters)
 	addresses := s.members.addresses()
 	a.dropCachedOf(func(address string) bool { return !addresses[address] })
 	if err := a.addUnusedTopics(ctx, sums, known.Topics); err != nil {
@@ -153,6 +137,36 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 		a.latest.Store(s)
 	}
 	return s, nil
+}
+
+// queryMembers sends all requests for a state at once. It returns the members' counters and health,
+// and stores their trends, policies and journals in s.
+func (a *Admin) queryMembers(ctx context.Context, s *MeshState) (replies[statsAnswer], replies[api.Vitals]) {
+	var vitals replies[api.Vitals]
+	var asked sync.WaitGroup
+	asked.Go(func() {
+		s.trends, _ = cached(ctx, a.cacheOf(ctx), cacheKey{target: "trends"}, trendsTTL,
+			func() (map[channelName]api.Trend, error) { return a.fetchTrends(ctx, s.members), nil })
+	})
+	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget+"?refusals=true") })
+	asked.Go(func() { s.safeties = a.fetchSafeties(ctx, s.members, "") })
+	asked.Go(func() { a.fetchRateBase(ctx, s.members) })
+	counters := a.fetchCounters(ctx, s.members, false)
+	asked.Wait()
+
+	return counters, vitals
+}
+
+// setCoverage records which nodes the state lacks, and how old their numbers are. Call sumNodes
+// first, which finds that age.
+func (s *MeshState) setCoverage(counters replies[statsAnswer]) {
+	s.Coverage = counters.coverage("")
+	s.Totals.Nodes, s.Totals.Answering = s.Asked, len(s.members.answering())
+	s.Limited = s.safeties.rulesForbidden
+	for i := range s.Missing {
+		m := s.members.named(s.Missing[i].Node)
+		s.Missing[i].SeenMs, s.Missing[i].IdleSidecar = max(m.SeenMs, 0), m.idleSidecar
+	}
 }
 
 // sumNodes stores each node's row and counters in s, and returns their sums by topic and channel. A node that does not
@@ -174,7 +188,8 @@ func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[sta
 		}
 		if stats, seen := s.stats[m]; seen {
 			// The stale counters of a dead or hung node include replicated messages that their new leader counts too.
-			if !m.reachable() || (stats.now.at.Before(began.Add(-cacheTTL)) && !s.safeties.leads(m.Name)) {
+			stale := stats.now.at.Before(began.Add(-cacheTTL))
+			if !m.reachable() || (stale && !s.safeties.leads(m.Name)) {
 				stats = statsPair{now: withoutReplicated(stats.now), withReplicated: stats.now}
 				s.stats[m] = stats
 			}

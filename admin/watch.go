@@ -122,7 +122,8 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 		restarted := known && before.generation < now.generation
 		// A quick restart falls between two checks, and its new generation may be known while gossip still says "left".
 		stoppedCleanly := before.status == "left" || m.CleanRestart || (now.status == "left" && before.status == "alive")
-		cameBack := (restarted || (known && before.status != "alive")) && now.status == "alive"
+		wasDown := known && before.status != "alive"
+		cameBack := (restarted || wasDown) && now.status == "alive"
 		switch name := cmp.Or(m.Name, m.ID); {
 		case first && !m.Self: // the first list shows no change of the others
 		case !known && !m.Self:

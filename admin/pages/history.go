@@ -57,13 +57,20 @@ func (p *Pages) marks(v *visit, of admin.Of, s admin.Series) (marks []chart.Mark
 		return marks
 	}
 	for _, e := range all.Latest() {
-		a := e.Action
-		sameQueue := a.Topic == "" || (a.Topic == of.Topic && (a.Channel == "" || of.Channel == "" || a.Channel == of.Channel))
-		if sameNode := of.Node == "" || len(a.Nodes) == 0 || slices.Contains(a.Nodes, of.Node); sameQueue && sameNode && a.Kind != admin.Publish {
+		if e.Action.Kind != admin.Publish && concerns(e.Action, of) {
 			marks = append(marks, chart.Mark{At: e.When, Text: eventRow(e).Summary})
 		}
 	}
 	return marks
+}
+
+// concerns reports whether an action or event belongs in the graph of a subject. An action on a
+// topic appears only in the graphs of that topic and its channels.
+func concerns(a admin.Action, of admin.Of) bool {
+	sameChannel := a.Channel == "" || of.Channel == "" || a.Channel == of.Channel
+	sameQueue := a.Topic == "" || (a.Topic == of.Topic && sameChannel)
+	sameNode := of.Node == "" || len(a.Nodes) == 0 || slices.Contains(a.Nodes, of.Node)
+	return sameQueue && sameNode
 }
 
 // drawGraphs returns the graphs of a series, without those that would be empty.

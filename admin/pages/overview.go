@@ -91,19 +91,25 @@ func (p *Pages) alerts(all []admin.Alert) (groups []alertGroup) {
 		if list[0].Grave {
 			g.Class = "bad"
 		}
-		if g.Alerts, g.More = list[:n], len(list)-n; g.More > 0 {
-			switch hidden := list[n]; {
-			case hidden.Channel != "":
-				g.Link = p.BasePath + "/channels" + admin.Query("stuck", kind)
-			case hidden.Topic != "":
-				g.Link = p.BasePath + "/topics"
-			default:
-				g.Link = p.BasePath + "/nodes?sort=status"
-			}
+		g.Alerts = list[:n]
+		g.More = len(list) - n
+		if g.More > 0 {
+			g.Link = p.listOfSimilar(list[n])
 		}
 		groups = append(groups, g)
 	}
 	return groups
+}
+
+// listOfSimilar returns the URL of the list that has the subjects of such alerts.
+func (p *Pages) listOfSimilar(a admin.Alert) string {
+	switch {
+	case a.Channel != "":
+		return p.BasePath + "/channels" + admin.Query("stuck", a.Kind)
+	case a.Topic != "":
+		return p.BasePath + "/topics"
+	}
+	return p.BasePath + "/nodes?sort=status"
 }
 
 // remedy returns the button for the next step of an alert, or nil if the pages have none for this user. An action leads
