@@ -14,6 +14,18 @@ import (
 
 const statsTarget = "/stats?format=json&include_clients=false"
 
+// statsAnswer is the answer of a node to /stats or, with AgeMs, to /history/base. Every nsqd sends topics and channels sorted by name.
+type statsAnswer struct {
+	api.Stats
+	AgeMs int64 `json:"age_ms"` // of the counters
+
+	Histories map[Span]api.History `json:"histories,omitempty"` // only from /remembered
+
+	at       time.Time // of the counters
+	partial  bool      // without the topics that hold no messages
+	recalled time.Time // when the node was away, and no other node had newer counters of it
+}
+
 // lastKnown holds the latest counters and history of each node. They are the base for incremental updates and for rates, and are shown
 // while a node is unreachable.
 type lastKnown struct {
