@@ -9,8 +9,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// rosterLife is how long the actions of an nsqmesh apply share a list of producers.
-const rosterLife = time.Second
+// producersTTL is how long the actions of an nsqmesh apply share a list of producers.
+const producersTTL = time.Second
 
 // roster finds the members for one action after another. The list of producers names every topic of
 // every node, so later actions reuse it, and look up only which nodes have their own topic.
@@ -44,7 +44,7 @@ func (r *roster) membersOf(ctx context.Context, act *Action) (memberList, error)
 
 // reuseFor returns the listed producers with no topic but one. It fails if the list is outdated.
 func (r *roster) reuseFor(ctx context.Context, topic string) (all []api.Producer, ok bool) {
-	if time.Since(r.listedAt) > rosterLife {
+	if time.Since(r.listedAt) > producersTTL {
 		return nil, false
 	}
 	var found api.Lookup

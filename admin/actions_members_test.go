@@ -37,7 +37,7 @@ func TestActionsOfAnApplyShareAListOfProducers(t *testing.T) {
 		check(Action{Kind: CreateChannel, Topic: "created"}, 1, 1)
 		check(Action{Kind: DeleteTopic, Topic: "topic-0000"}, 2, 2) // its lookup hides them
 		check(Action{Kind: DeleteTopic, Topic: "on-newcomer"}, 0, 3)
-		time.Sleep(2 * rosterLife)
+		time.Sleep(2 * producersTTL)
 		check(Action{Kind: CreateTopic, Topic: "late"}, 0, 4)
 	})
 }

@@ -473,9 +473,9 @@ func (r *Result) Err() (failed error) {
 }
 
 // Plan returns the warnings that every action of this kind has, whatever the state of the mesh.
-func (k Kind) Plan() api.Plan { return api.Plan{Ends: alwaysEnds[k]} }
+func (k Kind) Plan() api.Plan { return api.Plan{Ends: fixedWarnings[k]} }
 
-var alwaysEnds = map[Kind][]string{
+var fixedWarnings = map[Kind][]string{
 	RaftOff:        {"creates, deletes and pauses no longer have one order: in a partition, each side decides for itself"},
 	RaftRemove:     {"the catalog group has one server less, and may survive fewer failures"},
 	RecoverRaft:    {"creates, deletes, pauses and policies that only the other voters had are lost"},

@@ -113,7 +113,7 @@ func checkAlerts(all []Alert) error {
 
 // CheckMembers returns the first problem that fails mesh --check and shows in the member list, which needs no rights.
 func CheckMembers(mesh *api.Mesh) error {
-	s := &MeshState{members: membersOf(mesh).present(), raft: mesh.Raft, safeties: &Safeties{}}
+	s := &MeshState{members: membersOf(mesh).present(), raft: mesh.Raft, durability: &Safeties{}}
 	s.members.nameAndSort()
 	return checkAlerts(s.findAlerts())
 }

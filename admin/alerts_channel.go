@@ -314,8 +314,8 @@ func (d *stuckDetector) describeFilter(c *ChannelRow, t api.Trend) string {
 			continue
 		}
 		alone := policy.Rule{Pattern: c.Topic, Policy: policy.Policy{e.Setting: e.Value}}
-		if doubts := (policy.Rules{}).Doubts(alone); len(doubts) > 0 {
-			return fmt.Sprintf("its filter passes nothing, and has dropped %s; %s", Plural(c.Lost.Filtered, "message"), doubts[0])
+		if warnings := (policy.Rules{}).Doubts(alone); len(warnings) > 0 {
+			return fmt.Sprintf("its filter passes nothing, and has dropped %s; %s", Plural(c.Lost.Filtered, "message"), warnings[0])
 		}
 	}
 	return ""

@@ -20,11 +20,11 @@ type fileGroup struct {
 // fileGroups groups the nodes that have answered. All get the mesh's policies of one node, so that a change which is
 // still spreading makes no difference.
 func (s *MeshState) fileGroups() (groups []fileGroup) {
-	if s.Limited || !s.safeties.rulesKnown { // a pattern may name a topic that the user must not see
+	if s.Limited || !s.durability.rulesKnown { // a pattern may name a topic that the user must not see
 		return nil
 	}
-	ofMesh := filter(s.safeties.rules, func(r policy.Rule) bool { return r.Source == policy.Mesh })
-	for m, answer := range s.safeties.policies.answered() {
+	ofMesh := filter(s.durability.rules, func(r policy.Rule) bool { return r.Source == policy.Mesh })
+	for m, answer := range s.durability.policies.answered() {
 		rules := policy.NewRules(append(filter(answer.Rules, func(r policy.Rule) bool { return r.Source == policy.File }), ofMesh...))
 		g := findOrAdd(&groups, fileGroup{rules: rules}, func(g fileGroup) bool { return slices.EqualFunc(g.rules, rules, sameRule) })
 		g.nodes = append(g.nodes, m.Name)

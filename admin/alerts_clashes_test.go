@@ -39,10 +39,10 @@ func TestConfigFileThatTurnsJobsOffIsAProblem(t *testing.T) {
 		"dedupe of the body":       {mesh: replace, file: "* dedupe=body", fileOfThird: "* dedupe=body", note: "for jobs, dedupe=body skips"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := &MeshState{safeties: &Safeties{rulesKnown: true, rules: ruleOf(policy.Mesh, c.mesh)}}
+			s := &MeshState{durability: &Safeties{rulesKnown: true, rules: ruleOf(policy.Mesh, c.mesh)}}
 			for i, file := range []string{c.file, c.file, c.fileOfThird} { // the mesh's policy has yet to reach them
 				m := &member{NodeRow: NodeRow{Name: fmt.Sprint("n", i+1), Sidecar: i == 2 && c.thirdIsSidecar}}
-				s.safeties.policies = append(s.safeties.policies, reply[policyAnswer]{member: m, value: &policyAnswer{Rules: ruleOf(policy.File, file)}})
+				s.durability.policies = append(s.durability.policies, reply[policyAnswer]{member: m, value: &policyAnswer{Rules: ruleOf(policy.File, file)}})
 			}
 			alerts, notes := problemsByKind["clash"].find(s), s.fieldNotes()
 			if len(alerts) != oneIf(c.alert != "") || len(notes) != oneIf(c.note != "") || !strings.Contains(fmt.Sprint(alerts, notes), c.alert+c.note) {

@@ -129,11 +129,11 @@ func (m *member) closedPortAlert(effect string) Alert {
 	if !m.Answers {
 		text += "; its HTTP API does not answer either"
 	}
-	return Alert{Text: text, Next: m.afterLostAddress()}
+	return Alert{Text: text, Next: m.lostAddressAdvice()}
 }
 
-// afterLostAddress returns the advice for a member whose host has lost the advertised address, or "".
-func (m *member) afterLostAddress() string {
+// lostAddressAdvice returns the advice for a member whose host has lost the advertised address, or "".
+func (m *member) lostAddressAdvice() string {
 	ip := m.links().LostAddress
 	if ip == "" {
 		return ""
@@ -153,7 +153,7 @@ func (s *MeshState) holdsMessagesBack(m *member) bool {
 		if m.Answers && slices.ContainsFunc(c.reach.idle, func(part idlePart) bool { return part.node == m }) {
 			return true
 		}
-		if !m.Answers && m.hasTopic(c.Topic) && !sidecarsForward(s.safeties.rules.For(c.Topic)) {
+		if !m.Answers && m.hasTopic(c.Topic) && !sidecarsForward(s.durability.rules.For(c.Topic)) {
 			return true
 		}
 	}

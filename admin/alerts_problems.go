@@ -24,8 +24,8 @@ type problem struct {
 }
 
 const (
-	linkProblem = "link"
-	openPort    = "Open that port to the other nodes, or set --cluster-advertise to an address that they reach; their logs have the error."
+	linkProblem    = "link"
+	openPortAdvice = "Open that port to the other nodes, or set --cluster-advertise to an address that they reach; their logs have the error."
 )
 
 // meshProblems are those of the mesh and its nodes, in the order in which they are shown.
@@ -39,8 +39,8 @@ var meshProblems = []problem{
 	{kind: "node", ofNode: isDown, // the check decides by --expect and by the member's status
 		next: "Start it again on its data directory, or fix its network; `nsqmesh node risk` says what is at stake."},
 	{kind: linkProblem, ofNode: cannotBeDialled, grave: true, failsCheck: true,
-		next: openPort},
-	{kind: "sidecar", label: "sidecar's port", ofNode: sidecarCannotBeDialled, next: openPort},
+		next: openPortAdvice},
+	{kind: "sidecar", label: "sidecar's port", ofNode: sidecarCannotBeDialled, next: openPortAdvice},
 	{kind: "unchecked", ofNode: answersInPart, grave: true, failsCheck: true,
 		next: "Look at the load and the log of that node."},
 	{kind: "config", ofNode: hasBrokenConfig, grave: true, failsCheck: true,
@@ -83,7 +83,7 @@ var queueProblems = []problem{
 	{kind: Handover, label: "handover waits",
 		next: "Remove what holds it up; `nsqmesh topic info {topic}` shows how far it is."},
 	{kind: LateTick, label: "late tick", next: "Remove the cause; the latest missed tick is then published."},
-	{kind: unreachable, label: "node unreachable", next: openPort},
+	{kind: unreachable, label: "node unreachable", next: openPortAdvice},
 	{kind: NotReady, label: "not ready",
 		next: "Look at the logs of its consumers, which `nsqmesh topic info {topic}` names."},
 	{kind: Failing,
@@ -111,8 +111,8 @@ var queueProblems = []problem{
 		next: "Start its consumers. If nobody needs the channel any more, its owner can delete it with its messages."},
 }
 
-// afterRefusal has the next step for each reason to refuse a publish.
-var afterRefusal = map[api.Reason]string{
+// refusalAdvice has the next step for each reason to refuse a publish.
+var refusalAdvice = map[api.Reason]string{
 	api.RefusedFull:          "Add consumers, or raise the limit; `nsqmesh topic info {topic}` shows both.",
 	api.RefusedDiskFull:      "Consume the largest topics, which `nsqmesh node disk` names, or enlarge the disk.",
 	api.RefusedDiskFailed:    "Check the disk; the node's log names the file and the error.",
@@ -145,7 +145,7 @@ func isIsolated(s *MeshState, m *member) Alert {
 				"stop all nodes of the old one, run `nsqmesh mesh leave` on each, and start them.",
 		}
 	case m.isolated:
-		return Alert{Text: "it cannot reach any other member, so all this may be out of date", Next: m.afterLostAddress()}
+		return Alert{Text: "it cannot reach any other member, so all this may be out of date", Next: m.lostAddressAdvice()}
 	}
 	return Alert{}
 }
@@ -168,7 +168,7 @@ func isDown(s *MeshState, m *member) Alert {
 	}
 	switch n := s.riskOf(m); {
 	case m.replaced:
-		return Alert{Grave: m.Status != "left", Text: m.Why, Next: afterReplacement(m.Name)}
+		return Alert{Grave: m.Status != "left", Text: m.Why, Next: replacementAdvice(m.Name)}
 	case m.Status != "left" && m.idleSidecar: // still a warning, because it may have taken messages since
 		return Alert{Text: m.Why + "; " + n.Summary(), Next: "If this sidecar will not return, make the mesh forget it."}
 	case m.Status != "left" || n.OnDisk > 0:
@@ -177,8 +177,8 @@ func isDown(s *MeshState, m *member) Alert {
 	return Alert{}
 }
 
-// afterReplacement returns the advice for a member that is down while a stock nsqd runs at its address.
-func afterReplacement(node string) string {
+// replacementAdvice returns the advice for a member that is down while a stock nsqd runs at its address.
+func replacementAdvice(node string) string {
 	return "Run nsqmesh on " + node + " again, because a stock nsqd reads no journals. " +
 		"Only if those are empty, make the mesh forget that node."
 }
@@ -193,7 +193,7 @@ func hasBrokenConfig(_ *MeshState, m *member) Alert {
 // ignoresSettings raises an alert if a policy of the mesh has settings that a member's release does not know.
 func ignoresSettings(s *MeshState, m *member) Alert {
 	var found []string
-	for from, answer := range s.safeties.policies.answered() {
+	for from, answer := range s.durability.policies.answered() {
 		if from.Name != m.Name {
 			continue
 		}
@@ -279,7 +279,7 @@ func lacksReplicas(s *MeshState) []Alert {
 	if explained || s.Limited {
 		return list
 	}
-	return slices.Concat(list, JournalAlerts(s.safeties.journals))
+	return slices.Concat(list, JournalAlerts(s.durability.journals))
 }
 
 // hasLessSafeMessages returns an alert for each topic with messages that were stored before their node had its policy.

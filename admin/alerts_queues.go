@@ -100,7 +100,7 @@ type stuckDetector struct {
 }
 
 func (s *MeshState) newStuckDetector(limits Thresholds) *stuckDetector {
-	d := &stuckDetector{Thresholds: limits, trends: s.trends, rules: s.safeties.rules, deadLetterSources: map[string][]string{}}
+	d := &stuckDetector{Thresholds: limits, trends: s.trends, rules: s.durability.rules, deadLetterSources: map[string][]string{}}
 	for _, rule := range d.rules {
 		if rule.Policy[policy.AlertDepth] != "" || rule.Policy[policy.AlertBehind] != "" {
 			d.alertRules = append(d.alertRules, rule)

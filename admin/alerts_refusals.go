@@ -93,7 +93,7 @@ func (t *TopicRow) alert() Alert {
 	a := Alert{Kind: t.Stuck, Topic: t.Name, Text: t.Why, Refuses: t.refusesNow(), urgency: float64(t.Depth)}
 	a.Grave = a.Refuses != "" || isLate(t.Schedule)
 	if t.Stuck == Refusing {
-		a.Next = afterRefusal[t.Refusals[0].Reason]
+		a.Next = refusalAdvice[t.Refusals[0].Reason]
 	}
 	return a
 }
@@ -104,12 +104,12 @@ func (s *MeshState) uncreatedTopicAlerts() (list []Alert) {
 	for _, topic := range slices.Sorted(maps.Keys(all)) {
 		r := all[topic][0]
 		if s.topic(topic) == nil && (r.Reason == api.RefusedUnknownTopic || r.Reason == api.RefusedTooManyTopics) {
-			list = append(list, Alert{Kind: Refusing, Text: "for the new topic " + topic + ", " + r.String(), Next: afterRefusal[r.Reason]})
+			list = append(list, Alert{Kind: Refusing, Text: "for the new topic " + topic + ", " + r.String(), Next: refusalAdvice[r.Reason]})
 		}
 	}
 	reported := slices.ContainsFunc(s.Topics, func(t TopicRow) bool { return t.Stuck == Restoring })
 	userSeesAllTopics := !s.Limited
-	if closed := s.safeties.rules.Restoring(); len(closed) > 0 && !reported && userSeesAllTopics {
+	if closed := s.durability.rules.Restoring(); len(closed) > 0 && !reported && userSeesAllTopics {
 		text := "topics are being restored, and are closed to clients: " + JoinNames(closed)
 		list = append(list, Alert{Grave: true, Kind: Restoring, Text: text, Refuses: api.RefusedRestoring})
 	}

@@ -52,8 +52,8 @@ func (s *MeshState) uncreatedScheduleAlerts() (list []Alert) {
 	if s.Limited { // a topic that seems to be missing may be hidden from the user
 		return nil
 	}
-	for _, topic := range slices.Sorted(maps.Keys(s.safeties.schedules)) {
-		if one := s.safeties.schedules[topic]; isLate(one) && s.topic(topic) == nil {
+	for _, topic := range slices.Sorted(maps.Keys(s.durability.schedules)) {
+		if one := s.durability.schedules[topic]; isLate(one) && s.topic(topic) == nil {
 			list = append(list, Alert{Kind: LateTick, Grave: true, Next: "Create the topic, or remove its schedule.",
 				Text: "for the new topic " + topic + ", " + describeLateTick(one) + ": " + one.Obstacle})
 		}

@@ -61,7 +61,7 @@ func (s *MeshState) only(sees topicFilter) *MeshState {
 		Coverage: s.Coverage, Totals: Totals{Nodes: s.Totals.Nodes, Answering: s.Totals.Answering},
 		Topics:   visible(sees, s.Topics, func(t TopicRow) string { return t.Name }),
 		Channels: visible(sees, s.Channels, func(c ChannelRow) string { return c.Topic }),
-		raft:     s.raft, safeties: s.safeties, stats: map[*member]statsPair{},
+		raft:     s.raft, durability: s.durability, stats: map[*member]statsPair{},
 	}
 	part.Limited, part.trends = true, s.trends
 	sums := newAggregator(len(part.Topics))

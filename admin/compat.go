@@ -68,7 +68,7 @@ func (a *Admin) Safeties(ctx context.Context) (*Safeties, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.fetchSafeties(ctx, members, ""), nil
+	return a.fetchDurability(ctx, members, ""), nil
 }
 
 // Of returns the safety of a topic that is on the nodes with these HTTP addresses, without LessSafe.

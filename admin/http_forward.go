@@ -50,7 +50,7 @@ func (p forwarder) toNsqd(w http.ResponseWriter, req *http.Request) {
 		writeFailure(w, nodehttp.NotPassed, err)
 		return
 	}
-	// The address of a member that is down may belong to a stranger by now.
+	// The address of a member that is down may belong to another program by now.
 	i := slices.IndexFunc(members, func(m *member) bool { return m.Address == node && m.reachable() })
 	if i < 0 {
 		writeFailure(w, nodehttp.NotPassed, errors.New("no live member has this address"))

@@ -126,7 +126,7 @@ func writeRefusal(w http.ResponseWriter, req *http.Request, err error) {
 		writeJSON(w, http.StatusForbidden, api.Error{Message: "TLS_REQUIRED", HTTPSPort: port})
 	}
 	refused, lacksRight := errors.AsType[*access.Refusal](err)
-	stranger, plain := lacksRight && refused.Stranger, access.PlainPortOf(req.Context())
+	anonymous, plain := lacksRight && refused.Stranger, access.PlainPortOf(req.Context())
 	switch {
 	case access.Redirect(w, req, err):
 	case errors.Is(err, ErrTLSRequired):
@@ -134,9 +134,9 @@ func writeRefusal(w http.ResponseWriter, req *http.Request, err error) {
 	case errors.Is(err, access.ErrTooManyConnections):
 		w.Header().Set("Connection", "close")
 		refuse(http.StatusTooManyRequests, "LIMIT_REACHED")
-	case stranger && plain.LoginAt > 0 && access.BearerToken(req) == "": // over HTTPS, a client certificate can log in
+	case anonymous && plain.LoginAt > 0 && access.BearerToken(req) == "": // over HTTPS, a client certificate can log in
 		demandTLS(plain.LoginAt)
-	case stranger:
+	case anonymous:
 		w.Header().Set("Www-Authenticate", `Bearer realm="nsqmesh"`)
 		refuse(errUnauthorized.status, errUnauthorized.text)
 	default:

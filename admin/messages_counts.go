@@ -73,7 +73,7 @@ func (m messageScope) queues(s *MeshState) (all []*Queue) {
 // deadLetters counts the messages of the dead-letter topics that are in the scope, or that its topics send to. It returns -1
 // if the user may not read one. shared means that the count may include the dead letters of other queues.
 func (m messageScope) deadLetters(s *MeshState, user User) (n int64, shared bool) {
-	rules := s.safeties.rules
+	rules := s.durability.rules
 	ours, others := map[string]bool{}, map[string]bool{} // dead-letter topics, by who sends to them
 	for i := range s.Topics {
 		senders := others

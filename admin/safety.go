@@ -137,10 +137,10 @@ type Safeties struct {
 	rulesForbidden bool // the command that asks has the token of a user who may see only some topics
 }
 
-// fetchSafeties fetches what decides which failures topics survive: the policies and replicated journals of all
+// fetchDurability fetches what decides which failures topics survive: the policies and replicated journals of all
 // members. It notes the members whose policies differ from this node's. Naming a topic fetches only its policies, which
 // needs fewer rights.
-func (a *Admin) fetchSafeties(ctx context.Context, members memberList, topic string) *Safeties {
+func (a *Admin) fetchDurability(ctx context.Context, members memberList, topic string) *Safeties {
 	s := &Safeties{members: members, otherRules: map[string]policy.Rules{}}
 	var asked sync.WaitGroup
 	asked.Go(func() {
@@ -237,23 +237,23 @@ func (s *Safeties) worstReplicas(replicas int, home policy.Home, nodes []string)
 
 // replicasOf returns the number of a journal's in-sync replicas, and whether it survives another failure.
 func replicasOf(j *api.Journal) (int, CopyState) {
-	var voters, alive, inStep int
+	var voters, alive, inSync int
 	for _, c := range j.Members {
-		voters, alive, inStep = voters+oneIf(c.Voter), alive+oneIf(c.Voter && c.Alive), inStep+oneIf(c.InStep)
+		voters, alive, inSync = voters+oneIf(c.Voter), alive+oneIf(c.Voter && c.Alive), inSync+oneIf(c.InStep)
 	}
-	if inStep == 0 && !j.AtRisk { // only a leader reports which replicas are in step
-		inStep = alive
+	if inSync == 0 && !j.AtRisk { // only a leader reports which replicas are in step
+		inSync = alive
 	}
 	quorum := voters/2 + 1
 	switch {
 	case alive < quorum:
-		return inStep, Halted
-	case j.AtRisk || inStep <= quorum:
-		return inStep, AtRisk
-	case inStep < j.Replicas:
-		return inStep, Short
+		return inSync, Halted
+	case j.AtRisk || inSync <= quorum:
+		return inSync, AtRisk
+	case inSync < j.Replicas:
+		return inSync, Short
 	}
-	return inStep, Complete
+	return inSync, Complete
 }
 
 func oneIf(b bool) int {

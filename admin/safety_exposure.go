@@ -24,9 +24,9 @@ func (s *Stakes) add(t Stakes) {
 	s.InMemory += t.InMemory
 }
 
-// stakesOf divides a member's messages of a topic into those that are replicated, only on its disk, and only in its
+// exposureOf divides a member's messages of a topic into those that are replicated, only on its disk, and only in its
 // memory. To count each message once, it takes the maximum over the channels, not their sum.
-func (s *statsAnswer) stakesOf(m *member, t *api.Topic) Stakes {
+func (s *statsAnswer) exposureOf(m *member, t *api.Topic) Stakes {
 	volatile := t.Volatile > 0 || (m.Stock && s.Cursor == "") // a stock nsqd, which sends no Cursor, does not report Volatile
 	flushed := m.Status == "left" && !names.Ephemeral(t.Name) // a clean stop writes memory to disk
 	// Each count includes the next.
@@ -52,7 +52,7 @@ func (s *statsAnswer) stakesOf(m *member, t *api.Topic) Stakes {
 // inMemory returns the number of messages that a member had only in memory. s may be nil.
 func (s *statsAnswer) inMemory() (n int64) {
 	for i := 0; s != nil && i < len(s.Topics); i++ {
-		n += s.stakesOf(new(member), &s.Topics[i]).InMemory // a blank member, so that no clean stop is assumed
+		n += s.exposureOf(new(member), &s.Topics[i]).InMemory // a blank member, so that no clean stop is assumed
 	}
 	return n
 }

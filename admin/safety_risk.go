@@ -55,7 +55,7 @@ type TopicStakes struct {
 // Risk returns what is at stake on each node.
 func (s *MeshState) Risk() *Risk {
 	r := &Risk{Coverage: s.Coverage, Nodes: []NodeRisk{}, Advice: []string{}}
-	r.Stopped, r.AtRisk, r.Homeless = s.stoppedTopics(), s.topicsIn(AtRisk), s.homelessTopics()
+	r.Stopped, r.AtRisk, r.Homeless = s.stoppedTopics(), s.topicsIn(AtRisk), s.topicsWithHomeDown()
 	r.Refusing, r.Problems = []Alert{}, []Alert{}
 	for _, a := range s.Alerts() {
 		switch t := s.topic(a.Topic); {
@@ -84,16 +84,16 @@ func (s *MeshState) riskOf(m *member) NodeRisk {
 		return n
 	}
 	// Without a quorum its replicated messages are not safe elsewhere. They are counted with the stopped topics.
-	stalled := n.Down && s.safeties.hasHaltedJournal(m.Name)
+	stalled := n.Down && s.durability.hasHaltedJournal(m.Name)
 	topics := cmp.Or(stats.withReplicated, stats.now).Topics
 	for i := range topics {
-		stakes := stats.now.stakesOf(m, &topics[i])
+		exposure := stats.now.exposureOf(m, &topics[i])
 		if stalled {
-			n.WithoutQuorum, stakes.Replicated = n.WithoutQuorum+stakes.Replicated, 0
+			n.WithoutQuorum, exposure.Replicated = n.WithoutQuorum+exposure.Replicated, 0
 		}
-		if stakes.Total() > 0 {
-			n.Topics = append(n.Topics, TopicStakes{topics[i].Name, stakes})
-			n.add(stakes)
+		if exposure.Total() > 0 {
+			n.Topics = append(n.Topics, TopicStakes{topics[i].Name, exposure})
+			n.add(exposure)
 		}
 	}
 	slices.SortStableFunc(n.Topics, func(a, b TopicStakes) int {
@@ -126,7 +126,7 @@ func (s *MeshState) topicsIn(state CopyState) []string {
 // stoppedTopics returns the topics that lack a quorum, and those whose messages wait for one although their policy has changed since.
 func (s *MeshState) stoppedTopics() []api.JournalTopic {
 	waiting := map[string]int64{}
-	for _, j := range s.safeties.journals {
+	for _, j := range s.durability.journals {
 		for _, t := range j.Waiting {
 			waiting[t.Topic] += t.Messages
 		}
@@ -140,9 +140,9 @@ func (s *MeshState) stoppedTopics() []api.JournalTopic {
 	return all
 }
 
-// homelessTopics returns the topics whose home is down, grouped by the reason. It leaves those without a quorum to
+// topicsWithHomeDown returns the topics whose home is down, grouped by the reason. It leaves those without a quorum to
 // stoppedTopics.
-func (s *MeshState) homelessTopics() []Homeless {
+func (s *MeshState) topicsWithHomeDown() []Homeless {
 	all := []Homeless{}
 	for i := range s.Topics {
 		t := &s.Topics[i]
@@ -282,7 +282,7 @@ func (r *Risk) classifyDownNodes() (restarts, silent, volatile []string) {
 			continue
 		}
 		if n.replaced {
-			restarts = append(restarts, afterReplacement(n.Node))
+			restarts = append(restarts, replacementAdvice(n.Node))
 			continue
 		}
 		start := "Start " + n.Node + " again on its data directory"

@@ -160,7 +160,7 @@ func TestNewNodeAsksOthersWhatDeadNodeHad(t *testing.T) {
 func TestRegisteredNodeReportsItsOwnStakes(t *testing.T) {
 	stats := statsAnswer{Stats: api.Stats{Cursor: "1"}}
 	durable := api.Topic{Name: "orders", Channels: []api.Channel{{InFlight: 3}}}
-	if got := stats.stakesOf(&member{NodeRow: NodeRow{Stock: true}}, &durable); got != (Stakes{OnDisk: 3}) {
+	if got := stats.exposureOf(&member{NodeRow: NodeRow{Stock: true}}, &durable); got != (Stakes{OnDisk: 3}) {
 		t.Errorf("got %+v, want all on disk", got)
 	}
 }
@@ -177,7 +177,7 @@ func TestStakesOfMixedTopics(t *testing.T) {
 		"a tail":                          {NodeRow{Name: "n1"}, api.Topic{Name: "clicks", Volatile: 5, Channels: []api.Channel{{Name: "tail123456#ephemeral", Depth: 5}}}, Stakes{}},
 		"an ephemeral topic after a stop": {NodeRow{Name: "n1", Status: "left"}, api.Topic{Name: "e#ephemeral", Volatile: 5, Depth: 5}, Stakes{0, 0, 5}},
 	} {
-		if got := new(statsAnswer).stakesOf(&member{NodeRow: c.node}, &c.topic); got != c.want {
+		if got := new(statsAnswer).exposureOf(&member{NodeRow: c.node}, &c.topic); got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}

@@ -22,7 +22,7 @@ type MeshState struct {
 	members      memberList
 	raft         *api.Raft             // nil without raft
 	stats        map[*member]statsPair // current or last known counters
-	safeties     *Safeties
+	durability   *Safeties
 	trends       map[channelName]api.Trend
 	rebuildAfter time.Duration // minimum time until the next state is built
 	changes      int64         // Admin.changes when this state was begun
@@ -117,15 +117,15 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	explainSilence(counters)
 	sums := a.sumNodes(ctx, s, counters, known.Topics, began)
 	vitals.noteUnchecked("health", false)
-	s.safeties.policies.noteUnchecked("policies", false)
-	s.safeties.replicas.noteUnchecked("replicas", len(s.safeties.rules.Replicas()) > 0)
+	s.durability.policies.noteUnchecked("policies", false)
+	s.durability.replicas.noteUnchecked("replicas", len(s.durability.rules.Replicas()) > 0)
 	s.setCoverage(counters)
 	addresses := s.members.addresses()
 	a.dropCachedOf(func(address string) bool { return !addresses[address] })
 	if err := a.addUnusedTopics(ctx, sums, known.Topics); err != nil {
 		return nil, err
 	}
-	s.Topics, s.Channels = sums.rows(s.safeties, s.members.refusals(), s.newStuckDetector(a.Alerts))
+	s.Topics, s.Channels = sums.rows(s.durability, s.members.refusals(), s.newStuckDetector(a.Alerts))
 	s.addUp()
 	s.Alerts = sync.OnceValue(s.findAlerts)
 	s.rebuildAfter = min(stateShare*time.Since(replied), maxPause) // limits the share of CPU time that rebuilding takes
@@ -146,7 +146,7 @@ func (a *Admin) queryMembers(ctx context.Context, s *MeshState) (replies[statsAn
 			func() (map[channelName]api.Trend, error) { return a.fetchTrends(ctx, s.members), nil })
 	})
 	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget+"?refusals=true") })
-	asked.Go(func() { s.safeties = a.fetchSafeties(ctx, s.members, "") })
+	asked.Go(func() { s.durability = a.fetchDurability(ctx, s.members, "") })
 	asked.Go(func() { a.fetchRateBase(ctx, s.members) })
 	counters := a.fetchCounters(ctx, s.members, false)
 	asked.Wait()
@@ -159,7 +159,7 @@ func (a *Admin) queryMembers(ctx context.Context, s *MeshState) (replies[statsAn
 func (s *MeshState) setCoverage(counters replies[statsAnswer]) {
 	s.Coverage = counters.coverage("")
 	s.Totals.Nodes, s.Totals.Answering = s.Asked, len(s.members.answering())
-	s.Limited = s.safeties.rulesForbidden
+	s.Limited = s.durability.rulesForbidden
 	for i := range s.Missing {
 		m := s.members.named(s.Missing[i].Node)
 		s.Missing[i].SeenMs, s.Missing[i].IdleSidecar = max(m.SeenMs, 0), m.idleSidecar
@@ -186,7 +186,7 @@ func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[sta
 		if stats, seen := s.stats[m]; seen {
 			// The stale counters of a dead or hung node include replicated messages that their new leader counts too.
 			stale := stats.now.at.Before(began.Add(-cacheTTL))
-			if !m.reachable() || (stale && !s.safeties.leads(m.Name)) {
+			if !m.reachable() || (stale && !s.durability.leads(m.Name)) {
 				stats = statsPair{now: withoutReplicated(stats.now), withReplicated: stats.now}
 				s.stats[m] = stats
 			}

@@ -124,11 +124,11 @@ func (q *Queue) add(m *member, counts Counts, paused bool, l api.Latency) {
 }
 
 // rows returns the sorted topics and channels, with their safety and their alerts. refusals are by topic, and may be nil.
-func (sums *aggregator) rows(safeties *Safeties, refusals map[string][]PublishRefusal,
+func (sums *aggregator) rows(durability *Safeties, refusals map[string][]PublishRefusal,
 	detector *stuckDetector) ([]TopicRow, []ChannelRow) {
 	for _, t := range sums.topics {
-		t.setSafety(safeties)
-		t.Schedule = safeties.schedules[t.Name]
+		t.setSafety(durability)
+		t.Schedule = durability.schedules[t.Name]
 		t.Waiting, t.Backlog = t.Depth, t.TopicDepth
 		t.Refusals = append([]PublishRefusal{}, refusals[t.Name]...)
 	}

@@ -89,13 +89,13 @@ func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (*TopicD
 		return nil, fmt.Errorf("topic %s does not exist: %w", name, errNoTopic)
 	}
 	d := &TopicDetail{Coverage: s.Coverage, Known: true, TopicRow: *row, OnNodes: s.onNodes(name, ""), ChannelRows: s.channelsOf(name)}
-	safeties := s.safeties
-	if !safeties.rulesKnown { // a command runs with the token of a user who may see only some topics
-		safeties = a.fetchSafeties(ctx, s.members, name)
-		d.setSafety(safeties)
+	durability := s.durability
+	if !durability.rulesKnown { // a command runs with the token of a user who may see only some topics
+		durability = a.fetchDurability(ctx, s.members, name)
+		d.setSafety(durability)
 	}
-	d.Policy = safeties.effectivePolicy(name, "")
-	d.RetryNote = safeties.rules.For(name).RetryNote()
+	d.Policy = durability.effectivePolicy(name, "")
+	d.RetryNote = durability.rules.For(name).RetryNote()
 	a.addDisk(ctx, s.members, d)
 	channels, err := a.channelsInLookups(ctx, name)
 	d.KnownOnly = filter(channels, func(channel string) bool {
@@ -179,8 +179,8 @@ func (a *Admin) Channel(ctx context.Context, topic, name string) (*ChannelDetail
 	} else if !slices.Contains(names, name) {
 		return nil, fmt.Errorf("channel %s of topic %s does not exist: %w", name, topic, errNoChannel)
 	}
-	d.Policy = s.safeties.effectivePolicy(topic, name)
-	d.RetryNote = s.safeties.rules.ForChannel(topic, name).RetryNote()
+	d.Policy = s.durability.effectivePolicy(topic, name)
+	d.RetryNote = s.durability.rules.ForChannel(topic, name).RetryNote()
 	replies := askAll[statsAnswer](ctx, a, s.members.withQueue(&d.Queue), "/stats"+Query("format", "json", "topic", topic, "channel", name))
 	d.Coverage = s.And(replies.coverage(""))
 	d.ClientRows, d.LongestKeys = visibleClients(ctx, consumersOf(replies)), a.LongestKeys(ctx, &d.ChannelRow)
@@ -307,7 +307,7 @@ func (a *Admin) Node(ctx context.Context, name string) (*NodeDetail, error) {
 	if stats, seen := s.stats[m]; seen {
 		sums := newAggregator(len(stats.now.Topics))
 		sums.addNode(new(*m), stats) // a copy, because addNode changes the member
-		d.TopicRows, d.ChannelRows = sums.rows(s.safeties, nil, &stuckDetector{})
+		d.TopicRows, d.ChannelRows = sums.rows(s.durability, nil, &stuckDetector{})
 		d.Memory = stats.now.Memory
 	}
 	replies := askAll[statsAnswer](ctx, a, memberList{m}, "/stats?format=json")
@@ -324,7 +324,7 @@ func (a *Admin) Mesh(ctx context.Context) (*MeshView, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Timeout)
 	defer cancel()
 	view := &MeshView{Mesh: api.Mesh{Members: []api.Member{}}, Stock: []NodeRow{}, RaftNodes: []RaftNode{},
-		Journals: append([]api.Journal{}, s.safeties.journals...), Releases: map[string]string{}}
+		Journals: append([]api.Journal{}, s.durability.journals...), Releases: map[string]string{}}
 	if err := a.own.lookupd.get(ctx, "/mesh", view); err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ type Disk struct {
 	Topics []api.TopicDisk `json:"topics"` // summed over nodes, the largest first
 	Rest   api.DiskRest    `json:"rest"`   // zero for a user who may see only some topics
 	Nodes  []NodeDisk      `json:"nodes"`
-	Untold []string        `json:"untold"` // stock nsqds, which do not report it
+	Untold []string        `json:"lacksRoute"` // stock nsqds, which do not report it
 }
 
 // NodeDisk is the data directory of one node.
@@ -73,11 +73,11 @@ func (a *Admin) Disk(ctx context.Context, node string) (*Disk, error) {
 	}
 	d := &Disk{Topics: []api.TopicDisk{}, Nodes: []NodeDisk{}, Untold: []string{}}
 	replies := slices.DeleteFunc(askAll[api.Disk](ctx, a, members, "/disk"), func(r reply[api.Disk]) bool {
-		untold := hasStatus(r.err, http.StatusNotFound) // a stock nsqd has no /disk, and does not count as missing
-		if untold {
+		lacksRoute := hasStatus(r.err, http.StatusNotFound) // a stock nsqd has no /disk, and does not count as missing
+		if lacksRoute {
 			d.Untold = append(d.Untold, r.member.Name)
 		}
-		return untold
+		return lacksRoute
 	})
 	d.Coverage = replies.coverage("")
 	sees, index := topicFilterOf(ctx), map[string]int{}

@@ -329,7 +329,7 @@ func (p *Pages) functions() template.FuncMap {
 		"describePlace": admin.DescribePlace, "nsqlookupds": p.Admin.Nsqlookupds,
 
 		"spark": sparkCount, "sparkRate": sparkRate, "localityBar": localityBar,
-		"stakeTiles": stakeTiles, "firstTopics": firstTopics, "withCode": withCode,
+		"exposureTiles": exposureTiles, "firstTopics": firstTopics, "withCode": withCode,
 		"ageOf":    func(unixNanos int64) string { return formatMs(admin.AgeMs(unixNanos)) },
 		"nodeTags": p.nodeTags, "latencies": latencies, "quantile": quantile,
 	}

@@ -14,10 +14,10 @@ func (p *Pages) risk(v *visit) error {
 	return nil
 }
 
-// stakeTiles returns the tiles for the replicated, on-disk and in-memory messages of a node that is down.
-func stakeTiles(n admin.NodeRisk) []tile {
-	fates := n.Fates()
-	return []tile{countTile(capital(fates[0]), n.Replicated), countTile(capital(fates[1]), n.OnDisk), countTile(capital(fates[2]), n.InMemory)}
+// exposureTiles returns the tiles for the replicated, on-disk and in-memory messages of a node that is down.
+func exposureTiles(n admin.NodeRisk) []tile {
+	outcomes := n.Fates()
+	return []tile{countTile(capital(outcomes[0]), n.Replicated), countTile(capital(outcomes[1]), n.OnDisk), countTile(capital(outcomes[2]), n.InMemory)}
 }
 
 // firstTopics returns the topics that fit on a page. The API has all.
