@@ -160,7 +160,8 @@ func (d definitions) forbidden(ctx context.Context, all []Action) (problems []ap
 		q := api.QueueName{Topic: act.Topic, Channel: act.Channel}
 		key, subject := q.Key(), q.String()
 		if act.Pattern != "" {
-			key, subject = api.PolicyKey(act.Pattern), "policy "+act.Pattern
+			key = api.PolicyKey(act.Pattern)
+			subject = "policy " + act.Pattern
 		}
 		if err := d.Allow(ctx, act.needs()...); err != nil {
 			problems = append(problems, api.Problem{Key: key, Text: subject + ": " + err.Error()})
@@ -250,14 +251,16 @@ func (d definitions) apply(req *http.Request) (any, error) {
 		return nil, invalidJSON(err)
 	}
 	r := Rollout{Actions: all}
-	id, members := strconv.FormatInt(time.Now().UnixNano(), 36), &roster{Admin: d.Admin}
+	id := strconv.FormatInt(time.Now().UnixNano(), 36)
+	members := &roster{Admin: d.Admin}
 	return r.Run(req.Context(), func(ctx context.Context, act Action) (*Result, error) { return d.do(ctx, act, id, members) }), nil
 }
 
 // readActions decodes the actions of an apply, up to the first that is invalid or not allowed. The apply will end there, so
 // the rest need no memory.
 func (d definitions) readActions(req *http.Request) (all []Action, _ error) {
-	in, user := jsonBody(req, maxSmallBody), UserOf(req.Context())
+	in := jsonBody(req, maxSmallBody)
+	user := UserOf(req.Context())
 	switch first, err := in.Token(); {
 	case err != nil || first == nil: // null is an empty list
 		return nil, err

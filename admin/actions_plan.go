@@ -145,7 +145,8 @@ func (p *planner) planPolicy(ctx context.Context) {
 // planReplay asks the nodes how many undelivered messages a replay would skip, or why they would refuse it.
 func (p *planner) planReplay(ctx context.Context) {
 	moved, err := p.a.PreviewReplay(ctx, p.act.Topic, p.act.Channel, p.act.From)
-	p.plan, p.refused = moved.Plan(p.act.Topic, p.act.Channel), err
+	p.plan = moved.Plan(p.act.Topic, p.act.Channel)
+	p.refused = err
 }
 
 // countOn gets target from the nodes, bypassing the cache. The plan lists those that fail to answer as uncounted.
@@ -252,7 +253,8 @@ func (p *planner) planDelete(ctx context.Context, d api.Dropped) {
 
 // countQueue returns what the nodes would report if they deleted or emptied the queue now.
 func (p *planner) countQueue(ctx context.Context) api.Dropped {
-	topic, empties := p.act.Topic, p.act.Kind == EmptyTopic || p.act.Kind == EmptyChannel
+	topic := p.act.Topic
+	empties := p.act.Kind == EmptyTopic || p.act.Kind == EmptyChannel
 	if empties {
 		p.nodes = filter(p.nodes, (*member).reachable) // the action never reaches a node that is down
 	}

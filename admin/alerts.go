@@ -44,7 +44,9 @@ func (s *MeshState) findAlerts() []Alert {
 func (p problem) find(s *MeshState) (list []Alert) {
 	add := func(a Alert, node string) {
 		if a.Text != "" {
-			a.Kind, a.Node, a.Grave = p.kind, node, a.Grave || p.grave
+			a.Kind = p.kind
+			a.Node = node
+			a.Grave = a.Grave || p.grave
 			list = append(list, a)
 		}
 	}

@@ -284,7 +284,8 @@ func onlyPostpones(c *ChannelRow, t api.Trend) bool {
 // describeFailures says how many of a channel's deliveries have ended in a requeue or a timeout. It returns "" if those
 // are ordinary retries, or if their messages have been finished since.
 func describeFailures(c *ChannelRow, t api.Trend, limits Thresholds) string {
-	givesUp, ended := c.Lost.DeadLettered+c.Lost.Discarded > 0, t.FailedLately+t.FinishedLately
+	givesUp := c.Lost.DeadLettered+c.Lost.Discarded > 0
+	ended := t.FailedLately + t.FinishedLately
 	// Some consumers requeue as a way to wait. alert-behind=0 allows that, as long as they finish anything.
 	tooMany := t.FinishedLately == 0 || (limits.Behind > 0 && float64(t.FailedLately) >= alertShare*float64(ended))
 	// A slow channel takes long to reach alertFailures. Fewer count once the first of them is no longer recent.

@@ -39,11 +39,13 @@ func (l memberList) refusals() map[string][]PublishRefusal {
 	all := map[string][]PublishRefusal{}
 	for _, m := range l {
 		for _, r := range m.Vitals.Refused().Topics {
-			list, fresh := all[r.Topic], PublishRefusal{Reason: r.Reason, Text: r.Text, Nodes: []string{}}
+			list := all[r.Topic]
+			fresh := PublishRefusal{Reason: r.Reason, Text: r.Text, Nodes: []string{}}
 			sum := findOrAdd(&list, fresh, func(sum PublishRefusal) bool { return sum.Reason == r.Reason })
 			sum.Lately += r.Lately
 			if r.Now {
-				sum.Text, sum.Nodes = r.Text, append(sum.Nodes, m.Name)
+				sum.Text = r.Text
+				sum.Nodes = append(sum.Nodes, m.Name)
 			}
 			all[r.Topic] = list
 		}

@@ -65,7 +65,8 @@ func (l *auditLog) load() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	entries, newer := decodeLines(b)
-	l.entries, l.lines = trim(entries), bytes.Count(b, []byte("\n"))
+	l.entries = trim(entries)
+	l.lines = bytes.Count(b, []byte("\n"))
 	if newer > 0 {
 		l.log.Error("audit log has a newer format, keeping new entries in memory only", "file", l.file, "format", newer)
 		l.file = ""
@@ -152,7 +153,8 @@ func (l *auditLog) merge(entries []AuditEntry) {
 		for at > 0 && l.entries[at-1].When.After(e.When) {
 			at--
 		}
-		l.entries, added = slices.Insert(l.entries, at, e), append(added, e)
+		l.entries = slices.Insert(l.entries, at, e)
+		added = append(added, e)
 	}
 	l.write(added...)
 }
@@ -239,12 +241,14 @@ func (a *Admin) mergeLogs(ctx context.Context) (*Audit, error) {
 		}
 	}
 	all := &Audit{Coverage: replies.coverage("keeps no audit log because its web UI is off"), Entries: []AuditEntry{}}
-	all.Entries, all.Events = append(all.Entries, union.Entries...), union.Events
+	all.Entries = append(all.Entries, union.Entries...)
+	all.Events = union.Events
 	all.addCopies(union.Copies)
 	all.Events = slices.DeleteFunc(all.Events, func(e AuditEntry) bool {
 		return e.Through == "HTTP "+api.QuietAgent && slices.ContainsFunc(all.Entries, e.isPartOf)
 	})
-	all.Entries, all.Events = trimNewestFirst(all.Entries), mergeDuplicates(withoutFalseCrashes(all.Events))
+	all.Entries = trimNewestFirst(all.Entries)
+	all.Events = mergeDuplicates(withoutFalseCrashes(all.Events))
 	return all, nil
 }
 

@@ -63,7 +63,9 @@ func (e AuditEntry) abridged() AuditEntry {
 	if len(act.Nodes) == 1 {
 		e.Action.Nodes = []string{clip(act.Nodes[0], longestName)}
 	}
-	e.Who, e.From, e.Through = clip(e.Who, longestName), clip(e.From, longestName), clip(e.Through, longestName)
+	e.Who = clip(e.Who, longestName)
+	e.From = clip(e.From, longestName)
+	e.Through = clip(e.Through, longestName)
 	return e
 }
 

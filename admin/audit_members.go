@@ -85,7 +85,8 @@ func (w *watcher) checkMembers(ctx context.Context) {
 func (w *watcher) chooseNeighbours(view *api.Mesh) {
 	all := membersOf(view)
 	slices.SortFunc(all, func(x, y *member) int { return cmp.Compare(x.ID, y.ID) }) // by id, because nodes with similar names tend to fail together
-	followed, known := all.neighbours(), make(map[string]memberState, len(all))
+	followed := all.neighbours()
+	known := make(map[string]memberState, len(all))
 	for _, m := range all {
 		state, has := w.known[m.ID]
 		if m.reachable() { // a failed member keeps its flag, which crashText needs when the member returns
@@ -111,7 +112,9 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 		m := &view.Members[i]
 		before, known := w.known[m.ID]
 		now := before
-		now.address, now.status, now.generation = joinPort(m.BroadcastAddress, m.HTTPPort), m.Status, m.Generation
+		now.address = joinPort(m.BroadcastAddress, m.HTTPPort)
+		now.status = m.Status
+		now.generation = m.Generation
 		if now.status == "suspect" {
 			now.status = cmp.Or(before.status, "alive")
 		}

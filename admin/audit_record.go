@@ -149,7 +149,9 @@ func (n *NodeResult) recordAnswer(kind Kind, answer any) {
 		n.Text, n.policy = describeChange(kind, answer), &answer
 	case *api.Replay:
 		if kind == Replay { // a new channel has nothing to skip
-			n.Text, n.Messages, n.skipped = replayText(answer.Again, answer.Skipped), answer.Again, answer.Skipped
+			n.Text = replayText(answer.Again, answer.Skipped)
+			n.Messages = answer.Again
+			n.skipped = answer.Skipped
 		}
 	}
 	if kind == SetOption {

@@ -100,7 +100,8 @@ func (a *Admin) AuditPartJSON(args url.Values) (json.RawMessage, error) {
 		case args.Get("routine") == "false" && e.isRoutine():
 		case args.Has("keys_unless"):
 			key := e.key()
-			answer.Keys, answer.Sum = append(answer.Keys, key), answer.Sum+key
+			answer.Keys = append(answer.Keys, key)
+			answer.Sum += key
 		case args.Has("only"):
 			if _, wanted := slices.BinarySearch(only, e.key().String()); wanted {
 				answer.add(e)
@@ -130,7 +131,8 @@ func (m logMirror) store(answer *auditAnswer) (keys []entryKey) {
 		for _, entry := range *entries {
 			e := listedEntry{list, &entry}
 			key := e.key()
-			m.entries[key], keys = e, append(keys, key)
+			m.entries[key] = e
+			keys = append(keys, key)
 		}
 	}
 	return keys
@@ -145,7 +147,8 @@ func (m logMirror) carryOver(last *logMirror, members memberList) (keys []entryK
 			if seen[key] {
 				continue
 			}
-			seen[key], keys = true, append(keys, key)
+			seen[key] = true
+			keys = append(keys, key)
 			if e, known := last.entries[key]; known {
 				m.entries[key] = e
 			} else if _, sent := m.entries[key]; !sent {
@@ -161,7 +164,8 @@ func (m logMirror) carryOver(last *logMirror, members memberList) (keys []entryK
 // which members failed to answer.
 func (a *Admin) syncLogs(ctx context.Context, members memberList) (union auditAnswer, _ replies[auditAnswer]) {
 	last := cmp.Or(a.mirror.Load(), &logMirror{})
-	next, longestRunning := logMirror{map[string]logIndex{}, map[entryKey]listedEntry{}}, members.longestRunning()
+	next := logMirror{map[string]logIndex{}, map[entryKey]listedEntry{}}
+	longestRunning := members.longestRunning()
 	get := func(m *member, args ...string) (*auditAnswer, error) {
 		return fetch[auditAnswer](ctx, a, m, a.nsqd(m), "/audit"+Query(args...))
 	}
@@ -187,7 +191,8 @@ func (a *Admin) syncLogs(ctx context.Context, members memberList) (union auditAn
 		return get(m, "only", strings.Join(toFetch[m], ".")) // 42 kB for three full logs
 	})
 	for i, r := range fetched {
-		listed[i].err, listed[i].took = cmp.Or(listed[i].err, r.err), listed[i].took+r.took
+		listed[i].err = cmp.Or(listed[i].err, r.err)
+		listed[i].took += r.took
 		if r.err == nil {
 			next.store(r.value)
 		}

@@ -62,7 +62,8 @@ func FormToken(ctx context.Context) string { return visitorOf(ctx).csrfToken }
 // identify authenticates each request, redirects unknown users to the login page, and rejects cross-site request forgery.
 func (a *Admin) identify(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		v, isAPI := a.authenticate(w, req), a.isAPI(req.URL.Path) || onAPIPort(req.Context())
+		v := a.authenticate(w, req)
+		isAPI := a.isAPI(req.URL.Path) || onAPIPort(req.Context())
 		if !isAPI {
 			limitForm(req, &v.user)
 		}
@@ -103,16 +104,21 @@ func pageOf(req *http.Request) string {
 
 // authenticate identifies the sender by token, proxy header or session, and removes the rights that the port does not grant.
 func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
-	v, csrfScope := visitor{user: User{From: a.Proxy.client(req)}}, ""
+	v := visitor{user: User{From: a.Proxy.client(req)}}
+	csrfScope := ""
 	if onAPIPort(req.Context()) {
 		v.user.Principal, v.account, v.refused = a.Gate.Caller(req)
 		v.admitted = true // an API port has no login page
 	} else if a.Users == nil {
 		v.user.Principal, v.admitted = a.Gate.Stranger(req), true
 	} else if account := a.Users.ByToken(access.BearerToken(req)); account != nil {
-		v.user.Principal, v.admitted, v.byBearer = account.Principal, true, true
+		v.user.Principal = account.Principal
+		v.admitted = true
+		v.byBearer = true
 	} else if account, csrfScope = a.browserAccount(req); account != nil {
-		v.user.Principal, v.admitted, v.needsCSRFToken = account.Principal, true, true
+		v.user.Principal = account.Principal
+		v.admitted = true
+		v.needsCSRFToken = true
 	}
 	if access.PlainPortOf(req.Context()).NoBodies {
 		v.user.Principal = v.user.Without(access.Consume)
@@ -212,7 +218,9 @@ func (g *loginLimiter) allows(now time.Time, user, from string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.failed = slices.DeleteFunc(g.failed, func(f failedLogin) bool { return now.Sub(f.at) >= loginWindow })
-	ofUser, ofAddress, ofBoth := 0, 0, 0
+	ofUser := 0
+	ofAddress := 0
+	ofBoth := 0
 	for _, f := range g.failed {
 		ofUser += oneIf(f.user == user)
 		ofAddress += oneIf(f.from == from)
@@ -235,7 +243,9 @@ func (g *loginLimiter) record(now time.Time, succeeded bool, user, from string) 
 // login handles a form with user, password and next, the path to redirect to.
 func (a *Admin) login(w http.ResponseWriter, req *http.Request) {
 	req.Body = http.MaxBytesReader(w, req.Body, maxLoginBody)
-	name, password, next := req.PostFormValue("user"), req.PostFormValue("password"), a.LocalPath(req.PostFormValue("next"))
+	name := req.PostFormValue("user")
+	password := req.PostFormValue("password")
+	next := a.LocalPath(req.PostFormValue("next"))
 	name = name[:min(len(name), access.MaxNameLength)]
 	from := a.Proxy.client(req)
 	a.logins.busy <- struct{}{} // first, so that attempts that arrive together see each other's failures

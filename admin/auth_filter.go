@@ -71,7 +71,8 @@ func (s *MeshState) only(sees topicFilter) *MeshState {
 			part.stats[m] = statsPair{now: stats.now.only(sees), before: stats.before, withReplicated: stats.withReplicated.only(sees)}
 			sums.addNode(m, part.stats[m]) // only to recompute the totals in m
 		}
-		part.members, part.Nodes = append(part.members, m), append(part.Nodes, m.NodeRow)
+		part.members = append(part.members, m)
+		part.Nodes = append(part.Nodes, m.NodeRow)
 	}
 	part.addUp()
 	part.Alerts = sync.OnceValue(part.findAlerts)
@@ -132,7 +133,8 @@ func Shows(ctx context.Context, act *Action) bool {
 // only returns a copy of the audit log without the entries that the user of ctx may not see.
 func (a Audit) only(ctx context.Context) *Audit {
 	shown := func(e AuditEntry) bool { return Shows(ctx, &e.Action) }
-	a.Entries, a.Events = filter(a.Entries, shown), filter(a.Events, shown)
+	a.Entries = filter(a.Entries, shown)
+	a.Events = filter(a.Events, shown)
 	a.Limited = true
 	return &a
 }

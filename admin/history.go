@@ -41,7 +41,8 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 		}
 		for _, name := range s.seriesNames(ctx, subject) {
 			for _, m := range nodes {
-				names[m], indexes[m] = append(names[m], name), append(indexes[m], i)
+				names[m] = append(names[m], name)
+				indexes[m] = append(indexes[m], i)
 			}
 		}
 	}

@@ -162,7 +162,8 @@ func writeError(w http.ResponseWriter, e *apiError) { writeJSON(w, e.status, sto
 func writeJSON(w http.ResponseWriter, status int, value any) {
 	body, err := json.Marshal(value)
 	if err != nil {
-		status, body = http.StatusInternalServerError, []byte(`{"message":"INTERNAL_ERROR"}`)
+		status = http.StatusInternalServerError
+		body = []byte(`{"message":"INTERNAL_ERROR"}`)
 	}
 	w.Header().Set("Content-Type", "application/json; charset=utf-8")
 	w.Header().Set("Cache-Control", "no-store")

@@ -128,7 +128,8 @@ func (c *stockChannel) counters() []*int64 {
 func (t *stockTopic) add(n *stockTopic) {
 	addCounters(t.counters(), n.counters())
 	t.Latency.add(n.Latency.Latency)
-	t.Paused, t.Nodes = t.Paused || n.Paused, append(t.Nodes, n)
+	t.Paused = t.Paused || n.Paused
+	t.Nodes = append(t.Nodes, n)
 	for _, c := range n.Channels {
 		all := &stockChannel{Node: "*", Topic: t.Name, Channel: api.Channel{Name: c.Name}, Clients: []stockClient{},
 			Latency: stockLatency{Topic: t.Name, Channel: c.Name, Host: "*"}}
@@ -140,7 +141,9 @@ func (t *stockTopic) add(n *stockTopic) {
 func (c *stockChannel) add(n *stockChannel) {
 	addCounters(c.counters(), n.counters())
 	c.Latency.add(n.Latency.Latency)
-	c.Paused, c.Nodes, c.Clients = c.Paused || n.Paused, append(c.Nodes, n), append(c.Clients, n.Clients...)
+	c.Paused = c.Paused || n.Paused
+	c.Nodes = append(c.Nodes, n)
+	c.Clients = append(c.Clients, n.Clients...)
 }
 
 // stockTopic converts one of the member's topics to nsqadmin's format.
@@ -238,7 +241,8 @@ func (a *Admin) stockTopics(req *http.Request) (any, error) {
 
 // stockTopic describes a topic or, if the path has one, a channel of it.
 func (a *Admin) stockTopic(req *http.Request) (any, error) {
-	name, channel := req.PathValue("topic"), req.PathValue("channel")
+	name := req.PathValue("topic")
+	channel := req.PathValue("channel")
 	if err := a.own.lookupd.get(req.Context(), "/lookup?topic="+url.QueryEscape(name), nil); err != nil {
 		return nil, upstreamError("nsqlookupd", err)
 	}
@@ -449,7 +453,8 @@ func (a *Admin) serveConfig(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	asked := req.Clone(req.Context())
-	asked.URL.Path, asked.URL.RawPath = "/config/"+req.PathValue("opt"), ""
+	asked.URL.Path = "/config/" + req.PathValue("opt")
+	asked.URL.RawPath = ""
 	a.Nsqd.ServeHTTP(w, asked)
 }
 

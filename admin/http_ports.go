@@ -126,7 +126,8 @@ func writeRefusal(w http.ResponseWriter, req *http.Request, err error) {
 		writeJSON(w, http.StatusForbidden, api.Error{Message: "TLS_REQUIRED", HTTPSPort: port})
 	}
 	refused, lacksRight := errors.AsType[*access.Refusal](err)
-	anonymous, plain := lacksRight && refused.Stranger, access.PlainPortOf(req.Context())
+	anonymous := lacksRight && refused.Stranger
+	plain := access.PlainPortOf(req.Context())
 	switch {
 	case access.Redirect(w, req, err):
 	case errors.Is(err, ErrTLSRequired):
@@ -148,7 +149,8 @@ func writeRefusal(w http.ResponseWriter, req *http.Request, err error) {
 // may cover all topics but must not reveal the log. So a caller there who lacks the right to audit gets only the
 // entries that her own account may view.
 func (a *Admin) showAudit(req *http.Request) (any, error) {
-	ctx, audit := req.Context(), access.Need{Rights: access.Audit}
+	ctx := req.Context()
+	audit := access.Need{Rights: access.Audit}
 	v := visitorOf(ctx)
 	switch {
 	case !onAPIPort(ctx) || v.user.May(audit):

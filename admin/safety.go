@@ -170,7 +170,8 @@ func (a *Admin) fetchDurability(ctx context.Context, members memberList, topic s
 		}
 	}
 	for _, answer := range s.replicas.answered() {
-		s.journals, s.journalsKnown = append(s.journals, answer.Journals...), true
+		s.journals = append(s.journals, answer.Journals...)
+		s.journalsKnown = true
 	}
 	s.journals = api.MergeJournals(s.journals)
 	s.schedules = mergeSchedules(s.policies)
@@ -195,7 +196,8 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 		RetainMs: limits.Retain.Milliseconds(), RetainBytes: limits.RetainBytes, WeakerOn: []string{}, Home: s.homeOf(limits.Home),
 	}
 	if safety.Home != nil {
-		safety.Home.Handover, safety.Home.Waits = status.Handover, status.Waits
+		safety.Home.Handover = status.Handover
+		safety.Home.Waits = status.Waits
 	}
 	for _, node := range nodes {
 		if rules, differs := s.otherRules[node]; differs && limits.Durable() && rules.For(topic).Safety() < limits.Safety() {
@@ -239,7 +241,9 @@ func (s *Safeties) worstReplicas(replicas int, home policy.Home, nodes []string)
 func replicasOf(j *api.Journal) (int, CopyState) {
 	var voters, alive, inSync int
 	for _, c := range j.Members {
-		voters, alive, inSync = voters+oneIf(c.Voter), alive+oneIf(c.Voter && c.Alive), inSync+oneIf(c.InStep)
+		voters += oneIf(c.Voter)
+		alive += oneIf(c.Voter && c.Alive)
+		inSync += oneIf(c.InStep)
 	}
 	if inSync == 0 && !j.AtRisk { // only a leader reports which replicas are in step
 		inSync = alive

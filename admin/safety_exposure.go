@@ -37,12 +37,14 @@ func (s *statsAnswer) exposureOf(m *member, t *api.Topic) Stakes {
 			continue
 		}
 		own := unfinished(c) - c.Replicated
-		all, unreplicated = max(all, unfinished(c)), max(unreplicated, own)
+		all = max(all, unfinished(c))
+		unreplicated = max(unreplicated, own)
 		if volatile && (!flushed || names.Ephemeral(c.Name)) {
 			memory = max(memory, min(own, unfinished(c)-c.BackendDepth))
 		}
 	}
-	all, unreplicated = all+t.Depth, unreplicated+t.Depth-t.Replicated
+	all += t.Depth
+	unreplicated += t.Depth - t.Replicated
 	if volatile && !flushed {
 		memory += min(t.Depth-t.Replicated, t.Depth-t.BackendDepth)
 	}

@@ -55,7 +55,9 @@ type TopicStakes struct {
 // Risk returns what is at stake on each node.
 func (s *MeshState) Risk() *Risk {
 	r := &Risk{Coverage: s.Coverage, Nodes: []NodeRisk{}, Advice: []string{}}
-	r.Stopped, r.AtRisk, r.Homeless = s.stoppedTopics(), s.topicsIn(AtRisk), s.topicsWithHomeDown()
+	r.Stopped = s.stoppedTopics()
+	r.AtRisk = s.topicsIn(AtRisk)
+	r.Homeless = s.topicsWithHomeDown()
 	r.Refusing, r.Problems = []Alert{}, []Alert{}
 	for _, a := range s.Alerts() {
 		switch t := s.topic(a.Topic); {
@@ -78,7 +80,9 @@ func (s *MeshState) Risk() *Risk {
 // memory. The topics with most to lose come first.
 func (s *MeshState) riskOf(m *member) NodeRisk {
 	n := NodeRisk{Node: m.Name, Status: m.Status, Down: !m.Answers, Why: m.Why, SeenMs: m.SeenMs, Topics: []TopicStakes{}}
-	n.HomeOf, n.IdleSidecar, n.replaced = append([]string{}, s.homesByNode()[m.Name]...), m.idleSidecar, m.replaced
+	n.HomeOf = append([]string{}, s.homesByNode()[m.Name]...)
+	n.IdleSidecar = m.idleSidecar
+	n.replaced = m.replaced
 	stats, seen := s.stats[m]
 	if !seen {
 		return n
@@ -89,7 +93,8 @@ func (s *MeshState) riskOf(m *member) NodeRisk {
 	for i := range topics {
 		exposure := stats.now.exposureOf(m, &topics[i])
 		if stalled {
-			n.WithoutQuorum, exposure.Replicated = n.WithoutQuorum+exposure.Replicated, 0
+			n.WithoutQuorum += exposure.Replicated
+			exposure.Replicated = 0
 		}
 		if exposure.Total() > 0 {
 			n.Topics = append(n.Topics, TopicStakes{topics[i].Name, exposure})
@@ -191,7 +196,8 @@ func replicaAlerts(stopped []api.JournalTopic, atRisk []string) (all []Alert) {
 		var topics []string
 		var waiting int64
 		for _, t := range stopped {
-			topics, waiting = append(topics, t.Topic), waiting+t.Messages
+			topics = append(topics, t.Topic)
+			waiting += t.Messages
 		}
 		text := "no quorum for " + theTopics(topics) + ": publishes may fail, and messages are not delivered"
 		if waiting > 0 {

@@ -17,7 +17,8 @@ func filter[S ~[]T, T any](list S, keep func(T) bool) S {
 func findOrAdd[T any](list *[]T, fresh T, matches func(T) bool) *T {
 	i := slices.IndexFunc(*list, matches)
 	if i < 0 {
-		i, *list = len(*list), append(*list, fresh)
+		i = len(*list)
+		*list = append(*list, fresh)
 	}
 	return &(*list)[i]
 }

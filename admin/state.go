@@ -111,7 +111,10 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 		m.Vitals = v
 	}
 	for m, c := range counters.answered() {
-		m.Answers, m.Health, m.StartTime, m.reportsRDY = true, c.Health, c.StartTime, c.Cursor != ""
+		m.Answers = true
+		m.Health = c.Health
+		m.StartTime = c.StartTime
+		m.reportsRDY = c.Cursor != ""
 	}
 	s.members.noteFailedDials(counters)
 	explainSilence(counters)
@@ -158,11 +161,13 @@ func (a *Admin) queryMembers(ctx context.Context, s *MeshState) (replies[statsAn
 // first, which finds that age.
 func (s *MeshState) setCoverage(counters replies[statsAnswer]) {
 	s.Coverage = counters.coverage("")
-	s.Totals.Nodes, s.Totals.Answering = s.Asked, len(s.members.answering())
+	s.Totals.Nodes = s.Asked
+	s.Totals.Answering = len(s.members.answering())
 	s.Limited = s.durability.rulesForbidden
 	for i := range s.Missing {
 		m := s.members.named(s.Missing[i].Node)
-		s.Missing[i].SeenMs, s.Missing[i].IdleSidecar = max(m.SeenMs, 0), m.idleSidecar
+		s.Missing[i].SeenMs = max(m.SeenMs, 0)
+		s.Missing[i].IdleSidecar = m.idleSidecar
 	}
 }
 

@@ -139,7 +139,8 @@ const maxCountersAge = 10 * time.Second
 // asked for them, and keeps those of its last answer.
 func (a *Admin) fetchCounters(ctx context.Context, members memberList, reuseIdleMemory bool) replies[statsAnswer] {
 	return ask(members, func(m *member) (*statsAnswer, error) {
-		last, target := a.lastKnown.get(m.Address), statsTarget+"&since="
+		last := a.lastKnown.get(m.Address)
+		target := statsTarget + "&since="
 		if freshCacheOf(ctx) != nil { // the request forbids cached answers
 			last = nil
 		}
@@ -166,7 +167,8 @@ func (s *statsAnswer) isIdle() bool { return s.Since != "" && s.Since == s.Curso
 // withUpdate returns the counters of s with an incremental update applied. s is not modified.
 func (s *statsAnswer) withUpdate(update *statsAnswer) *statsAnswer {
 	merged := &statsAnswer{Stats: update.Stats, at: update.at}
-	merged.Topics, merged.Memory = s.Topics, cmp.Or(update.Memory, s.Memory)
+	merged.Topics = s.Topics
+	merged.Memory = cmp.Or(update.Memory, s.Memory)
 	if len(update.Topics)+len(update.Deleted) == 0 {
 		return merged
 	}

@@ -189,7 +189,8 @@ func (a *Admin) membersWith(ctx context.Context, list func(context.Context) ([]a
 	if err != nil {
 		return nil, nil, err
 	}
-	all, byAddress := membersOf(&view).present(), map[string]*member{}
+	all := membersOf(&view).present()
+	byAddress := map[string]*member{}
 	for _, m := range all {
 		byAddress[m.Address] = m
 	}

@@ -96,7 +96,8 @@ func (c *lastKnown) adoptHistories(address string, theirs map[Span]api.History) 
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for span, h := range theirs {
-		key, end := cacheKey{address, historyTarget(span, GraphPoints, "")}, time.Now().Add(-time.Duration(h.AgeMs)*time.Millisecond)
+		key := cacheKey{address, historyTarget(span, GraphPoints, "")}
+		end := time.Now().Add(-time.Duration(h.AgeMs) * time.Millisecond)
 		if own := c.histories[key]; own == nil || own.end.Before(end) {
 			c.histories[key] = &storedHistory{&h, end}
 		}

@@ -25,7 +25,8 @@ type channelName struct{ topic, channel string }
 
 // addNode adds the topics and channels of one node to the sums, and stores the node's totals in its row.
 func (sums *aggregator) addNode(m *member, stats statsPair) {
-	m.NodeRow.Topics, m.NodeRow.Channels = len(stats.now.Topics), 0
+	m.NodeRow.Topics = len(stats.now.Topics)
+	m.NodeRow.Channels = 0
 	for i := range stats.now.Topics {
 		t := &stats.now.Topics[i]
 		counts, perChannel := stats.countsOf(t)
@@ -156,7 +157,8 @@ func (sums *aggregator) rows(durability *Safeties, refusals map[string][]Publish
 func (t *TopicRow) setSafety(by *Safeties) {
 	counted := t.Safety
 	t.Safety = by.of(t.Name, slices.Concat(t.Nodes, t.Away))
-	t.Safety.LessSafe, t.Safety.Move = counted.LessSafe, counted.Move
+	t.Safety.LessSafe = counted.LessSafe
+	t.Safety.Move = counted.Move
 }
 
 // addUp adds the topics and channels to the totals.
@@ -257,7 +259,9 @@ func (l *Latency) add(m Latency) {
 			*q = p
 		case p.Count > 0:
 			q.Value = (q.Value*float64(q.Count) + p.Value*float64(p.Count)) / float64(q.Count+p.Count)
-			q.Min, q.Max, q.Count = min(q.Min, p.Min), max(q.Max, p.Max), q.Count+p.Count
+			q.Min = min(q.Min, p.Min)
+			q.Max = max(q.Max, p.Max)
+			q.Count += p.Count
 		}
 	}
 }

@@ -116,13 +116,20 @@ func (s *MeshState) onNodes(topic, channel string) []OnNode {
 		counts, perChannel := stats.countsOf(t)
 		on := OnNode{Node: m.Name, Address: m.Address, Zone: m.Zone, Region: m.Region, SeenMs: m.SeenMs, Away: !m.Answers, Tombstoned: m.isTombstoned(topic)}
 		if channel == "" {
-			on.Counts, on.TopicDepth, on.Channels, on.Paused, on.Latency = counts, t.Depth, len(t.Channels), t.Paused, latencyOf(t.Latency)
+			on.Counts = counts
+			on.TopicDepth = t.Depth
+			on.Channels = len(t.Channels)
+			on.Paused = t.Paused
+			on.Latency = latencyOf(t.Latency)
 			list = append(list, on)
 		}
 		for i, c := range t.Channels {
 			if c.Name == channel {
 				on.Zones = Zones{c.ZoneLocalCount, c.RegionLocalCount, c.GlobalCount}
-				on.Counts, on.Paused, on.Relayed, on.Latency = perChannel[i], c.Paused, c.Relayed, latencyOf(c.Latency)
+				on.Counts = perChannel[i]
+				on.Paused = c.Paused
+				on.Relayed = c.Relayed
+				on.Latency = latencyOf(c.Latency)
 				on.Throttled = c.Throttled
 				on.OldestMs = AgeMs(c.Oldest)
 				list = append(list, on)
@@ -183,7 +190,8 @@ func (a *Admin) Channel(ctx context.Context, topic, name string) (*ChannelDetail
 	d.RetryNote = s.durability.rules.ForChannel(topic, name).RetryNote()
 	replies := askAll[statsAnswer](ctx, a, s.members.withQueue(&d.Queue), "/stats"+Query("format", "json", "topic", topic, "channel", name))
 	d.Coverage = s.And(replies.coverage(""))
-	d.ClientRows, d.LongestKeys = visibleClients(ctx, consumersOf(replies)), a.LongestKeys(ctx, &d.ChannelRow)
+	d.ClientRows = visibleClients(ctx, consumersOf(replies))
+	d.LongestKeys = a.LongestKeys(ctx, &d.ChannelRow)
 	d.Errors = a.latestErrors(ctx, s, &d.ChannelRow)
 	return d, nil
 }
@@ -226,7 +234,8 @@ func consumersOf(replies replies[statsAnswer]) []ClientRow {
 	for m, answer := range replies.answered() {
 		for i := range answer.Topics {
 			for k := range answer.Topics[i].Channels {
-				topic, c := answer.Topics[i].Name, &answer.Topics[i].Channels[k]
+				topic := answer.Topics[i].Name
+				c := &answer.Topics[i].Channels[k]
 				rows = append(rows, m.consumers(topic, c)...)
 				if why := withheldFromAll(c); why != "" { // also from the consumers of other nodes
 					reasons[Of{Topic: topic, Channel: c.Name}] = why
@@ -311,7 +320,8 @@ func (a *Admin) Node(ctx context.Context, name string) (*NodeDetail, error) {
 		d.Memory = stats.now.Memory
 	}
 	replies := askAll[statsAnswer](ctx, a, memberList{m}, "/stats?format=json")
-	d.Coverage, d.ClientRows = replies.coverage(""), visibleClients(ctx, append(consumersOf(replies), publishersOf(replies)...))
+	d.Coverage = replies.coverage("")
+	d.ClientRows = visibleClients(ctx, append(consumersOf(replies), publishersOf(replies)...))
 	return d, nil
 }
 

@@ -86,7 +86,8 @@ func (a *Admin) Disk(ctx context.Context, node string) (*Disk, error) {
 		var sum api.TopicDisk
 		for _, t := range visible(sees, answer.Topics, func(t api.TopicDisk) string { return t.Topic }) {
 			if _, listed := index[t.Topic]; !listed {
-				index[t.Topic], d.Topics = len(d.Topics), append(d.Topics, api.TopicDisk{Topic: t.Topic})
+				index[t.Topic] = len(d.Topics)
+				d.Topics = append(d.Topics, api.TopicDisk{Topic: t.Topic})
 			}
 			d.Topics[index[t.Topic]].Add(t)
 			sum.Add(t)
@@ -99,7 +100,8 @@ func (a *Admin) Disk(ctx context.Context, node string) (*Disk, error) {
 			Node: m.Name, Total: sum.Bytes() + rest.Bytes(), Free: answer.Free,
 			Waiting: sum.Waiting, Retained: sum.Retained, Copies: sum.Copies, Rest: rest.Bytes(),
 		}
-		d.Nodes, d.Total = append(d.Nodes, n), d.Total+n.Total
+		d.Nodes = append(d.Nodes, n)
+		d.Total += n.Total
 		d.Rest.Journals += rest.Journals
 		d.Rest.Delivered += rest.Delivered
 		d.Rest.Other += rest.Other

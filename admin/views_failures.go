@@ -41,7 +41,8 @@ func mergeFailures(all []api.Failure) []api.Failure {
 	merged := []api.Failure{}
 	for _, f := range all {
 		f.Worker, f.Error = plaintext.OneLine(f.Worker), plaintext.OneLine(f.Error) // anybody may register with a lookup as a node
-		f.Reason, f.ID = plaintext.OneLine(f.Reason), plaintext.OneLine(f.ID)
+		f.Reason = plaintext.OneLine(f.Reason)
+		f.ID = plaintext.OneLine(f.ID)
 		same := func(g api.Failure) bool { return g.Worker == f.Worker && areAlike(f, g) }
 		if i := slices.IndexFunc(merged, same); i >= 0 {
 			merged[i].Count += f.Count

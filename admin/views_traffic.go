@@ -27,7 +27,9 @@ type Flow struct {
 // showTraffic serves only the counters of all topics, or of ?topic= and ?channel=, cheaply enough for polling. A node
 // that is down contributes its last known ones.
 func (a *Admin) showTraffic(req *http.Request) (any, error) {
-	ctx, topic, channel := req.Context(), req.URL.Query().Get("topic"), req.URL.Query().Get("channel")
+	ctx := req.Context()
+	topic := req.URL.Query().Get("topic")
+	channel := req.URL.Query().Get("channel")
 	if topic != "" {
 		if err := a.allowView(ctx, topic); err != nil {
 			return nil, err

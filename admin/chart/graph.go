@@ -103,7 +103,8 @@ func (g Graph) HTML() template.HTML {
 		peak = highest([]float64{peak, highest(s.Values)})
 	}
 	limit := axisTop(peak, g.Unit)
-	d, area := drawing{Title: g.Title, Points: make([]point, n)}, box{width: 720, height: 160, top: limit}
+	d := drawing{Title: g.Title, Points: make([]point, n)}
+	area := box{width: 720, height: 160, top: limit}
 	for i, s := range g.Series {
 		path, below := area.paths(s.Values)
 		class := fmt.Sprintf("s%d", i+1)
@@ -171,7 +172,8 @@ func (g *Graph) marksAt(before time.Duration) string {
 	begin := end.Add(-g.Step)
 	var all []string
 	for _, m := range g.Marks {
-		starts, continues := m.At.After(begin) && !m.At.After(end), !m.At.After(begin) && m.Until.After(begin)
+		starts := m.At.After(begin) && !m.At.After(end)
+		continues := !m.At.After(begin) && m.Until.After(begin)
 		if starts || continues {
 			all = append(all, m.Text)
 		}

@@ -33,7 +33,9 @@ func (p *Pages) audit(v *visit) error {
 			return strings.Join([]string{e.Who, e.What, e.On, e.Label, e.Node, e.Text}, " ")
 		},
 	})
-	v.Title, v.JSON, v.Body = "Events", "/api/v1/audit", table{list: l, Caption: "Events", Noun: "event", Events: rows, All: len(list),
+	v.Title = "Events"
+	v.JSON = "/api/v1/audit"
+	v.Body = table{list: l, Caption: "Events", Noun: "event", Events: rows, All: len(list),
 		Empty: "No events yet. This page lists node starts, stops and failures, and changes made here or over HTTP."}
 	return nil
 }
@@ -44,14 +46,16 @@ func foldRollouts(latestFirst []admin.AuditEntry) (folded []admin.AuditEntry) {
 	for _, e := range latestFirst {
 		steps[e.Rollout]++
 		if e.Rollout == "" || steps[e.Rollout] == 1 {
-			index[e.Rollout], folded = len(folded), append(folded, e)
+			index[e.Rollout] = len(folded)
+			folded = append(folded, e)
 			continue
 		}
 		whole := &folded[index[e.Rollout]]
 		whole.Action = admin.Action{Kind: "apply", Name: admin.Plural(steps[e.Rollout], "step")}
 		whole.Result.Plan.Add(e.Result.Plan)
 		if whole.Result.OK { // otherwise keep the reason of the latest failure
-			whole.Result.OK, whole.Result.Summary = e.Result.OK, e.Result.Summary
+			whole.Result.OK = e.Result.OK
+			whole.Result.Summary = e.Result.Summary
 		}
 		if whole.Result.OK {
 			whole.Result.Summary = "done"
@@ -70,7 +74,9 @@ func eventRow(e admin.AuditEntry) event {
 		row.Node = e.Through + " on " + e.Via
 	}
 	if e.Action.Kind.IsEvent() {
-		row.What, row.On, row.Label = "", strings.Join(e.Action.Nodes, " "), string(e.Action.Kind)
+		row.What = ""
+		row.On = strings.Join(e.Action.Nodes, " ")
+		row.Label = string(e.Action.Kind)
 		if e.Action.Kind == admin.Died || e.Action.Kind == admin.Crashed || e.Action.Kind == admin.HistoryRemoved {
 			row.Class = "bad"
 		}

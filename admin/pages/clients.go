@@ -68,6 +68,8 @@ func (p *Pages) consumers(v *visit) error {
 	l := v.list("channel")
 	t := table{list: l, Caption: "Consumers", Noun: "consumer", Clients: p.clients(v, arrange(l, all.Clients, admin.ClientColumns)),
 		ShowChannel: true, Actions: v.May(admin.Disconnect), All: len(all.Clients), Empty: "No consumers are connected."}
-	v.Title, v.JSON, v.Body = "Consumers", "/api/v1/consumers", t
+	v.Title = "Consumers"
+	v.JSON = "/api/v1/consumers"
+	v.Body = t
 	return nil
 }

@@ -29,7 +29,8 @@ func (p *Pages) disk(v *visit) error {
 	size := func(name string, bytes int64, note string) tile {
 		return tile{Name: name, Value: chart.Bytes.Text(float64(bytes)), Note: note}
 	}
-	v.Title, v.JSON = "Disk", "/api/v1/disk"+admin.Query("node", node)
+	v.Title = "Disk"
+	v.JSON = "/api/v1/disk" + admin.Query("node", node)
 	v.Body = disk{Disk: d, Node: node, Rows: arrange(l, d.Topics, admin.DiskColumns),
 		List: table{list: l, Caption: "Topics", Noun: "topic", All: len(d.Topics), Empty: "No topic has messages on disk."},
 		Tiles: []tile{

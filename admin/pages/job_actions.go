@@ -36,7 +36,8 @@ func hasState(m api.FoundMessage, state string) bool {
 
 // parseDue reads the typed due time of a form in the reader's zone. A duration alone lies in the future.
 func parseDue(req *http.Request) (time.Time, error) {
-	text, now := strings.TrimSpace(req.FormValue("due")), time.Now().In(readerZone(req))
+	text := strings.TrimSpace(req.FormValue("due"))
+	now := time.Now().In(readerZone(req))
 	if d, err := typed.Duration(text); err == nil {
 		return now.Add(d), nil
 	}

@@ -26,7 +26,9 @@ func (p *Pages) mesh(v *visit) error {
 	}
 	body := mesh{MeshView: m, Catalog: catalogOf(m)}
 	body.Class, body.Verdict = verdict(m)
-	v.Title, v.JSON, v.Body = "Mesh", "/api/v1/mesh", body
+	v.Title = "Mesh"
+	v.JSON = "/api/v1/mesh"
+	v.Body = body
 	return nil
 }
 
@@ -75,16 +77,20 @@ func catalogOf(m *admin.MeshView) catalog {
 	trouble, grave := admin.RaftProblem(r)
 	switch {
 	case r.ClusterID == "":
-		c.Class, c.Verdict = "warn", "Waiting for enough candidates (--raft-bootstrap-expect). Until then the latest change wins, as without raft."
+		c.Class = "warn"
+		c.Verdict = "Waiting for enough candidates (--raft-bootstrap-expect). Until then the latest change wins, as without raft."
 	case !r.Authority:
 		c.Verdict = "Turned off by a command: the latest change wins, as without raft. Turn it on again with nsqmesh raft on."
 	case grave:
 		c.Trouble = "The mesh has " + trouble + "."
-		c.Class, c.Verdict = "bad", "Creating, deleting, pausing and setting policies for the whole mesh fail with NO_QUORUM. Messages, lookups and scope=local still work. Restart the missing voters; if they are permanently lost, see nsqmesh raft recover."
+		c.Class = "bad"
+		c.Verdict = "Creating, deleting, pausing and setting policies for the whole mesh fail with NO_QUORUM. Messages, lookups and scope=local still work. Restart the missing voters; if they are permanently lost, see nsqmesh raft recover."
 	case trouble != "":
-		c.Class, c.Verdict = "warn", r.Leader+" leads, and "+trouble+"."
+		c.Class = "warn"
+		c.Verdict = r.Leader + " leads, and " + trouble + "."
 	default:
-		c.Class, c.Verdict = "good", r.Leader+" leads, and all "+plural(r.Voters, "voter")+" are alive."
+		c.Class = "good"
+		c.Verdict = r.Leader + " leads, and all " + plural(r.Voters, "voter") + " are alive."
 	}
 	return c
 }

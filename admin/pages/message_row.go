@@ -41,7 +41,8 @@ type location struct {
 // foundMessage builds the table row of a search result, with links to the actions on it and to a replay from it for
 // each channel in replayable. A long body is cut unless the user asked for this id.
 func (p *Pages) foundMessage(v *visit, m api.FoundMessage, replayable []string) foundMessage {
-	body, which := m.Bytes(), admin.Query("topic", m.Topic, "id", m.ID)
+	body := m.Bytes()
+	which := admin.Query("topic", m.Topic, "id", m.ID)
 	f := foundMessage{
 		FoundMessage: m, Size: len(body), Preview: preview(body), Cut: len(body) > bodyShown && v.param("id") == "",
 		Link: p.BasePath + "/messages" + which, Download: p.BasePath + "/messages/body" + which,

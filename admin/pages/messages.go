@@ -93,7 +93,8 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 	} else if err != nil {
 		return err
 	}
-	body.Missing, body.Progress = found.Missing, admin.DescribeProgressAs(found, v.FullTime)
+	body.Missing = found.Missing
+	body.Progress = admin.DescribeProgressAs(found, v.FullTime)
 	if found.Withheld {
 		body.Progress += " " + capital(admin.LettersWithheld) + "."
 	}
@@ -101,7 +102,8 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 		body.First = v.firstPage()
 	}
 	if found.Next != "" {
-		body.Next, body.NextWord = withParams(v.req.URL, "next", found.Next, "done", ""), "Search further"
+		body.Next = withParams(v.req.URL, "next", found.Next, "done", "")
+		body.NextWord = "Search further"
 		if len(found.Messages) >= messagesShown {
 			body.NextWord = "Next"
 		}

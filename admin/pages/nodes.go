@@ -87,11 +87,15 @@ func (p *Pages) node(v *visit) error {
 	}
 	body := node{n, p.detail(v, admin.Of{Node: n.Name}, n.Counts, countTile("Topics", len(n.TopicRows)),
 		countTile("Channels", len(n.ChannelRows)), countTile("Consumers", n.Counts.Clients))}
-	body.Topics, body.Channels, body.Clients = p.topicsOn(v, n), p.channelsOn(v, n), p.connectionsOf(v, n)
+	body.Topics = p.topicsOn(v, n)
+	body.Channels = p.channelsOn(v, n)
+	body.Clients = p.connectionsOf(v, n)
 	if v.May(admin.DrainNode) {
 		body.Bar = p.nodeBar(n)
 	}
-	v.Title, v.JSON, v.Body = n.Name, "/api/v1/nodes/"+url.PathEscape(n.Name), body
+	v.Title = n.Name
+	v.JSON = "/api/v1/nodes/" + url.PathEscape(n.Name)
+	v.Body = body
 	return nil
 }
 
@@ -181,6 +185,8 @@ func (p *Pages) drain(v *visit) error {
 	}
 	body.Channels = table{list: unsorted, Caption: "Channels with messages", Noun: "channel", Rows: p.addSparklines(v, rows),
 		Empty: "No messages remain."}
-	v.Title, v.JSON, v.Body = "Drain "+n.Name, "/api/v1/nodes/"+url.PathEscape(n.Name), body
+	v.Title = "Drain " + n.Name
+	v.JSON = "/api/v1/nodes/" + url.PathEscape(n.Name)
+	v.Body = body
 	return nil
 }

@@ -43,7 +43,9 @@ func (p *Pages) overview(v *visit) error {
 			body.First = n // an empty mesh shows how to publish a first message to this node
 		}
 	}
-	v.Title, v.JSON, v.Body = "Overview", "/api/v1/overview", body
+	v.Title = "Overview"
+	v.JSON = "/api/v1/overview"
+	v.Body = body
 	return nil
 }
 

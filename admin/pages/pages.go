@@ -229,7 +229,9 @@ func (p *Pages) page(name, here string, draw pageFunc) http.HandlerFunc {
 
 // fail sends the error page or redirect for err.
 func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
-	status, title, text := http.StatusBadGateway, "This page cannot be shown", err.Error()
+	status := http.StatusBadGateway
+	title := "This page cannot be shown"
+	text := err.Error()
 	to, isRedirect := errors.AsType[redirect](err)
 	missingText, missing := admin.NotFound(err)
 	switch {
@@ -237,9 +239,13 @@ func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
 		http.Redirect(w, v.req, string(to), http.StatusSeeOther)
 		return
 	case missing:
-		status, title, text = http.StatusNotFound, "Not found", missingText
+		status = http.StatusNotFound
+		title = "Not found"
+		text = missingText
 	case errors.Is(err, admin.ErrForbidden):
-		status, title, text = http.StatusForbidden, "Not allowed", v.explain(err)
+		status = http.StatusForbidden
+		title = "Not allowed"
+		text = v.explain(err)
 	case errors.Is(err, admin.ErrNotRetained):
 		status, title = http.StatusConflict, "Nothing to replay"
 	case errors.Is(err, context.Canceled):

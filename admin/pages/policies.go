@@ -27,7 +27,9 @@ func (p *Pages) policies(v *visit) error {
 	if body.Edit {
 		body.Bar = []link{{Label: "Set a policy", Path: p.actionLink(admin.ChangePolicy)}}
 	}
-	v.Title, v.JSON, v.Body = "Policies", "/api/v1/policies", body
+	v.Title = "Policies"
+	v.JSON = "/api/v1/policies"
+	v.Body = body
 	return nil
 }
 

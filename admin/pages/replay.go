@@ -40,12 +40,16 @@ func (p *Pages) previewReplay(v *visit, form *confirmation) error {
 		}
 		form.Choices = slices.Insert(form.Choices, 0, choice{"since " + point.Describe(now), point.String(), true})
 	} else if text != "" {
-		form.Since, form.Problem = text, fmt.Sprintf("%q %v.", text, err)
+		form.Since = text
+		form.Problem = fmt.Sprintf("%q %v.", text, err)
 	}
 	previews, errs := p.previewChoices(v, form)
 	if custom && errs[0] != nil && !errors.Is(errs[0], admin.ErrNotRetained) { // such as an id that no node has
-		form.Since, form.Problem = text, fmt.Sprintf("%q cannot be used: the node %v.", text, errs[0])
-		form.Choices, previews, errs = form.Choices[1:], previews[1:], errs[1:]
+		form.Since = text
+		form.Problem = fmt.Sprintf("%q cannot be used: the node %v.", text, errs[0])
+		form.Choices = form.Choices[1:]
+		previews = previews[1:]
+		errs = errs[1:]
 	} else if custom {
 		form.Understood = "This delivers " + plural(previews[0].Again, "message") + " again: those since " + point.Describe(now) + "."
 		form.From = form.Choices[0].Value
@@ -61,7 +65,8 @@ func (p *Pages) previewReplay(v *visit, form *confirmation) error {
 // previewChoices previews a replay for each choice of the form, and adds the number of messages to its name. The
 // previews run concurrently, because an unreachable node delays each of them.
 func (p *Pages) previewChoices(v *visit, form *confirmation) ([]api.Replay, []error) {
-	previews, errs := make([]api.Replay, len(form.Choices)), make([]error, len(form.Choices))
+	previews := make([]api.Replay, len(form.Choices))
+	errs := make([]error, len(form.Choices))
 	var asked sync.WaitGroup
 	for i := range form.Choices {
 		asked.Go(func() {

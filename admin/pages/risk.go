@@ -10,7 +10,9 @@ import (
 // risk shows what nodes that are down mean for messages. It omits the usual notice of missing nodes, since it names
 // them.
 func (p *Pages) risk(v *visit) error {
-	v.Title, v.JSON, v.Body = "Risk", "/api/v1/risk", v.mesh.Risk()
+	v.Title = "Risk"
+	v.JSON = "/api/v1/risk"
+	v.Body = v.mesh.Risk()
 	return nil
 }
 

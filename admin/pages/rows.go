@@ -237,7 +237,8 @@ func minorTiles(v *visit, c admin.Counts) []tile {
 	consumers := countTile("Consumers", c.Clients)
 	var lost []tile
 	if v.HasNode { // a stock nsqd reports neither
-		consumers.Note, lost = "ready for "+formatCount(c.Ready), lostTiles(c)
+		consumers.Note = "ready for " + formatCount(c.Ready)
+		lost = lostTiles(c)
 	}
 	return append([]tile{countTile("In flight", c.InFlight), consumers, countTile("Messages", c.Messages)}, lost...)
 }

@@ -19,14 +19,18 @@ func (p *Pages) topics(v *visit) error {
 	if v.May(admin.CreateTopic) {
 		t.Bar = []link{{Label: "Create a topic or channel", Path: p.actionLink(admin.CreateTopic)}}
 	}
-	v.Title, v.JSON, v.Body = "Topics", "/api/v1/topics", t
+	v.Title = "Topics"
+	v.JSON = "/api/v1/topics"
+	v.Body = t
 	return nil
 }
 
 func (p *Pages) channels(v *visit) error {
 	v.addCoverage(v.mesh.Coverage)
 	all := v.mesh.KnownChannels()
-	l, stuck, rows := v.list("depth"), v.param("stuck"), all
+	l := v.list("depth")
+	stuck := v.param("stuck")
+	rows := all
 	if stuck != "" {
 		rows = slices.DeleteFunc(slices.Clone(rows), func(c admin.ChannelRow) bool { return c.Stuck == "" || (stuck != "any" && c.Stuck != stuck) })
 	}
@@ -110,13 +114,16 @@ func (p *Pages) topic(v *visit) error {
 	}
 	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(minorTiles(v, t.Counts), duplicateTiles(t)...)}}
 	body.Tiles = append(body.Tiles, tickTiles(v, t.Schedule)...)
-	body.Tags, body.Channels = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...), p.channelsOf(v, t)
+	body.Tags = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...)
+	body.Channels = p.channelsOf(v, t)
 	body.Nodes = p.nodeTable(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
 	busiest := publishers.Clients[:min(len(publishers.Clients), shownPublishers)]
 	body.Clients = table{list: unsorted, Clients: p.clients(v, pointers(busiest)), All: len(publishers.Clients)}
 	body.Minor = slices.Concat([]tile{countTile("Backlog", t.Backlog)}, body.Minor, takenBackTiles(&t.Queue), jobIDTiles(t))
 	body.Bar = p.actionBar(v, name, "", &t.Queue)
-	v.Title, v.JSON, v.Body = name, "/api/v1/topics/"+url.PathEscape(name), body
+	v.Title = name
+	v.JSON = "/api/v1/topics/" + url.PathEscape(name)
+	v.Body = body
 	return nil
 }
 
@@ -162,7 +169,8 @@ func (c channel) Relays() bool {
 }
 
 func (p *Pages) channel(v *visit) error {
-	topic, name := v.req.PathValue("topic"), v.req.PathValue("channel")
+	topic := v.req.PathValue("topic")
+	name := v.req.PathValue("channel")
 	c, err := p.Admin.Channel(v.ctx(), topic, name)
 	if err != nil {
 		return err
@@ -207,7 +215,9 @@ func (p *Pages) lookup(v *visit) error {
 	}
 	v.addCoverage(all.Coverage)
 	body := &lookup{LookupView: all, Topic: strings.TrimSpace(v.param("topic"))}
-	v.Title, v.JSON, v.Body = "Lookup", "/api/v1/lookup", body
+	v.Title = "Lookup"
+	v.JSON = "/api/v1/lookup"
+	v.Body = body
 	if body.Topic == "" {
 		return nil
 	}
@@ -232,6 +242,8 @@ type counter struct {
 func (p *Pages) counter(v *visit) error {
 	v.addCoverage(v.mesh.Coverage)
 	g, _ := p.graphs(v, admin.Of{})
-	v.Title, v.JSON, v.Body = "Counter", "/api/v1/counter", counter{v.mesh.Counter(), g}
+	v.Title = "Counter"
+	v.JSON = "/api/v1/counter"
+	v.Body = counter{v.mesh.Counter(), g}
 	return nil
 }
