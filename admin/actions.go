@@ -179,6 +179,7 @@ func (act *Action) message() (body []byte, err error) {
 	return body, nil
 }
 
+// pause pauses or unpauses a topic or channel, as the action's kind says.
 func (a *Admin) pause(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	return a.onTopicNodes(ctx, mesh, act, func(ctx context.Context, m *member, _ *NodeResult) error {
 		return a.nsqd(m).post(ctx, act.requestURI(), nil, nil)

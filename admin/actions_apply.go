@@ -19,7 +19,9 @@ import (
 // Rollout is a comparison of the mesh with a definition, and the actions that end the differences.
 type Rollout struct {
 	api.Comparison
-	Actions []Action `json:"actions"` // to be done in this order, up to the first that fails
+
+	// Actions are to be done in this order, up to the first that fails.
+	Actions []Action `json:"actions"`
 }
 
 // definitions serves export and apply. The client sends back the planned actions, so only those that the user has seen are
@@ -99,7 +101,7 @@ func (d definitions) hiddenParts(ctx context.Context, w api.Wanted) (problems []
 
 // topicsToPause returns the topics to pause while their first channels are created, so that all of those get the backlog.
 func (d definitions) topicsToPause(ctx context.Context, c *api.Comparison) (toPause []string, err error) {
-	withoutChannels := c.Unread // and about to get several
+	withoutChannels := c.Unread // these topics are about to get several
 	if len(withoutChannels) == 0 {
 		return nil, nil
 	}
@@ -144,6 +146,7 @@ func actionsFor(c api.Comparison, toPause []string) []Action {
 	return all
 }
 
+// actionOn returns the action for a verb, such as "delete", on a topic or channel.
 func actionOn(verb string, q api.QueueName) Action {
 	if q.Channel == "" {
 		return Action{Kind: Kind(verb + "-topic"), Topic: q.Topic}
@@ -239,8 +242,11 @@ func (p *planner) whyInUse() string {
 
 // Progress says how far the actions of a rollout have come.
 type Progress struct {
-	Done    int    `json:"done"`              // the number of actions
-	Failure string `json:"failure,omitempty"` // why the next one was not done
+	// Done counts the actions that were performed.
+	Done int `json:"done"`
+
+	// Failure says why the next action was not done. It is absent if all were.
+	Failure string `json:"failure,omitempty"`
 }
 
 // apply performs the actions that plan has returned for nsqmesh apply. They share an id, which groups them in the audit
@@ -284,7 +290,7 @@ func (d definitions) readActions(req *http.Request) (all []Action, _ error) {
 // Run performs the actions of an nsqmesh apply in order, up to the first failure. If ctx ends it stops between two
 // actions, but not while it has a topic paused. Deleting a queue that is already gone is no failure.
 func (r Rollout) Run(ctx context.Context, do func(context.Context, Action) (*Result, error)) Progress {
-	advice := "" // added to a failure while a topic is paused
+	advice := "" // it is set while a topic is paused, and is added to a failure
 	for done, act := range r.Actions {
 		if topicPaused := advice != ""; ctx.Err() != nil && !topicPaused {
 			return Progress{done, "interrupted"}

@@ -77,6 +77,7 @@ func (a *Admin) onJob(ctx context.Context, mesh memberList, act Action, do nodeF
 	}), nil
 }
 
+// cancelJob removes a job from all channels. A consumer that has it already may still finish it.
 func (a *Admin) cancelJob(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	return a.onJob(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		var answer api.Cancellation
@@ -91,6 +92,7 @@ func (a *Admin) cancelJob(ctx context.Context, mesh memberList, act Action) ([]N
 	})
 }
 
+// rescheduleJob gives a job a new due time, on the node that stores it.
 func (a *Admin) rescheduleJob(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	return a.onJob(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		var answer api.Rescheduling

@@ -11,12 +11,22 @@ import (
 type subject int
 
 const (
-	ofTopic   subject = iota
-	ofChannel         // together with its topic
-	ofQueue           // the waiting messages of a channel or, without one, of the topic itself
-	ofNode            // the one in Nodes, and no topic
-	ofClient          // a connection to the node in Nodes
-	ofPattern         // the policy for Pattern
+	ofTopic subject = iota
+
+	// ofChannel means a channel, which is named together with its topic.
+	ofChannel
+
+	// ofQueue means the waiting messages of a channel or, without one, of the topic itself.
+	ofQueue
+
+	// ofNode means the one node in Action.Nodes.
+	ofNode
+
+	// ofClient means a connection to that node.
+	ofClient
+
+	// ofPattern means the policy for Action.Pattern.
+	ofPattern
 )
 
 func (s subject) hasTopic() bool { return s == ofTopic || s == ofChannel || s == ofQueue }
@@ -28,21 +38,40 @@ func (s subject) fitsChannel(name string) bool {
 
 // actionSpec describes a Kind of action, for pages, commands and the routes of all ports.
 type actionSpec struct {
-	path      string // of the route that executes it on one node; for ofQueue, below /topic or /channel
-	done      string // result text on success
-	about     subject
-	rights    access.Rights // to its subject; zero means Manage
-	meshWide  bool          // members propagate it to the whole mesh
-	registers bool          // a stock nsqlookupd allows it to anybody
+	// path is the route that executes the action on one node. For ofQueue it lies below /topic or
+	// /channel.
+	path string
 
-	// run calls that route on the nodes that the action concerns.
+	// done is the result's text after a success, such as "paused".
+	done string
+
+	// about says what the action applies to. The zero value is a topic.
+	about subject
+
+	// rights are those that a user needs to the subject. Zero means Manage.
+	rights access.Rights
+
+	// meshWide is set if members propagate the change, so that absent nodes apply it when they return.
+	meshWide bool
+
+	// registers is set if the action changes what lookups list, which a stock nsqlookupd allows to
+	// anybody.
+	registers bool
+
+	// run calls the route on the nodes that the action concerns.
 	run func(*Admin, context.Context, memberList, Action) ([]NodeResult, error)
 
-	// planDrops turns the counters of a queue into the plan: those of now for a preview, and those that the nodes have
-	// reported for an event. Other kinds that take something away have a plan function for their preview.
-	planDrops  func(*planner, context.Context, api.Dropped)
-	plan       func(*planner, context.Context)
-	unreported bool // no node can report what it takes away, so its event has the preview
+	// planDrops adds to the plan what a delete or an empty loses. For a preview it gets the queue's
+	// present counters, and afterwards those that the nodes have reported. It is nil for other kinds.
+	planDrops func(*planner, context.Context, api.Dropped)
+
+	// plan works out the preview of a kind without planDrops. It is nil if there is nothing to work
+	// out.
+	plan func(*planner, context.Context)
+
+	// unreported is set if no node can report what the action takes away. The audit log then gets the
+	// preview.
+	unreported bool
 }
 
 var actions map[Kind]actionSpec

@@ -16,7 +16,10 @@ const producersTTL = time.Second
 // every node, so later actions reuse it, and look up only which nodes have their own topic.
 type roster struct {
 	*Admin
-	listed   []api.Producer
+
+	// listed is the last complete list of producers, which is reused for producersTTL after listedAt.
+	listed []api.Producer
+
 	listedAt time.Time
 }
 
@@ -42,7 +45,9 @@ func (r *roster) membersOf(ctx context.Context, act *Action) (memberList, error)
 	return all, err
 }
 
-// reuseFor returns the listed producers with no topic but one. It fails if the list is outdated.
+// reuseFor returns the cached producers, each with only the given topic if a fresh lookup says that
+// it has it. ok is false if the cache is too old or disagrees with that lookup; the caller must
+// then fetch the whole list.
 func (r *roster) reuseFor(ctx context.Context, topic string) (all []api.Producer, ok bool) {
 	if time.Since(r.listedAt) > producersTTL {
 		return nil, false

@@ -53,18 +53,33 @@ func asAPIError(err error) error {
 	return err
 }
 
-// planner works out the plan of one action.
+// planner works out the plan of one action: the messages that it drops, and the guarantees that it
+// ends. It serves both the preview and the audit log.
 type planner struct {
-	a     *Admin
-	act   Action
-	nodes memberList // that the action concerns
-	plan  api.Plan
+	a   *Admin
+	act Action
 
-	counted   api.Dropped // beforehand, on the nodes that give no report
-	consumers int64       // that a delete disconnects
-	changed   *api.PolicyChange
-	results   []NodeResult // what each node would do, if the preview asks them
-	refused   error        // a node's reason why the action would fail
+	// nodes are those whose messages are to be counted. It begins with all that the action concerns,
+	// and steps narrow it.
+	nodes memberList
+
+	plan api.Plan
+
+	// counted holds the counters of a queue that is deleted or emptied: first those of nodes that give
+	// no report, and after conclude all.
+	counted api.Dropped
+
+	// consumers counts those that a delete disconnects.
+	consumers int64
+
+	// changed is the preview of a change of a policy, and nil for other actions.
+	changed *api.PolicyChange
+
+	// results says what each node would do. Only the preview of a retry has them.
+	results []NodeResult
+
+	// refused is the reason why the action would fail, or nil.
+	refused error
 }
 
 // newPlanner returns a planner, which works out what an action takes away. It looks at the nodes that the action names

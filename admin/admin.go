@@ -1,14 +1,3 @@
-// Package admin implements the admin API of a node. It queries all nodes of the mesh over their HTTP APIs, merges their answers,
-// performs actions and checks rights. Handler serves this as JSON under /api/v1, and also serves the API of a stock nsqadmin. Package
-// pages renders the same data as HTML.
-//
-// Nodes are queried concurrently and on demand, apart from two neighbours (Run); the local node is called in process. Answers are
-// cached briefly (cache.mu), so ten open pages cause one request. They are shared: callers must not change them. Every answer has a
-// Coverage that names the missing nodes. Unknown numbers are NaN.
-//
-// Pages find the user with UserOf and put FormToken into each form as the field TokenField.
-//
-// This package is a part of the program and may change.
 package admin
 
 import (
@@ -36,11 +25,21 @@ const (
 
 // Options configures an Admin.
 type Options struct {
-	Name    string       // of this node
-	Address string       // of its HTTP API, as the registry shows it
-	Version string       // of nsqmesh
-	Cluster string       // name
-	Nsqd    http.Handler // the local APIs, called in process and without authentication
+	// Name is the name of this node. Outside a node it is that of the node which answers the lookups,
+	// and is empty among stock daemons.
+	Name string
+
+	// Address is the host:port of that node's nsqd HTTP API, as the registry shows it.
+	Address string
+
+	// Version is the release of nsqmesh.
+	Version string
+
+	// Cluster is the name of the mesh, which the pages show in their titles.
+	Cluster string
+
+	// Nsqd and Lookupd are this node's own APIs. They are called in process, without authentication.
+	Nsqd    http.Handler
 	Lookupd http.Handler
 
 	// MeshVersion returns a number that changes whenever the members in /mesh do. With nil, or 0, Run reads them each time.
@@ -49,7 +48,7 @@ type Options struct {
 	// MeshMembers returns the members in /mesh, which spares Run the JSON of a large mesh. With nil, Run asks Lookupd.
 	MeshMembers func() []api.Member
 
-	// Weaknesses compares the guards of all nodes. It may be nil.
+	// Weaknesses compares the security settings of all nodes. It may be nil.
 	Weaknesses func() []api.Weakness
 
 	// RemovedEarly returns how many retained messages each topic has lost to a full disk since the last call. It may be nil.
@@ -64,56 +63,120 @@ type Options struct {
 	// Share gives a batch of events to other nodes, for their KeepCopies. It may be nil.
 	Share func(batch []byte)
 
-	Timeout     time.Duration     // timeout of a request to one node; 0 means 2 s
-	TLS         *tls.Config       // for nodes that require HTTPS
-	TLSRequired bool              // this node does, so the token of nodes is never sent without it
-	Members     http.RoundTripper // outside a node, carries the requests to members with a user's token; may be nil
-	Outside     *Outside          // instead of Nsqd and Lookupd; nil inside a node
-	Doors       *Doors            // nil passes no requests on
+	// Timeout limits a request to one node. Zero means 2 s.
+	Timeout time.Duration
 
-	// HasCA has the certificates of other nodes verified with their names even where TLS is optional.
+	// TLS configures the requests to nodes that require HTTPS.
+	TLS *tls.Config
+
+	// TLSRequired is set if this node requires TLS. The token of nodes is then never sent without it.
+	TLSRequired bool
+
+	// Members carries the requests to other members, for a caller that adds a user's token. It may be
+	// nil, and is ignored if Outside is set.
+	Members http.RoundTripper
+
+	// Outside takes the place of Nsqd and Lookupd in a command or a standalone nsqadmin. It is nil in
+	// a node.
+	Outside *Outside
+
+	// Doors holds the handlers of this node's other ports. If it is nil, no requests are passed on.
+	Doors *Doors
+
+	// HasCA makes the Admin verify another node's certificate and name before it sends the token of
+	// nodes, even where TLS is optional.
 	HasCA bool
 
 	// HTTPSPort returns the HTTPS port of the nsqd API that the sender of a request should use, or 0. It may be nil.
 	HTTPSPort func(*http.Request) int
 
-	// Secure lets the authorities of TLS change later. It may be nil.
+	// Secure is called once with the transport to other nodes, to make it follow reloaded CA
+	// certificates. It may be nil.
 	Secure func(*http.Transport)
 
-	BasePath  string       // "" or "/nsq"
-	AuditFile string       // the log of actions; empty keeps it in memory only
-	EventFile string       // the same for node events
-	CopyFile  string       // the same for the changes that other nodes have recorded
-	Disk      files.System // holds these files; nil is that of the operating system
+	// BasePath is the URL prefix of the pages and their API, such as "/nsq". It has no trailing slash,
+	// and may be empty.
+	BasePath string
 
+	// AuditFile stores the actions performed through this node. If it is empty, they are kept in
+	// memory only; the same holds for the next two files.
+	AuditFile string
+
+	// EventFile stores the events of nodes, and the changes that were not made by Do.
+	EventFile string
+
+	// CopyFile stores the entries that other nodes have sent for safekeeping.
+	CopyFile string
+
+	// Disk holds these files. Nil means the operating system's file system.
+	Disk files.System
+
+	// Alerts holds the thresholds for queues whose policies set none.
 	Alerts Thresholds
 
-	UserKeeper UserKeeper // nil outside a node
+	// UserKeeper lists and changes the users of the mesh. It is nil outside a node.
+	UserKeeper UserKeeper
 
-	ReadOnly bool          // rejects all actions
-	Users    *access.Users // nil gives everyone the rights of a stranger at the Gate
-	Gate     *access.Gate  // nil gives a stranger all rights
-	Proxy    Proxy         // reverse proxies that are trusted to name the user
-	Log      *slog.Logger
+	// ReadOnly limits the web UI's port to viewing, without bodies. It does not affect APIHandler.
+	ReadOnly bool
+
+	// Users holds the accounts. If it is nil, there is no login, and every caller is anonymous.
+	Users *access.Users
+
+	// Gate checks rights, and decides those of anonymous callers. If it is nil, New makes one from
+	// Users alone.
+	Gate *access.Gate
+
+	// Proxy lists the reverse proxies that are trusted to name the user.
+	Proxy Proxy
+
+	Log *slog.Logger
 }
 
 // Admin serves merged data and performs actions for the whole mesh.
 type Admin struct {
 	Options
-	own          struct{ nsqd, lookupd caller }
-	http         *http.Client
-	tokens       *nodehttp.TokenGuard
-	cache        *cache
-	latest       atomic.Pointer[MeshState] // nil until the first state is built
-	changes      atomic.Int64              // counts changes that invalidate earlier states
-	lastKnown    lastKnown
-	audit        auditLog
-	events       auditLog
-	copies       auditLog
-	mirror       atomic.Pointer[logMirror] // the latest one, until it expires
+
+	// own calls the APIs of this node or, outside a node, of the one to which the Admin connects.
+	own struct{ nsqd, lookupd caller }
+
+	// http sends the requests to other nodes.
+	http *http.Client
+
+	// tokens decides whether the token of nodes may be sent to an address.
+	tokens *nodehttp.TokenGuard
+
+	// cache holds recent answers for all viewers. A request may have its own instead; see cacheOf.
+	cache *cache
+
+	// latest is the most recent shared state. It is nil until the first state is built.
+	latest atomic.Pointer[MeshState]
+
+	// changes counts the calls of invalidate. A state that was begun at a lower count is not reused.
+	changes atomic.Int64
+
+	lastKnown lastKnown
+
+	// audit holds the actions that Do has performed on this node.
+	audit auditLog
+
+	// events holds the events of nodes, and the changes that Record has logged.
+	events auditLog
+
+	// copies holds the entries of other nodes, so that those outlive them.
+	copies auditLog
+
+	// mirror caches the entries of all nodes between two calls of syncLogs. It is nil while nobody
+	// reads the log.
+	mirror atomic.Pointer[logMirror]
+
+	// mirrorExpiry drops the mirror when it has not been used for mirrorLife.
 	mirrorExpiry *time.Timer
-	logins       *loginLimiter
-	ended        chan struct{} // closed by End to stop event streams
+
+	logins *loginLimiter
+
+	// ended is closed by End to stop event streams.
+	ended chan struct{}
 }
 
 // New returns an Admin. It does not contact any node.
@@ -206,6 +269,7 @@ func (a *Admin) Handler(pages http.Handler) http.Handler {
 	return withSecurityHeaders(a.identify(a.pagesRouter(pages).mux))
 }
 
+// pagesRouter returns the routes of the web UI's port. Requests that match none go to pages.
 func (a *Admin) pagesRouter(pages http.Handler) *router {
 	mux := newRouter(a.BasePath)
 	mux.otherwise("/", pages.ServeHTTP)

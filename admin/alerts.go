@@ -131,7 +131,7 @@ func (o *Overview) Check() (skipped []string, err error) {
 		portClosed := func(a Alert) bool { return a.Kind == linkProblem && a.Node == m.Node }
 		switch i := slices.IndexFunc(o.NodeRows, needed); {
 		case i < 0, slices.ContainsFunc(o.Alerts, portClosed): // that alert says more
-		case m.Forbidden, m.Address == "" && !o.NodeRows[i].lacksDocument(): // no right, or known to have no HTTP port
+		case m.Forbidden, m.Address == "" && !o.NodeRows[i].lacksDocument(): // the user lacks a right, or the node has no HTTP port
 			skipped = append(skipped, "node "+m.Node+": "+m.Reason)
 		default:
 			return skipped, fmt.Errorf("node %s cannot be checked: %s", m.Node, m.Reason)

@@ -327,6 +327,7 @@ func describeLosses(c *ChannelRow, t api.Trend) string {
 	return fmt.Sprintf("%s lost within %s: %s", Plural(t.Lost, "message"), span, lossReasons(c.Lost))
 }
 
+// lossReasons names the causes for which a channel has lost messages since the start.
 func lossReasons(l Lost) string {
 	var all []string
 	if l.Expired > 0 {

@@ -12,9 +12,13 @@ import (
 
 // fileGroup is a group of nodes whose config files have the same policies.
 type fileGroup struct {
-	rules     policy.Rules // with those of the mesh
-	nodes     []string
-	permanent bool // not all of them are sidecars
+	// rules holds the policies of those files, together with the mesh's.
+	rules policy.Rules
+
+	nodes []string
+
+	// permanent is set if at least one of the nodes is not a sidecar.
+	permanent bool
 }
 
 // fileGroups groups the nodes that have answered. All get the mesh's policies of one node, so that a change which is
@@ -65,7 +69,8 @@ func disagreementAlerts(groups []fileGroup) (list []Alert) {
 	return list
 }
 
-// describeClashes returns a sentence for each kind of clash that disables its setting, or else for each of the others.
+// describeClashes returns a sentence for each conflict between settings, with the topics and nodes
+// that have it. disabling chooses between the conflicts that turn a setting off and all others.
 func describeClashes(groups []fileGroup, disabling bool) (all []string) {
 	type reach struct{ topics, nodes []string }
 	byText, everyNode := map[string]reach{}, 0

@@ -12,7 +12,10 @@ import (
 
 // failedDials describes the failure of other members to connect to a member's cluster port.
 type failedDials struct {
-	from    []string // the names of those that need the port
+	// from names the members that need the port, and fail to connect. It is nil if there are none.
+	from []string
+
+	// address is the one that they dial, or empty if none has reported it.
 	address string
 
 	// harmlessFromHere is set if the node that was asked fails too, but does not need the port. A
@@ -53,6 +56,7 @@ func (l memberList) noteFailedDials(counters replies[statsAnswer]) {
 // consumedChannels holds the channels that have consumers, by member.
 type consumedChannels map[*member]map[channelName]bool
 
+// consumedAtSidecars returns the channels that have consumers, for each sidecar that has answered.
 func consumedAtSidecars(counters replies[statsAnswer]) consumedChannels {
 	all := consumedChannels{}
 	for m, stats := range counters.answered() {
@@ -160,13 +164,17 @@ func (s *MeshState) holdsMessagesBack(m *member) bool {
 	return false
 }
 
+// sidecarsForward reports whether sidecars pass a topic's publishes on, instead of storing them.
 func sidecarsForward(l policy.Limits) bool { return l.Homed() || l.Safety().Replicated() }
 
 // channelReach collects what is needed to tell whether failed dials hold a channel's messages back. It is empty while
 // all nodes reach each other.
 type channelReach struct {
-	consumersAt []string   // the nodes that have consumers, and fail to connect to some member
-	idle        []idlePart // at nodes to which some member fails to connect
+	// consumersAt names the nodes that have consumers, and fail to connect to some member.
+	consumersAt []string
+
+	// idle lists the channel's waiting messages at nodes to which some member fails to connect.
+	idle []idlePart
 }
 
 // idlePart is a node at which messages of a channel wait, while none is in flight.

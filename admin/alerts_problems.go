@@ -12,14 +12,26 @@ import (
 
 // problem is one kind of alert. The overview, status, mesh --check and risk all go by these rows.
 type problem struct {
-	kind       string
-	label      string // on the pages, if it is not the kind
-	grave      bool   // it always fails status; otherwise the condition decides
-	failsCheck bool   // it is not safe to restart a node meanwhile
-	next       string // {topic}, {queue} and {node} stand for the subject, and {noun} for topic or channel
+	kind string
 
-	// The conditions. ofNode returns an alert without text if the member does not have the problem.
+	// label names the problem on the pages. If it is empty, they show kind.
+	label string
+
+	// grave is set if the alert always fails nsqmesh status. Otherwise the condition decides.
+	grave bool
+
+	// failsCheck is set if it is not safe to restart a node meanwhile, so that mesh --check fails.
+	failsCheck bool
+
+	// next says what to do, unless the alert has its own advice. {topic}, {queue} and {node} stand for
+	// the subject, and {noun} for topic or channel.
+	next string
+
+	// ofNode is the condition for each member, or nil. It returns an alert without text if the member
+	// does not have the problem.
 	ofNode func(*MeshState, *member) Alert
+
+	// ofMesh is the condition for the mesh as a whole, or nil. The rows of queueProblems have neither.
 	ofMesh func(*MeshState) []Alert
 }
 
@@ -150,6 +162,8 @@ func isIsolated(s *MeshState, m *member) Alert {
 	return Alert{}
 }
 
+// catalogLacksVoters raises an alert if voters of the catalog group are missing, which is grave
+// without a quorum.
 func catalogLacksVoters(s *MeshState) []Alert {
 	text, grave := RaftProblem(s.raft)
 	return []Alert{{Grave: grave, Text: text}}
@@ -169,7 +183,7 @@ func isDown(s *MeshState, m *member) Alert {
 	switch n := s.riskOf(m); {
 	case m.replaced:
 		return Alert{Grave: m.Status != "left", Text: m.Why, Next: replacementAdvice(m.Name)}
-	case m.Status != "left" && m.idleSidecar: // still a warning, because it may have taken messages since
+	case m.Status != "left" && m.idleSidecar: // it may have taken messages since, so this still warns
 		return Alert{Text: m.Why + "; " + n.Summary(), Next: "If this sidecar will not return, make the mesh forget it."}
 	case m.Status != "left" || n.OnDisk > 0:
 		return Alert{Grave: m.Status != "left", Text: m.Why + "; " + n.Summary()}
@@ -225,6 +239,8 @@ func failsToWrite(_ *MeshState, m *member) Alert { return alertIf(m.Health != "O
 // alertDiskFree is the fraction of free disk space below which a node raises an alert.
 const alertDiskFree = 0.1
 
+// lacksDiskSpace raises an alert if less than alertDiskFree of a member's disk is free. It is grave
+// below a quarter of that, or if the member refuses publishes.
 func lacksDiskSpace(_ *MeshState, m *member) Alert {
 	v := m.Vitals
 	if refused := v.Refused().ByDisk; len(refused) > 0 {

@@ -14,8 +14,12 @@ import (
 
 // Thresholds sets when a channel raises an alert. Topic policies override it.
 type Thresholds struct {
-	Depth  int64         // waiting messages; 0 disables the alert
-	Behind time.Duration // time that consumers would need for the waiting messages; 0 disables the alert
+	// Depth is the number of waiting messages that raises an alert. Zero disables it.
+	Depth int64
+
+	// Behind raises an alert if consumers would need longer than this for a growing backlog. Zero
+	// disables it.
+	Behind time.Duration
 }
 
 // DefaultThresholds are those of a node without options for them.
@@ -23,40 +27,100 @@ var DefaultThresholds = Thresholds{Depth: 100_000, Behind: time.Minute}
 
 // The kinds of alerts about channels and topics. StuckKinds orders them by urgency.
 const (
-	Restoring   = "restoring"    // the topic is closed until a restore has made it whole
-	NoHome      = "home"         // the topic refuses publishes, because its home is down
-	Refusing    = "refusing"     // it refuses publishes for another reason, or has lately
-	Handover    = "handover"     // the topic cannot move to its new home
-	LateTick    = "tick"         // a tick of its schedule cannot be published
-	NotReady    = "ready"        // consumers are connected, but none is ready
-	Failing     = "failing"      // many deliveries end in a requeue or a timeout
-	Unfinished  = "unfinished"   // consumers take messages and finish none
-	BusyKeys    = "keys"         // consumers have room, and messages wait behind others of their keys
-	Behind      = "behind"       // more comes in than consumers finish
-	Throttled   = "throttled"    // behind or deep, because of max-rate, max-in-flight, key-rate or a node's memory
-	Paused      = "paused"       // with messages waiting
-	Losing      = "lost"         // messages expire, overflow or are discarded
-	SharedIDs   = "shared-ids"   // dedupe leaves out messages that differ from the stored one
-	ShortWindow = "short-window" // dedupe forgets ids before their time
-	TimingOut   = "timeouts"     // consumers keep messages too long
-	DeadLetters = "dead-letters" // a dead-letter topic has messages
-	NoConsumer  = "consumers"    // with messages waiting
-	Deep        = "depth"        // many messages wait
+	// Restoring means that the topic is closed until a restore has made it whole.
+	Restoring = "restoring"
 
-	unreachable = "unreachable" // messages wait on a node to which the consumers' nodes cannot connect
-	filtersAll  = "filter"      // a filter that looks mistyped drops every message
+	// NoHome means that the topic refuses publishes, because its home is down.
+	NoHome = "home"
+
+	// Refusing means that the topic refuses publishes for another reason, or has lately.
+	Refusing = "refusing"
+
+	// Handover means that the topic cannot move to its new home.
+	Handover = "handover"
+
+	// LateTick means that a tick of the topic's schedule cannot be published.
+	LateTick = "tick"
+
+	// NotReady means that consumers are connected, but none is ready.
+	NotReady = "ready"
+
+	// Failing means that many deliveries end in a requeue or a timeout.
+	Failing = "failing"
+
+	// Unfinished means that consumers take messages and finish none.
+	Unfinished = "unfinished"
+
+	// BusyKeys means that consumers have room, and messages wait behind others of their keys.
+	BusyKeys = "keys"
+
+	// Behind means that more comes in than consumers finish.
+	Behind = "behind"
+
+	// Throttled means that the channel is behind or deep, because of max-rate, max-in-flight, key-rate
+	// or a node's memory.
+	Throttled = "throttled"
+
+	// Paused means that messages wait in a paused queue.
+	Paused = "paused"
+
+	// Losing means that messages expire, overflow or are discarded.
+	Losing = "lost"
+
+	// SharedIDs means that dedupe leaves out messages that differ from the stored one.
+	SharedIDs = "shared-ids"
+
+	// ShortWindow means that dedupe forgets ids before their time.
+	ShortWindow = "short-window"
+
+	// TimingOut means that consumers keep messages too long.
+	TimingOut = "timeouts"
+
+	// DeadLetters means that a dead-letter topic has messages.
+	DeadLetters = "dead-letters"
+
+	// NoConsumer means that messages wait in a channel without a consumer.
+	NoConsumer = "consumers"
+
+	// Deep means that many messages wait.
+	Deep = "depth"
+
+	// unreachable means that messages wait on a node to which the consumers' nodes cannot connect.
+	unreachable = "unreachable"
+
+	// filtersAll means that a filter that looks mistyped drops every message.
+	filtersAll = "filter"
 )
 
 const (
-	alertTimeouts = 1                // messages of a channel that time out per second
-	alertFailures = 10               // fewer failed deliveries are ordinary retries
-	alertStreak   = 3                // unless a channel has finished nothing for streakIdle
-	streakIdle    = 50 * time.Second // a minute, less the time between two samples
-	alertShare    = 0.25             // of the deliveries that have ended lately
-	alertIdle     = time.Minute      // without a finished message, while some time out or are requeued
-	alertSilence  = 5 * time.Minute  // the same while none time out or are requeued
-	notReadyTime  = 15 * time.Second // go-nsq moves its RDY between nodes within this time
-	trendsTTL     = 10 * time.Second // nodes sample their queues this often
+	// alertTimeouts is the number of timeouts per second at which a channel raises an alert.
+	alertTimeouts = 1
+
+	// alertFailures is the number of failed deliveries below which they count as ordinary retries.
+	alertFailures = 10
+
+	// alertStreak failures in a row are enough if the channel has finished nothing for streakIdle.
+	alertStreak = 3
+
+	// streakIdle is a minute, less the time between two samples.
+	streakIdle = 50 * time.Second
+
+	// alertShare is the share of recent deliveries that must have failed for an alert.
+	alertShare = 0.25
+
+	// alertIdle is how long a channel may finish nothing while messages time out or are requeued. It
+	// is also the shortest trend that can show it falling behind.
+	alertIdle = time.Minute
+
+	// alertSilence is how long a channel may finish nothing while no delivery fails.
+	alertSilence = 5 * time.Minute
+
+	// notReadyTime is how long all consumers may have RDY 0. go-nsq moves its RDY between nodes within
+	// this time.
+	notReadyTime = 15 * time.Second
+
+	// trendsTTL is how long trends are cached. Nodes sample their queues this often.
+	trendsTTL = 10 * time.Second
 )
 
 // fetchTrends returns the recent activity of the channels, summed over all nodes. Stock nsqds report none.
@@ -93,10 +157,15 @@ func sumTrends(a, b api.Trend) api.Trend {
 // stuckDetector finds stuck topics and channels, and the reason for each.
 type stuckDetector struct {
 	Thresholds
-	trends            map[channelName]api.Trend
-	rules             policy.Rules
-	alertRules        policy.Rules        // policies that set alert thresholds
-	deadLetterSources map[string][]string // patterns of topics by their dead-letter topic
+	trends map[channelName]api.Trend
+	rules  policy.Rules
+
+	// alertRules holds those rules that set alert thresholds, so that the others need not be matched
+	// for each queue.
+	alertRules policy.Rules
+
+	// deadLetterSources maps a dead-letter topic to the patterns of the policies that send to it.
+	deadLetterSources map[string][]string
 }
 
 func (s *MeshState) newStuckDetector(limits Thresholds) *stuckDetector {
@@ -147,7 +216,7 @@ func (d *stuckDetector) diagnoseTopic(t *TopicRow) {
 		say(ShortWindow, "dedupe has forgotten %s early: raise dedupe-max-ids, or shorten dedupe-window", Plural(t.ForgottenIDs, "id"))
 	case from != nil && t.Backlog >= minDepth: // a letter that waits in several channels counts once
 		say(DeadLetters, "%s", Plural(t.Backlog, "dead letter"))
-		if len(from) == 1 { // of several sources, any may have sent them
+		if len(from) == 1 { // with several sources, the sender is unknown
 			t.Why += " of " + from[0]
 		}
 	case t.Paused > 0 && t.TopicDepth >= minDepth:

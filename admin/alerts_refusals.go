@@ -13,10 +13,18 @@ import (
 
 // PublishRefusal is one reason for which a topic refuses publishes, or has lately.
 type PublishRefusal struct {
-	Reason api.Reason `json:"reason"` // full, disk-full, disk-failed, no-quorum, home, restoring, draining, exiting, unknown-topic, too-many-topics, missing-field, invalid or denied
-	Text   string     `json:"text"`   // the error of a publisher
-	Nodes  []string   `json:"nodes"`  // that would refuse any message now; of the live nodes, those without the topic may be left out
-	Lately int64      `json:"lately"` // refused publishes since the last minute without any
+	// Reason is full, disk-full, disk-failed, no-quorum, home, restoring, draining, exiting,
+	// unknown-topic, too-many-topics, missing-field, invalid or denied.
+	Reason api.Reason `json:"reason"`
+
+	// Text is the error that a publisher gets.
+	Text string `json:"text"`
+
+	// Nodes names those that would refuse any message now. Nodes without the topic may be left out.
+	Nodes []string `json:"nodes"`
+
+	// Lately counts the refused publishes. It starts again after a minute without any.
+	Lately int64 `json:"lately"`
 }
 
 // isCurrent reports whether some node still refuses publishes for this reason.

@@ -37,12 +37,21 @@ type auditLine struct {
 // one JSON object per line.
 type auditLog struct {
 	disk files.Volume
-	file string // empty keeps them in memory only
-	log  *slog.Logger
 
-	mu      sleep.Mutex // held while the file is written
+	// file is empty if the entries are kept in memory only.
+	file string
+
+	log *slog.Logger
+
+	// mu guards the fields below. It is held while the file is written.
+	mu sleep.Mutex
+
+	// entries may exceed maxAuditEntries by a tenth before it is trimmed.
 	entries []AuditEntry
-	lines   int // in the file
+
+	// lines counts the lines in the file. From twice maxAuditEntries on, the next write replaces the
+	// file; load sets that value to force this.
+	lines int
 }
 
 // load reads the entries of earlier runs. It skips invalid lines, such as one that a crash truncated. A file in a newer format is
@@ -178,7 +187,7 @@ func (l *auditLog) indexOf(id entryID) int {
 // write persists entries that were just added. It appends them to the file, or rewrites a file that has grown long. An error
 // is only logged, because the action has already happened. l.mu is held.
 func (l *auditLog) write(entries ...AuditEntry) {
-	if len(l.entries) > maxAuditEntries+maxAuditEntries/10 { // not each time, because trimming moves all entries
+	if len(l.entries) > maxAuditEntries+maxAuditEntries/10 { // trimming moves all entries, so it is done rarely
 		l.entries = trim(l.entries)
 	}
 	if l.file == "" || len(entries) == 0 {
@@ -293,7 +302,7 @@ func mergeDuplicates(list []AuditEntry) []AuditEntry {
 		for i >= 0 && !e.sameAs(last[i]) {
 			i--
 		}
-		otherChangeBetween := i >= 0 && slices.ContainsFunc(last[i:], e.isFollowedBy) // as in pause, unpause, pause
+		otherChangeBetween := i >= 0 && slices.ContainsFunc(last[i:], e.isFollowedBy) // an example is pause, unpause, pause
 		if i < 0 || otherChangeBetween {
 			kept = append(kept, e)
 			continue

@@ -17,8 +17,12 @@ const (
 
 // entryID tells an entry from all others, whichever node has it.
 type entryID struct {
+	// when is the entry's time in Unix nanoseconds.
 	when int64
-	via  string
+
+	// via names the node that recorded the entry.
+	via string
+
 	kind Kind
 }
 
@@ -69,6 +73,7 @@ func (e AuditEntry) abridged() AuditEntry {
 	return e
 }
 
+// clip returns a copy of text, which is cut to most bytes and marked with "..." if it is longer.
 func clip(text string, most int) string {
 	if len(text) <= most {
 		return strings.Clone(text) // it may be a part of a huge request

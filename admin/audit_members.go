@@ -40,23 +40,43 @@ func (a *Admin) Run(ctx context.Context) error {
 
 // watcher detects member events by comparing the member list with the previous one.
 type watcher struct {
-	a         *Admin
-	known     map[string]memberState // by id
-	addresses map[string]bool        // of the members
-	version   uint64                 // of the mesh, at the last check
+	a *Admin
 
-	removalAt time.Time // of the last HistoryRemoved
+	// known holds the state of each member at the last check, by id.
+	known map[string]memberState
 
-	followed atomic.Value // a memberList
+	// addresses holds the members' HTTP addresses at the last check.
+	addresses map[string]bool
+
+	// version is the value of MeshVersion at the last check.
+	version uint64
+
+	// removalAt is the time of the last HistoryRemoved event.
+	removalAt time.Time
+
+	// followed holds the memberList of the neighbours. It is the only field that another goroutine
+	// reads.
+	followed atomic.Value
 }
 
+// memberState is what the watcher remembers of a member from one check to the next.
 type memberState struct {
-	address    string
-	status     string
+	address string
+
+	// status is that of gossip, except that a suspect member keeps its previous one.
+	status string
+
+	// generation rises with each start of the member.
 	generation uint64
-	followed   bool   // when it was last alive
-	release    string // only of one that is followed
-	releaseOf  uint64 // the generation that runs it
+
+	// followed is set if this node polled the member's counters when that was last alive.
+	followed bool
+
+	// release is the member's release of nsqmesh. It is empty unless the member is followed.
+	release string
+
+	// releaseOf is the generation that reported release, so that a restart causes a new request.
+	releaseOf uint64
 }
 
 // neighbours returns the members whose counters this node polls, to tell what they held if they fail.
@@ -65,6 +85,8 @@ func (w *watcher) neighbours() memberList {
 	return followed
 }
 
+// checkMembers records how the members have changed since the last check, and chooses the
+// neighbours again. If the list cannot be read, the next check catches up.
 func (w *watcher) checkMembers(ctx context.Context) {
 	version := w.a.MeshVersion()
 	if version == w.version && version != 0 {
@@ -84,7 +106,7 @@ func (w *watcher) checkMembers(ctx context.Context) {
 // chooseNeighbours chooses the members whose counters this node polls, and drops what it knows of former members.
 func (w *watcher) chooseNeighbours(view *api.Mesh) {
 	all := membersOf(view)
-	slices.SortFunc(all, func(x, y *member) int { return cmp.Compare(x.ID, y.ID) }) // by id, because nodes with similar names tend to fail together
+	slices.SortFunc(all, func(x, y *member) int { return cmp.Compare(x.ID, y.ID) }) // nodes with similar names tend to fail together
 	followed := all.neighbours()
 	known := make(map[string]memberState, len(all))
 	for _, m := range all {

@@ -16,12 +16,20 @@ import (
 
 // The kinds of changes that are recorded, and that Do does not make.
 const (
-	SetOption    Kind = "set-option" // Name, on Nodes[0]
-	RaftOn       Kind = "raft-on"
-	RaftOff      Kind = "raft-off"
-	RaftRemove   Kind = "raft-remove" // the server Name
+	// SetOption changes the option Name on Nodes[0].
+	SetOption Kind = "set-option"
+
+	RaftOn  Kind = "raft-on"
+	RaftOff Kind = "raft-off"
+
+	// RaftRemove removes the server Name from the catalog group.
+	RaftRemove Kind = "raft-remove"
+
 	RaftTransfer Kind = "raft-transfer"
-	TakeBackup   Kind = "backup" // changes nothing, but copies the messages of all users
+
+	// TakeBackup changes nothing, but copies the messages of all users.
+	TakeBackup Kind = "backup"
+
 	BackupDone   Kind = "backup-done"
 	BackupFailed Kind = "backup-failed"
 

@@ -18,23 +18,37 @@ import (
 // Then it fetches every entry that it lacks from one node.
 
 const (
-	routineSources = 2           // other nodes from which the starts and stops of all are taken
-	mirrorLife     = time.Minute // without a reader
+	// routineSources is the number of other nodes from which the starts and stops of all are taken.
+	routineSources = 2
+
+	// mirrorLife is how long the mirror is kept without a reader.
+	mirrorLife = time.Minute
 )
 
 // auditAnswer is the answer of /audit. If keys were asked for, it has those in the place of the entries.
 type auditAnswer struct {
-	Now     time.Time    `json:"now"`
+	Now time.Time `json:"now"`
+
+	// Entries has the actions that were performed through this node.
 	Entries []AuditEntry `json:"entries"`
-	Events  []AuditEntry `json:"events"` // node events, and changes made through the HTTP APIs
-	Copies  []AuditEntry `json:"copies"` // of both, from other nodes
+
+	// Events has node events, and changes made through the HTTP APIs.
+	Events []AuditEntry `json:"events"`
+
+	// Copies has the actions and events that this node keeps for other nodes.
+	Copies []AuditEntry `json:"copies"`
+
 	logIndex
 }
 
 // logIndex lists the entries of one node.
 type logIndex struct {
-	Sum  entryKey   `json:"sum,omitempty"`  // of the keys, and never 0. Release 0.4 sends the entries instead
-	Keys []entryKey `json:"keys,omitempty"` // left out if the asker has named the sum
+	// Sum is a checksum of the keys, and is never 0. It is absent if the answer has the entries
+	// instead.
+	Sum entryKey `json:"sum,omitempty"`
+
+	// Keys has a hash of each entry. It is absent if the request has named the present Sum.
+	Keys []entryKey `json:"keys,omitempty"`
 }
 
 // entryKey is a hash of an entry and of the list that it is in.
@@ -44,7 +58,9 @@ func (k entryKey) String() string { return strconv.FormatUint(uint64(k), 36) }
 
 // listedEntry is an entry with the number of its list in an auditAnswer.
 type listedEntry struct {
+	// list is 0 for an action, 1 for an event and 2 for a copy.
 	list int
+
 	*AuditEntry
 }
 
@@ -121,7 +137,9 @@ func (a *Admin) AuditPartJSON(args url.Values) (json.RawMessage, error) {
 
 // logMirror holds the entries of all nodes, each once. It does not change after syncLogs has stored it.
 type logMirror struct {
-	indexes map[string]logIndex // by address
+	// indexes lists the entries that each member had at the last sync, by its HTTP address.
+	indexes map[string]logIndex
+
 	entries map[entryKey]listedEntry
 }
 
@@ -188,7 +206,7 @@ func (a *Admin) syncLogs(ctx context.Context, members memberList) (union auditAn
 		if toFetch[m] == nil {
 			return &auditAnswer{}, nil
 		}
-		return get(m, "only", strings.Join(toFetch[m], ".")) // 42 kB for three full logs
+		return get(m, "only", strings.Join(toFetch[m], ".")) // the keys of three full logs take 42 kB
 	})
 	for i, r := range fetched {
 		listed[i].err = cmp.Or(listed[i].err, r.err)

@@ -18,16 +18,31 @@ import (
 
 // visitor is the sender of a request.
 type visitor struct {
-	user           User
-	admitted       bool   // logged in, or no login is required
-	byBearer       bool   // sent a bearer token, which browsers never send automatically
-	csrfToken      string // for this visitor's forms
-	needsCSRFToken bool   // logged in by cookie or proxy, so changes require csrfToken
+	user User
 
-	account *access.Principal // on an API port: the user without the rights of a stranger; nil if she is one
-	refused error             // on an API port: why she may do nothing
+	// admitted is set if the sender has logged in, or no login is required.
+	admitted bool
 
-	refresh func() User // identifies the user again
+	// byBearer is set if the sender logged in to the web UI's port with a bearer token. Browsers never
+	// send one automatically, so no CSRF check is needed.
+	byBearer bool
+
+	// csrfToken goes into this visitor's forms. It may be empty for a program.
+	csrfToken string
+
+	// needsCSRFToken is set after a login by cookie or proxy. Forms must then send csrfToken.
+	needsCSRFToken bool
+
+	// account holds the user's own rights, without those that anonymous callers have too. It is nil
+	// for an anonymous caller, and on the web UI's port.
+	account *access.Principal
+
+	// refused says why the caller of an nsqd or lookup port may do nothing at all, or is nil.
+	refused error
+
+	// refresh identifies the user again, so that a long request notices a change of her rights. It may
+	// be nil.
+	refresh func() User
 }
 
 type visitorKey struct{}
@@ -150,7 +165,7 @@ func (a *Admin) browserAccount(req *http.Request) (account *access.Account, csrf
 
 // anonymousFormToken returns the CSRF token for a browser that is not logged in. It is stored in a cookie that other sites cannot read.
 func (a *Admin) anonymousFormToken(w http.ResponseWriter, req *http.Request) string {
-	if c, err := req.Cookie(formCookie); err == nil && len(c.Value) >= 26 { // the length of rand.Text
+	if c, err := req.Cookie(formCookie); err == nil && len(c.Value) >= 26 { // rand.Text returns 26 characters
 		return c.Value
 	}
 	if !isSafeMethod(req.Method) || a.isAPI(req.URL.Path) || !strings.Contains(req.Header.Get("Accept"), "text/html") {
@@ -182,6 +197,7 @@ func passesCSRF(req *http.Request, v visitor, isAPI bool) bool {
 	return sameSite && tokenIsOptional
 }
 
+// sentToken returns the request's CSRF token, from its header or else its form.
 func sentToken(req *http.Request) string {
 	isForm := strings.HasPrefix(req.Header.Get("Content-Type"), "application/x-www-form-urlencoded")
 	if token := req.Header.Get(tokenHeader); token != "" || !isForm {
@@ -191,18 +207,30 @@ func sentToken(req *http.Request) string {
 }
 
 const (
-	loginTries      = 5  // failed logins within loginWindow for one user from one address
-	nameTries       = 50 // the same per user, and per address: higher, because many people may share a proxy
-	loginWindow     = time.Minute
-	maxFailedLogins = 10_000 // the number that is remembered
-	maxLoginBody    = 16 << 10
+	// loginTries limits the failed logins within loginWindow for one user from one address.
+	loginTries = 5
+
+	// nameTries limits them for one user, and for one address. It is higher, because many people may
+	// share a proxy.
+	nameTries = 50
+
+	loginWindow = time.Minute
+
+	// maxFailedLogins limits the failures that are remembered.
+	maxFailedLogins = 10_000
+
+	maxLoginBody = 16 << 10
 )
 
 // loginLimiter slows down guessing of passwords.
 type loginLimiter struct {
-	mu     sync.Mutex
-	failed []failedLogin // within the last loginWindow, oldest first
-	busy   chan struct{} // limits how many passwords are compared at a time, which takes CPU
+	mu sync.Mutex
+
+	// failed holds the failures of the last loginWindow, oldest first. mu guards it.
+	failed []failedLogin
+
+	// busy is a semaphore that limits how many passwords are compared at a time, which takes CPU.
+	busy chan struct{}
 }
 
 type failedLogin struct {
@@ -248,7 +276,7 @@ func (a *Admin) login(w http.ResponseWriter, req *http.Request) {
 	next := a.LocalPath(req.PostFormValue("next"))
 	name = name[:min(len(name), access.MaxNameLength)]
 	from := a.Proxy.client(req)
-	a.logins.busy <- struct{}{} // first, so that attempts that arrive together see each other's failures
+	a.logins.busy <- struct{}{} // this comes first, so that concurrent attempts see each other's failures
 	defer func() { <-a.logins.busy }()
 	if !a.logins.allows(time.Now(), name, from) {
 		a.Log.Warn("too many failed logins", "user", name, "from", from)
@@ -340,7 +368,9 @@ const (
 	sessionCookie = "nsqmesh_session"
 	sessionLife   = 12 * time.Hour
 	formCookie    = "nsqmesh_form"
-	tokenHeader   = "X-Csrf-Token" // for scripts, instead of TokenField
+
+	// tokenHeader carries the CSRF token for scripts, instead of TokenField.
+	tokenHeader = "X-Csrf-Token"
 )
 
 // cookie returns an HttpOnly cookie that is limited to the admin's base path. It is Secure if the browser used HTTPS, to this node or

@@ -14,9 +14,15 @@ import (
 // limits on a body depend on the rights that its sender is already known to have.
 
 const (
-	maxActionBytes = 8 << 20   // of a body that may hold a message to publish, or comes from a manager of the whole mesh
-	maxSmallBody   = 512 << 10 // of any other
-	maxJSONValues  = 20_000    // for a sender who may not manage the whole mesh
+	// maxActionBytes limits a body that may hold a message to publish, or comes from a manager of the
+	// whole mesh.
+	maxActionBytes = 8 << 20
+
+	// maxSmallBody limits any other body.
+	maxSmallBody = 512 << 10
+
+	// maxJSONValues limits the elements in the body of a sender who may not manage the whole mesh.
+	maxJSONValues = 20_000
 )
 
 // maxBodyBytes returns the size of the largest body that the user may send where that can hold a message.
@@ -59,9 +65,16 @@ func exceedsLimit(err error) bool {
 // valueLimiter passes JSON text on until that has had maxJSONValues values. A decoder reads a whole value before it allocates
 // its parts, so it fails in time.
 type valueLimiter struct {
-	in                io.Reader
-	values            int
-	inString, escaped bool
+	in io.Reader
+
+	// values counts the elements of arrays and objects so far.
+	values int
+
+	// inString is set between the quotes of a string, where commas and brackets do not count.
+	inString bool
+
+	// escaped is set after a backslash in a string.
+	escaped bool
 }
 
 // Read implements io.Reader.

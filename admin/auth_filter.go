@@ -69,7 +69,7 @@ func (s *MeshState) only(sees topicFilter) *MeshState {
 		m := whole.only(sees)
 		if stats, seen := s.stats[whole]; seen {
 			part.stats[m] = statsPair{now: stats.now.only(sees), before: stats.before, withReplicated: stats.withReplicated.only(sees)}
-			sums.addNode(m, part.stats[m]) // only to recompute the totals in m
+			sums.addNode(m, part.stats[m]) // this recomputes the totals in m
 		}
 		part.members = append(part.members, m)
 		part.Nodes = append(part.Nodes, m.NodeRow)

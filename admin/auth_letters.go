@@ -26,7 +26,7 @@ func originLimits(ctx context.Context, act *Action) (parameters []string) {
 	if !slices.Contains([]Kind{Move, MoveWaiting, DropWaiting, SendBack}, act.Kind) || u.May(access.Need{Rights: rights}) {
 		return nil
 	}
-	queue := Of{Topic: act.Topic, Channel: act.Channel}.name() // always added, because an empty list would limit nothing
+	queue := Of{Topic: act.Topic, Channel: act.Channel}.name() // it is always added, because an empty list would limit nothing
 	for _, pattern := range append(u.Patterns(rights), queue) {
 		parameters = append(parameters, "origin", pattern)
 	}

@@ -24,7 +24,9 @@ const (
 // User is the sender of a request. Her name is empty if no login is required.
 type User struct {
 	access.Principal
-	From string // remote address
+
+	// From is the sender's IP address, also behind a trusted proxy.
+	From string
 }
 
 // Need says which rights a request for a page or to the API requires.

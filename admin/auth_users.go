@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
-// UserKeeper has the users of the mesh.
+// UserKeeper lists and changes the users of the mesh.
 type UserKeeper interface {
 	List() *api.Users
 	Change(context.Context, api.UserChange) (*api.UserChanged, error)
@@ -58,6 +58,8 @@ func (a *Admin) ChangeUser(ctx context.Context, c api.UserChange) (*api.UserChan
 
 const maxUserChange = 1 << 20
 
+// postUserChange serves POST /api/v1/users. An error without a status of its own becomes a 404 for
+// an unknown user, and a 400 otherwise.
 func (a *Admin) postUserChange(req *http.Request) (any, error) {
 	var c api.UserChange
 	body := json.NewDecoder(http.MaxBytesReader(nil, req.Body, maxUserChange))

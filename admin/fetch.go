@@ -22,8 +22,10 @@ import (
 
 // caller calls one HTTP API of one node.
 type caller struct {
-	port    nodehttp.Port
-	outside Call // inside a command, instead of the port
+	port nodehttp.Port
+
+	// outside is used instead of port if it is not nil, as in a command.
+	outside Call
 }
 
 func hasStatus(err error, status int) bool { return nodehttp.Status(err) == status }
@@ -62,7 +64,7 @@ func shortError(err error) error {
 		return fmt.Errorf("requires HTTPS, and its certificate is not trusted (nodes take its CA from --tls-root-ca-file, commands from "+
 			"--http-client-tls-root-ca-file): %w", cert)
 	}
-	if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() { // as context.DeadlineExceeded is
+	if e, ok := errors.AsType[net.Error](err); ok && e.Timeout() { // this includes context.DeadlineExceeded
 		return errTimeout
 	}
 	return err
@@ -75,21 +77,27 @@ const shortTimeout = 100 * time.Millisecond
 
 // cache is a short-lived cache that computes each value once for all concurrent callers. They share it and must not change it.
 type cache struct {
-	timeout time.Duration // of a request to one node
+	// timeout limits a request to one node.
+	timeout time.Duration
 
-	mu       sync.Mutex
-	values   map[cacheKey]*cacheEntry
-	timedOut map[string]bool // by address: whether the node's last request timed out
+	// mu guards the maps. It is not held while a value is computed.
+	mu sync.Mutex
+
+	values map[cacheKey]*cacheEntry
+
+	// timedOut says for each address whether the last request to it timed out.
+	timedOut map[string]bool
 }
 
 func newCache(timeout time.Duration) *cache {
 	return &cache{timeout: timeout, values: map[cacheKey]*cacheEntry{}, timedOut: map[string]bool{}}
 }
 
-// cacheKey is a cache key: a request to a node or, without an address, the name of another cached value.
+// cacheKey names a request to a node or, without an address, another cached value.
 type cacheKey struct{ address, target string }
 
-// cacheEntry is a cache entry. value and err are valid once done is closed.
+// cacheEntry is a value that may still be being computed. value and err are valid once done is
+// closed.
 type cacheEntry struct {
 	done  chan struct{}
 	value any
@@ -134,12 +142,14 @@ func cached[T any](ctx context.Context, c *cache, key cacheKey, ttl time.Duratio
 	}
 }
 
+// invalidate drops the entries whose targets begin with prefix. An empty prefix drops all.
 func (c *cache) invalidate(prefix string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	maps.DeleteFunc(c.values, func(k cacheKey, _ *cacheEntry) bool { return strings.HasPrefix(k.target, prefix) })
 }
 
+// noteResult remembers whether a request to a node has timed out, for timeoutFor.
 func (c *cache) noteResult(address string, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -198,9 +208,12 @@ var (
 // reply is the answer of one member.
 type reply[T any] struct {
 	member *member
-	value  *T
-	err    error
-	took   time.Duration
+
+	// value may be nil or incomplete if err is not nil.
+	value *T
+
+	err  error
+	took time.Duration
 }
 
 // replies holds the replies of several members, in the order of the member list.

@@ -15,9 +15,14 @@ type Call func(ctx context.Context, method, target string, body []byte, into any
 // calls carry the user's token, so the nodes check her rights. Options.Address is empty unless the lookups are those of a
 // node.
 type Outside struct {
+	// Lookupd calls the lookup API.
 	Lookupd Call
-	Nsqd    func(address string) Call
-	Named   []string // addresses or URLs of nsqds, beside those that lookups list
+
+	// Nsqd returns the client for the nsqd API at an address.
+	Nsqd func(address string) Call
+
+	// Named holds the addresses or URLs of nsqds, beside those that lookups list.
+	Named []string
 
 	// Lookupds returns the addresses of an nsqadmin's nsqlookupds, with an error for those that do not answer. It may be nil.
 	Lookupds func() map[string]error

@@ -22,8 +22,8 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 		return nil, err
 	}
 	h := &History{Series: make([]Series, len(of))}
-	names := map[*member][]string{} // of the series to ask each node for
-	indexes := map[*member][]int{}  // for each of those, the index into of
+	names := map[*member][]string{} // each node is asked for these series
+	indexes := map[*member][]int{}  // each name belongs to the subject with this index
 	for i, subject := range of {
 		if subject.Topic != "" {
 			if err := a.allowView(ctx, subject.Topic); err != nil {
@@ -85,7 +85,9 @@ const GraphPoints = 180
 // storedHistory is the last history that a node sent.
 type storedHistory struct {
 	*api.History
-	end time.Time // of its last values
+
+	// end is the time of its last values, by this node's clock.
+	end time.Time
 }
 
 // maxHistories limits the number of stored histories; each takes up to 20 KB per series.
@@ -117,7 +119,7 @@ func (s *Series) add(stored *storedHistory, i int, node string, crashed ...perio
 		s.End = time.Now().Truncate(s.Step)
 	}
 	ageInSteps := int((s.End.Sub(stored.end) + s.Step/2) / max(s.Step, 1))
-	if ageInSteps > 1 { // an old answer of an unreachable node
+	if ageInSteps > 1 { // this is an old answer of an unreachable node
 		past = shiftSeries(past, ageInSteps)
 	}
 	s.findLostSamples(past.In, crashed)
@@ -131,7 +133,7 @@ func (s *Series) add(stored *storedHistory, i int, node string, crashed ...perio
 	sum := func(x, y float64) float64 { return x + y }
 	s.Depth.merge(waiting, 1, sum)
 	s.InFlight.merge(inFlight, 1, sum)
-	stepSeconds := max(s.Step.Seconds(), 1e-9) // turns counts per step into rates
+	stepSeconds := max(s.Step.Seconds(), 1e-9) // it turns counts per step into rates
 	s.In.merge(past.In, stepSeconds, sum)
 	s.Out.merge(past.Out, stepSeconds, sum)
 	s.Requeues.merge(past.Requeues, stepSeconds, sum)

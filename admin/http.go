@@ -14,8 +14,12 @@ import (
 
 // router is a mux whose routes have descriptions.
 type router struct {
-	mux        *http.ServeMux
-	base       string
+	mux *http.ServeMux
+
+	// base is the prefix of all paths, and may be empty.
+	base string
+
+	// operations describes the routes that were added, for the OpenAPI description.
 	operations []openapi.Operation
 }
 
@@ -31,8 +35,11 @@ func (r *router) otherwise(path string, h http.HandlerFunc) { r.mux.Handle(r.bas
 
 // route is one operation of the API.
 type route struct {
-	need   Need
-	answer func(*http.Request) (any, error) // returns a value to send as JSON, or an http.Handler that streams the response
+	need Need
+
+	// answer returns a value to send as JSON, or an http.Handler that streams the response.
+	answer func(*http.Request) (any, error)
+
 	openapi.Operation
 }
 
@@ -101,7 +108,9 @@ func onAction(do func(context.Context, Action) (*Result, error)) func(*http.Requ
 // apiError is an error with the HTTP status and message to respond with.
 type apiError struct {
 	status int
-	text   string
+
+	// text is a code such as NOT_FOUND, optionally followed by ": " and a reason.
+	text string
 }
 
 func (e *apiError) Error() string { return e.text }

@@ -9,9 +9,14 @@ import (
 )
 
 const (
-	eventInterval     = 2 * time.Second  // interval between checks for changes
-	keepAliveInterval = 15 * time.Second // interval of keep-alive comments for proxies
-	eventWriteTimeout = 10 * time.Second // timeout for writing one event
+	// eventInterval is the interval between checks for changes.
+	eventInterval = 2 * time.Second
+
+	// keepAliveInterval is the interval of keep-alive comments for proxies.
+	keepAliveInterval = 15 * time.Second
+
+	// eventWriteTimeout is the timeout for writing one event.
+	eventWriteTimeout = 10 * time.Second
 )
 
 // Change is an event: the totals and the requested rows whose numbers changed.
@@ -25,9 +30,14 @@ type Change struct {
 
 // eventStream remembers what one client received last.
 type eventStream struct {
-	a     *Admin
-	wants map[string]bool   // topics and topic:channel; with "*" all
-	sent  map[string]string // the last JSON sent, by name
+	a *Admin
+
+	// wants holds the names that the client follows: TOPIC, TOPIC:CHANNEL, or "*" for all.
+	wants map[string]bool
+
+	// sent holds the last JSON of each row's counters, by its name. Keys that name no queue contain a
+	// space, so they cannot collide.
+	sent map[string]string
 }
 
 // stream sends Changes as server-sent events until the client leaves, its user may no longer see them, or the node stops:

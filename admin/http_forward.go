@@ -14,10 +14,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
-// Doors are the ways into this node, as its clients use them. They must be set before the first request.
+// Doors holds the handlers of this node's ports, to which requests are passed on. They must be set
+// before the first request.
 type Doors struct {
 	Nsqd, Lookupd GuardedAPI
-	TCP           func(net.Conn) // serves a client of the TCP protocol; nil if the node has no such port
+
+	// TCP serves a client of the TCP protocol. It is nil if the node has no such port.
+	TCP func(net.Conn)
 }
 
 // GuardedAPI is an HTTP API that tells which rights a request needs.
@@ -142,7 +145,7 @@ func copyResponse(w http.ResponseWriter, resp *http.Response) {
 	maps.Copy(w.Header(), resp.Header)
 	w.WriteHeader(resp.StatusCode)
 	if _, err := io.Copy(w, resp.Body); err != nil {
-		panic(http.ErrAbortHandler) // or a part of the answer would look like all of it
+		panic(http.ErrAbortHandler) // otherwise a part of the answer would look like all of it
 	}
 }
 

@@ -22,15 +22,22 @@ const (
 
 // Page says which part of a list an answer of the API has.
 type Page struct {
-	Page    int `json:"page"`
+	// Page is the number of this page, from 1.
+	Page int `json:"page"`
+
 	PerPage int `json:"per_page"`
-	Total   int `json:"total"` // rows that match
+
+	// Total counts the matching rows on all pages.
+	Total int `json:"total"`
 }
 
 // Columns defines how the rows of a list are searched and sorted.
 type Columns[T any] struct {
-	Text func(*T) string         // the text that a search matches
-	By   map[string]func(*T) any // sort key by column: a string or a float64
+	// Text returns the text of a row that a search matches.
+	Text func(*T) string
+
+	// By maps the name of a column to its sort key, which is a string or a float64.
+	By map[string]func(*T) any
 }
 
 // Arrange returns the rows whose text matches, stably sorted by column. An unknown column keeps the original order. rows is not
@@ -167,7 +174,7 @@ func listHandler[L, T any](get func(context.Context) (*L, error), columns Column
 			return nil, err
 		}
 		search := strings.ToLower(q.Get("search"))
-		answer := *all // a copy, because all is shared
+		answer := *all // all is shared, so it is copied
 		rows, shown := parts(&answer)
 		matching := columns.Arrange(*rows, func(text string) bool {
 			return strings.Contains(strings.ToLower(text), search) && match.MatchString(text)

@@ -67,6 +67,7 @@ type stockTopic struct {
 	Latency     stockLatency    `json:"e2e_processing_latency"`
 }
 
+// stockChannel is a channel on one node or, with "*" as the node, on all.
 type stockChannel struct {
 	Node     string `json:"node"`
 	Hostname string `json:"hostname"`
@@ -125,6 +126,7 @@ func (c *stockChannel) counters() []*int64 {
 		&c.InFlight, &c.Deferred, &c.RequeueCount, &c.TimeoutCount, &c.ClientCount}
 }
 
+// add adds one node's part of the topic, with its channels, to the sum in t.
 func (t *stockTopic) add(n *stockTopic) {
 	addCounters(t.counters(), n.counters())
 	t.Latency.add(n.Latency.Latency)
@@ -138,6 +140,7 @@ func (t *stockTopic) add(n *stockTopic) {
 	}
 }
 
+// add adds one node's part of the channel to the sum in c.
 func (c *stockChannel) add(n *stockChannel) {
 	addCounters(c.counters(), n.counters())
 	c.Latency.add(n.Latency.Latency)
@@ -236,7 +239,7 @@ func (a *Admin) stockTopics(req *http.Request) (any, error) {
 		return nil, upstreamError("nsqlookupd", err)
 	}
 	slices.Sort(known.Topics)
-	return object{"topics": append([]string(nil), known.Topics...), "message": a.warning(nil).Message}, nil // null if there are none
+	return object{"topics": append([]string(nil), known.Topics...), "message": a.warning(nil).Message}, nil // an empty list is sent as null
 }
 
 // stockTopic describes a topic or, if the path has one, a channel of it.
@@ -271,17 +274,20 @@ func (a *Admin) stockTopic(req *http.Request) (any, error) {
 			}{c, a.warning(missing)}, nil
 		}
 	}
-	return nil, errInternal // as a stock nsqadmin does for an unknown channel
+	return nil, errInternal // a stock nsqadmin answers so for an unknown channel
 }
 
 type stockNode struct {
 	RemoteAddresses []string `json:"remote_addresses"`
 	api.Producer
-	Zone       string   `json:"topology_zone,omitempty"`
-	Region     string   `json:"topology_region,omitempty"`
-	Tombstones []bool   `json:"tombstones,omitempty"` // in Topics instead
-	Topics     []object `json:"topics"`
-	OutOfDate  bool     `json:"out_of_date"`
+	Zone   string `json:"topology_zone,omitempty"`
+	Region string `json:"topology_region,omitempty"`
+
+	// Tombstones is always absent, because Topics has that information.
+	Tombstones []bool `json:"tombstones,omitempty"`
+
+	Topics    []object `json:"topics"`
+	OutOfDate bool     `json:"out_of_date"`
 }
 
 // stockNodes serves nsqadmin's /api/nodes: all producers with their topics.
@@ -365,6 +371,7 @@ func stockBody(req *http.Request, into any) error {
 	return nil
 }
 
+// stockCreate serves nsqadmin's call to create a topic or channel.
 func (a *Admin) stockCreate(req *http.Request) (any, error) {
 	var body struct{ Topic, Channel string }
 	if err := stockBody(req, &body); err != nil {

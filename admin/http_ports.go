@@ -17,9 +17,14 @@ import (
 
 // APIPort describes a port of the nsqd or the lookup API.
 type APIPort struct {
-	Lookupd   bool
-	HTTPSPort int  // of the same API, if this port is plain
-	Partial   bool // it refuses some requests for want of TLS
+	// Lookupd is set for the lookup API, and not for the nsqd API.
+	Lookupd bool
+
+	// HTTPSPort is where the same API is served with TLS, if this port is plain. Zero means none.
+	HTTPSPort int
+
+	// Partial is set if the port refuses some requests because it has no TLS.
+	Partial bool
 }
 
 type apiPortKey struct{}
@@ -102,7 +107,7 @@ func (a *Admin) isRefusedByPeers(ctx context.Context) bool {
 func (a *Admin) checkRights(ctx context.Context, needs []access.Need) error {
 	v := visitorOf(ctx)
 	switch {
-	case !a.InNode() && ctx.Value(visitorKey{}) == nil: // the command itself, whose token the nodes check
+	case !a.InNode() && ctx.Value(visitorKey{}) == nil: // a command is calling, and the nodes check its token
 		return nil
 	case !onAPIPort(ctx):
 		return a.Gate.Check(access.Pages, v.user.From, &v.user.Principal, needs...)

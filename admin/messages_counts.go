@@ -11,8 +11,16 @@ import (
 // MessageCounts holds the number of messages in each state. As in Counts, a message counts once for each channel that has it.
 type MessageCounts struct {
 	Waiting, InFlight, Deferred int64
-	Dead, Retained              int64 // -1 if unknown
-	DeadIsShared                bool  // Dead may include the letters of other topics or channels
+
+	// Dead counts dead letters. It is -1 if the user may not read one of their topics.
+	Dead int64
+
+	// Retained counts the finished messages that are kept for replay. It is -1 if no node has reported
+	// them.
+	Retained int64
+
+	// DeadIsShared is set if Dead may include the letters of other topics or channels.
+	DeadIsShared bool
 }
 
 // CountMessages returns how many messages Find has to choose from, for the same topics and channel. It reads counters, and no message.
@@ -74,7 +82,7 @@ func (m messageScope) queues(s *MeshState) (all []*Queue) {
 // if the user may not read one. shared means that the count may include the dead letters of other queues.
 func (m messageScope) deadLetters(s *MeshState, user User) (n int64, shared bool) {
 	rules := s.durability.rules
-	ours, others := map[string]bool{}, map[string]bool{} // dead-letter topics, by who sends to them
+	ours, others := map[string]bool{}, map[string]bool{} // they hold the dead-letter topics of the scope, and of the rest
 	for i := range s.Topics {
 		senders := others
 		if m.has(s.Topics[i].Name) {

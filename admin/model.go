@@ -34,59 +34,108 @@ var UnknownRate = Rate(math.NaN())
 
 // Coverage says which nodes an answer includes.
 type Coverage struct {
-	At      time.Time `json:"at"`      // by this node's clock
-	TookMs  float64   `json:"took_ms"` // response time of the slowest node, summed over rounds of requests
-	Asked   int       `json:"asked"`
-	Missing []Missing `json:"missing"` // sorted by name; empty if all answered
+	// At is when the answers were collected, by this node's clock.
+	At time.Time `json:"at"`
 
-	Limited bool `json:"limited,omitempty"` // the user may see only some topics, and the answer has only those
+	// TookMs is the response time of the slowest node, summed over rounds of requests.
+	TookMs float64 `json:"took_ms"`
+
+	// Asked counts the nodes that should have answered. Members that have left do not count.
+	Asked int `json:"asked"`
+
+	// Missing lists those that did not answer, sorted by name.
+	Missing []Missing `json:"missing"`
+
+	// Limited is set if the user may see only some topics, and the answer has only those.
+	Limited bool `json:"limited,omitempty"`
 }
 
 // Missing is a node that an answer does not include.
 type Missing struct {
-	Node    string `json:"node"`
-	Address string `json:"address"` // of its HTTP API; empty if not known
-	Reason  string `json:"reason"`  // human-readable
-	SeenMs  int64  `json:"seen_ms"` // age of its numbers in the answer; 0 if there are none
+	Node string `json:"node"`
 
-	Forbidden   bool `json:"forbidden,omitempty"`    // it wants a token, or more rights
-	IdleSidecar bool `json:"idle_sidecar,omitempty"` // a dead sidecar that held nothing when it was last seen
+	// Address is that of its HTTP API, or empty if it is not known.
+	Address string `json:"address"`
+
+	// Reason says in words why the node is missing.
+	Reason string `json:"reason"`
+
+	// SeenMs is the age of its last known numbers, which the answer uses instead. It is 0 if there are
+	// none.
+	SeenMs int64 `json:"seen_ms"`
+
+	// Forbidden is set if the node demands a token, or more rights.
+	Forbidden bool `json:"forbidden,omitempty"`
+
+	// IdleSidecar is set for a dead sidecar that held nothing when it was last seen.
+	IdleSidecar bool `json:"idle_sidecar,omitempty"`
 }
 
 // Totals holds the sums for the whole mesh.
 type Totals struct {
 	Counts
-	Topics    int `json:"topics"`
-	Channels  int `json:"channels"`
-	Nodes     int `json:"nodes"`     // expected nodes: members that have not left, and registered stock nsqds
-	Answering int `json:"answering"` // nodes that answered
-	Paused    int `json:"paused"`    // topics and channels
+	Topics   int `json:"topics"`
+	Channels int `json:"channels"`
+
+	// Nodes counts the members that have not left, and the registered stock nsqds.
+	Nodes int `json:"nodes"`
+
+	// Answering counts the nodes that answered.
+	Answering int `json:"answering"`
+
+	// Paused counts the topics and channels that are paused on some node.
+	Paused int `json:"paused"`
 }
 
 // Overview summarizes the mesh, beginning with its alerts.
 type Overview struct {
 	Coverage
 	Totals
-	Alerts   []Alert      `json:"alerts"`  // most severe first
-	Deepest  []ChannelRow `json:"deepest"` // up to ten channels with the highest depth
-	Busiest  []TopicRow   `json:"busiest"` // up to ten topics with the highest publish rate
-	NodeRows []NodeRow    `json:"node_rows"`
-	Notes    []string     `json:"notes,omitempty"` // risks that a policy accepts, such as a home without a replica
+
+	// Alerts has the most severe first.
+	Alerts []Alert `json:"alerts"`
+
+	// Deepest has up to ten channels with the highest depth.
+	Deepest []ChannelRow `json:"deepest"`
+
+	// Busiest has up to ten topics with the highest publish rate.
+	Busiest []TopicRow `json:"busiest"`
+
+	NodeRows []NodeRow `json:"node_rows"`
+
+	// Notes describes risks that raise no alert, such as a home without a replica.
+	Notes []string `json:"notes,omitempty"`
 }
 
 // Alert is a problem that needs an operator's attention.
 type Alert struct {
-	Grave   bool   `json:"grave"`
-	Kind    string `json:"kind"` // raft, isolated, node, link, sidecar, unchecked, config, setting, clash, ids, drain, disk, clock, health, replicas, safety, security, release; of channels and topics: restoring, home, refusing, handover, tick, unreachable, ready, failing, unfinished, keys, behind, throttled, paused, lost, filter, timeouts, dead-letters, depth, consumers
+	// Grave is set for a critical problem, which fails `nsqmesh status`, and not for a warning.
+	Grave bool `json:"grave"`
+
+	// Kind is raft, isolated, node, link, sidecar, unchecked, config, setting, clash, ids, drain,
+	// disk, memory, clock, health, replicas, safety, security or release. For channels and topics it
+	// may also be restoring, home, refusing, handover, tick, unreachable, ready, failing, unfinished,
+	// keys, behind, throttled, paused, lost, filter, shared-ids, short-window, timeouts, dead-letters,
+	// depth or consumers.
+	Kind string `json:"kind"`
+
 	Topic   string `json:"topic"`
 	Channel string `json:"channel"`
 	Node    string `json:"node"`
-	Text    string `json:"text"` // human-readable
-	Next    string `json:"next"` // what to do about it, human-readable
 
-	Refuses api.Reason `json:"refuses"` // why the topic refuses every publish now, on some node; empty if it does not
+	// Text describes the problem in words.
+	Text string `json:"text"`
 
-	urgency float64 // orders alerts of the same kind
+	// Next says in words what to do about it.
+	Next string `json:"next"`
+
+	// Refuses is the reason why some node refuses every publish to the topic now. It is empty if none
+	// does.
+	Refuses api.Reason `json:"refuses"`
+
+	// urgency orders the alerts of one kind, the highest first. It is a topic's depth, or the depth
+	// that a channel is expected to have in an hour.
+	urgency float64
 }
 
 // Counter is the number of messages that channels received since their nodes started. A message counts once per channel.
@@ -113,20 +162,36 @@ type Peek struct {
 	Channel  string    `json:"channel"`
 	State    State     `json:"state"`
 	Messages []Message `json:"messages"`
-	Total    int64     `json:"total"`  // messages in that state on the queried nodes
-	Hidden   int64     `json:"hidden"` // those of them on disk, which are not read
+
+	// Total counts the messages in that state on the queried nodes.
+	Total int64 `json:"total"`
+
+	// Hidden is the part of Total that is on disk, and is not read.
+	Hidden int64 `json:"hidden"`
 }
 
 // Message is one message. A long body is cut to the first 64 KiB.
 type Message struct {
-	Node      string        `json:"node"`
-	ID        string        `json:"id"`
-	Timestamp time.Time     `json:"timestamp"`
-	Attempts  int           `json:"attempts"`
-	Size      int           `json:"size"`
-	Body      []byte        `json:"body"` // base64 in JSON
-	Cut       bool          `json:"cut"`
-	Client    string        `json:"client"`      // in flight: to which connection
-	Left      time.Duration `json:"left"`        // in flight: until it times out; deferred: until it is due
-	Letter    *api.Letter   `json:"dead_letter"` // null unless it is a dead letter whose origin is known
+	Node      string    `json:"node"`
+	ID        string    `json:"id"`
+	Timestamp time.Time `json:"timestamp"`
+	Attempts  int       `json:"attempts"`
+
+	// Size is that of the whole body, in bytes.
+	Size int `json:"size"`
+
+	// Body is base64 in JSON.
+	Body []byte `json:"body"`
+
+	// Cut is set if Body has only the beginning.
+	Cut bool `json:"cut"`
+
+	// Client names the connection that has a message in flight.
+	Client string `json:"client"`
+
+	// Left is the time until a message in flight times out, or a deferred one is due, in nanoseconds.
+	Left time.Duration `json:"left"`
+
+	// Letter is null unless it is a dead letter whose origin is known.
+	Letter *api.Letter `json:"dead_letter"`
 }

@@ -7,8 +7,11 @@ type Span string
 
 // The spans that nodes keep, with 360 and 288 values.
 const (
-	Hour Span = "hour" // a value each 10 s
-	Day  Span = "day"  // a value each 5 min: the highest depth, in flight and latency, the mean of rates
+	// Hour has a value every 10 s.
+	Hour Span = "hour"
+
+	// Day has a value every 5 min: the highest depth, in flight and latency, and the mean of rates.
+	Day Span = "day"
 )
 
 // Of names the subject of a history: a channel, a topic or, without names, everything; on one node or on all.
@@ -21,25 +24,45 @@ type Of struct {
 // History holds past values.
 type History struct {
 	Coverage
-	Series []Series `json:"series"` // one per requested subject, in the same order
+
+	// Series has one per requested subject, in the same order.
+	Series []Series `json:"series"`
 }
 
 // Series is the history of one subject. All lists have the same length, oldest value first; unknown values are NaN.
 type Series struct {
 	Of
-	Step     time.Duration   `json:"step"` // from one value to the next, in ns
-	End      time.Time       `json:"end"`  // of the last one, by the clock of the node that answers
-	Depth    Values          `json:"depth"`
-	InFlight Values          `json:"in_flight"`
-	In       Values          `json:"in"` // per second, as are the next four; unknown where a crash has lost the samples of a node
-	Out      Values          `json:"out"`
-	Requeues Values          `json:"requeues"`
-	Timeouts Values          `json:"timeouts"`
-	Lost     Values          `json:"lost"`    // expired, overflowed or discarded
-	Gaps     []Gap           `json:"gaps"`    // periods in which a node was down or did not answer; its last depth is used for them
-	Latency  []LatencySeries `json:"latency"` // of each quantile that is measured; empty for all topics together
 
-	incomplete []int // the values for which a crash has lost the samples of a node, in steps before End
+	// Step is the time from one value to the next, in nanoseconds.
+	Step time.Duration `json:"step"`
+
+	// End is the time of the last value, by the clock of the node that answers.
+	End time.Time `json:"end"`
+
+	Depth    Values `json:"depth"`
+	InFlight Values `json:"in_flight"`
+
+	// In is in messages per second, as are Out, Requeues, Timeouts and Lost. They are unknown where a
+	// crash has lost the samples of a node.
+	In Values `json:"in"`
+
+	Out      Values `json:"out"`
+	Requeues Values `json:"requeues"`
+	Timeouts Values `json:"timeouts"`
+
+	// Lost is the rate of messages that expired, overflowed or were discarded.
+	Lost Values `json:"lost"`
+
+	// Gaps lists the periods in which a node was down or did not answer. Its last depth is used for
+	// them.
+	Gaps []Gap `json:"gaps"`
+
+	// Latency has a series for each measured quantile. It is empty for all topics together.
+	Latency []LatencySeries `json:"latency"`
+
+	// incomplete lists the values for which a crash has lost the samples of a node, in steps before
+	// End.
+	incomplete []int
 }
 
 // Gap is a period without data from a node.

@@ -13,10 +13,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
+// policyAnswer is a node's answer to /policy.
 type policyAnswer struct {
-	Rules     policy.Rules            `json:"rules"`
-	Homes     map[string]api.Home     `json:"homes"`
-	Ignored   map[string][]string     `json:"ignored"`
+	Rules policy.Rules `json:"rules"`
+
+	// Homes has the status of each topic's home, by topic.
+	Homes map[string]api.Home `json:"homes"`
+
+	// Ignored names the settings that the node's release does not know, by pattern.
+	Ignored map[string][]string `json:"ignored"`
+
+	// Schedules has the state of each schedule, by topic.
 	Schedules map[string]api.Schedule `json:"schedules"`
 }
 
@@ -26,14 +33,14 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 	if err != nil {
 		return nil, err
 	}
-	replies := askAll[policyAnswer](ctx, a, s.members.withoutStock(), "/policy") // those of the mesh, and of each node's config file
+	replies := askAll[policyAnswer](ctx, a, s.members.withoutStock(), "/policy") // each node adds those of its config file
 	covered := replies.coverage("does not support policies")
 	list := &PolicyList{Coverage: covered, Rules: []PolicyRule{}, Settings: []PolicySetting{}}
 	for _, one := range policy.Settings() {
 		list.Settings = append(list.Settings, PolicySetting{one.Name, one.Form, one.Help, one.ForChannels(), one.Choices(), one.Group})
 	}
 	var all []policy.Rule
-	nodesWith := map[string][]string{} // nodes by the rule's key
+	nodesWith := map[string][]string{} // it is indexed by key(rule)
 	key := func(r policy.Rule) string { return r.Pattern + " " + r.Source + " " + r.Policy.Encode() }
 	for m, answer := range replies.answered() {
 		for _, rule := range answer.Rules {
@@ -108,7 +115,7 @@ func unlessAll(nodes []string, c Coverage) []string {
 }
 
 func (act *Action) policyChange() policy.Change {
-	verb := policy.Verb(path.Base(actions[act.Kind].path)) // "set" for the route /policy/set
+	verb := policy.Verb(path.Base(actions[act.Kind].path)) // the route /policy/set has the verb "set"
 	return policy.Change{Verb: verb, Pattern: act.Pattern, Set: act.Policy, Unset: act.Unset}.Normal()
 }
 
@@ -129,7 +136,7 @@ func (a *Admin) changePolicy(ctx context.Context, mesh memberList, act Action) (
 	return runOnEach(ctx, memberList{mesh.self()}, func(ctx context.Context, _ *member, r *NodeResult) error {
 		var report api.PolicyChange
 		r.err = a.own.lookupd.post(ctx, act.requestURI(), act.policyChange().Body(), &r.answer)
-		err := r.Answer(&report) // decodes r.answer or, without one, returns r.err
+		err := r.Answer(&report) // without an answer, this returns r.err
 		if err == nil {
 			r.recordAnswer(act.Kind, report)
 		}

@@ -19,16 +19,39 @@ import (
 
 // Safety says what the acknowledged messages of a topic survive, and whether that holds now.
 type Safety struct {
-	Durability  string    `json:"durability"`     // memory, disk, fsync or replicated; empty if the user may not read the policies
-	Replicas    int       `json:"replicas"`       // the copies that the policy asks for
-	Copies      int       `json:"copies"`         // of a replicated topic: the complete, current copies of its worst journal; -1 if unknown
-	CopyState   CopyState `json:"copy_state"`     // complete, short, at-risk or stopped; empty if the topic is not replicated, or if unknown
-	RetainMs    int64     `json:"retain_ms"`      // for how long finished messages are kept; 0 is no such setting
-	RetainBytes int64     `json:"retain_bytes"`   // up to which size on each node; 0 is no such setting
-	LessSafe    int64     `json:"less_safe"`      // messages that are yet to get a raised durability or replicas
-	WeakerOn    []string  `json:"weaker_on"`      // nodes that have the topic and keep it less safely: stock nsqds, or by their config files
-	Home        *Home     `json:"home"`           // null unless the policy has key, dedupe, replace, schedule or home
-	Move        *api.Move `json:"move,omitempty"` // of stored messages to another journal
+	// Durability is memory, disk, fsync or replicated. It is empty if the user may not read the
+	// policies.
+	Durability string `json:"durability"`
+
+	// Replicas is the number that the policy asks for, and 1 without replication.
+	Replicas int `json:"replicas"`
+
+	// Copies counts the in-sync replicas of a replicated topic's worst journal, or is -1 if that is
+	// unknown.
+	Copies int `json:"copies"`
+
+	// CopyState is complete, short, at-risk or stopped. It is empty if unknown, or if the topic is not
+	// replicated.
+	CopyState CopyState `json:"copy_state"`
+
+	// RetainMs is how long finished messages are kept. It is 0 without that setting.
+	RetainMs int64 `json:"retain_ms"`
+
+	// RetainBytes limits the finished messages that each node keeps. It is 0 without that setting.
+	RetainBytes int64 `json:"retain_bytes"`
+
+	// LessSafe counts the messages that are yet to get a raised durability or replicas.
+	LessSafe int64 `json:"less_safe"`
+
+	// WeakerOn names the nodes that have the topic and keep it less safely, because they are stock
+	// nsqds or by their config files.
+	WeakerOn []string `json:"weaker_on"`
+
+	// Home is null unless the policy has key, dedupe, replace, schedule or home.
+	Home *Home `json:"home"`
+
+	// Move is the progress of stored messages to another journal. It is absent unless they move.
+	Move *api.Move `json:"move,omitempty"`
 }
 
 // CopyState says how many more failures the replicas of a topic survive.
@@ -121,20 +144,40 @@ func (s Safety) lessSafeText() string {
 	return Plural(s.LessSafe, "older message") + " not yet stored as safely as the policy asks"
 }
 
-// Safeties holds all that decides how safe topics are: the policies of each node, and the replicated journals.
+// Safeties is the durability view of the mesh. It holds all that decides which failures topics
+// survive: the policies of each node, and the replicated journals.
 type Safeties struct {
-	members    memberList
-	policies   replies[policyAnswer]
-	replicas   replies[api.Journals]
-	rules      policy.Rules  // of the node that answers
-	index      *policy.Index // of rules
-	rulesKnown bool
-	otherRules map[string]policy.Rules  // of the nodes that have others, by name; nil for a node that knows no durability
-	journals   []api.Journal            // each as its leader reports it
-	schedules  map[string]*api.Schedule // by topic
+	members memberList
 
-	journalsKnown  bool // some node has answered for its journals
-	rulesForbidden bool // the command that asks has the token of a user who may see only some topics
+	// policies and replicas hold each member's answers to /policy and /journals.
+	policies replies[policyAnswer]
+	replicas replies[api.Journals]
+
+	// rules holds the policies of this node.
+	rules policy.Rules
+
+	// index finds a topic's limits in rules quickly.
+	index *policy.Index
+
+	// rulesKnown is set if this node has reported its policies, or is a stock nsqd, which has none.
+	rulesKnown bool
+
+	// otherRules holds the policies of the nodes that differ from this one, by name. A stock nsqd has
+	// a nil entry.
+	otherRules map[string]policy.Rules
+
+	// journals has each replicated journal once, as its leader reports it.
+	journals []api.Journal
+
+	// schedules holds the worst report about each schedule, by topic.
+	schedules map[string]*api.Schedule
+
+	// journalsKnown is set if some node has answered for its journals.
+	journalsKnown bool
+
+	// rulesForbidden is set if the node has refused to list its policies, because a command asks with
+	// the token of a user who may see only some topics.
+	rulesForbidden bool
 }
 
 // fetchDurability fetches what decides which failures topics survive: the policies and replicated journals of all

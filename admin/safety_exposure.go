@@ -7,12 +7,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// Stakes divides the unfinished messages of a node by what its failure does to them. A message that several channels wait for counts
-// once, in the worst place.
+// Stakes is a node's exposure: its unfinished messages, divided by what its failure does to them. A
+// message that several channels wait for counts once, in the worst place.
 type Stakes struct {
-	Replicated int64 `json:"replicated"` // other nodes have copies, and deliver them
-	OnDisk     int64 `json:"on_disk"`    // only on its disk, where they wait until it is back
-	InMemory   int64 `json:"in_memory"`  // only in its memory, so that a crash loses them
+	// Replicated counts the messages of which other nodes have copies, and deliver them.
+	Replicated int64 `json:"replicated"`
+
+	// OnDisk counts the messages that are only on its disk, where they wait until it is back.
+	OnDisk int64 `json:"on_disk"`
+
+	// InMemory counts the messages that are only in its memory, so that a crash loses them.
+	InMemory int64 `json:"in_memory"`
 }
 
 // Total returns the number of messages.
@@ -54,7 +59,7 @@ func (s *statsAnswer) exposureOf(m *member, t *api.Topic) Stakes {
 // inMemory returns the number of messages that a member had only in memory. s may be nil.
 func (s *statsAnswer) inMemory() (n int64) {
 	for i := 0; s != nil && i < len(s.Topics); i++ {
-		n += s.exposureOf(new(member), &s.Topics[i]).InMemory // a blank member, so that no clean stop is assumed
+		n += s.exposureOf(new(member), &s.Topics[i]).InMemory // with a blank member, no clean stop is assumed
 	}
 	return n
 }

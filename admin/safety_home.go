@@ -10,14 +10,25 @@ import (
 
 // Home is the one journal or node that stores all publishes of a topic with key, dedupe, replace or schedule.
 type Home struct {
-	Journal string `json:"journal"` // its id; empty if the home is a node
-	Node    string `json:"node"`    // that takes the publishes now or, if it is down, should; empty if there is none
-	Down    string `json:"down"`    // why publishes are refused, human-readable; empty if they are not
+	// Journal is the id of the replicated journal. It is empty if the home is a single node.
+	Journal string `json:"journal"`
 
-	Handover string `json:"handover"` // how far the move to another home is, or what holds it up, human-readable; empty if there is none
-	Waits    bool   `json:"waits"`    // the handover has been held up for some seconds
+	// Node names the node that takes the publishes or, if it is down, should. It is empty if there is
+	// none.
+	Node string `json:"node"`
 
-	Unknown bool `json:"unknown,omitempty"` // no node has told the user who leads its journal
+	// Down says in words why publishes are refused. It is empty if they are not.
+	Down string `json:"down"`
+
+	// Handover says in words how far the move to another home is, or what holds it up. It is empty if
+	// there is none.
+	Handover string `json:"handover"`
+
+	// Waits is set if the handover has been held up for some seconds.
+	Waits bool `json:"waits"`
+
+	// Unknown is set if no node has told the user who leads its journal.
+	Unknown bool `json:"unknown,omitempty"`
 }
 
 // String names the home for people.

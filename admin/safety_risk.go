@@ -13,37 +13,68 @@ import (
 // Risk says what the nodes that are down mean for messages, and what the failure of each other node would.
 type Risk struct {
 	Coverage
-	Nodes    []NodeRisk         `json:"nodes"`    // those that are down first, then by name
-	Stopped  []api.JournalTopic `json:"stopped"`  // replicated topics with a journal that has no quorum; each count is a lower limit of the messages stuck there
-	AtRisk   []string           `json:"at_risk"`  // replicated topics that one more failure stops
-	Homeless []Homeless         `json:"homeless"` // other topics that refuse publishes, because their home is down
-	Refusing []Alert            `json:"refusing"` // further topics that refuse every publish
-	Problems []Alert            `json:"problems"` // further reasons not to restart a node now
-	Advice   []string           `json:"advice"`   // what to do, human-readable; empty if all is well
+
+	// Nodes has those that are down first, and is otherwise sorted by name.
+	Nodes []NodeRisk `json:"nodes"`
+
+	// Stopped lists the replicated topics with a journal that has no quorum. Each count is a lower
+	// limit of the messages stuck there.
+	Stopped []api.JournalTopic `json:"stopped"`
+
+	// AtRisk names the replicated topics that one more failure stops.
+	AtRisk []string `json:"at_risk"`
+
+	// Homeless lists other topics that refuse publishes, because their home is down.
+	Homeless []Homeless `json:"homeless"`
+
+	// Refusing has the alerts of further topics that refuse every publish.
+	Refusing []Alert `json:"refusing"`
+
+	// Problems has further reasons not to restart a node now.
+	Problems []Alert `json:"problems"`
+
+	// Advice says in words what to do. It is empty if all is well.
+	Advice []string `json:"advice"`
 }
 
-// Homeless names the topics whose home is down for one reason.
+// Homeless names the topics that are unavailable because their home is down, for one reason.
 type Homeless struct {
 	Topics []string `json:"topics"`
-	Why    string   `json:"why"` // said of one topic, human-readable
+
+	// Why gives the reason in words, phrased for a single topic.
+	Why string `json:"why"`
 }
 
-// NodeRisk divides the messages of one node.
+// NodeRisk says what the failure of one node does, or has done, to its messages.
 type NodeRisk struct {
 	Node   string `json:"node"`
 	Status string `json:"status"`
-	Down   bool   `json:"down"`    // it does not answer
-	Why    string `json:"why"`     // why it does not answer
-	SeenMs int64  `json:"seen_ms"` // age of the numbers of a node that is down; -1 if no node remembers any
+
+	// Down is set if the node does not answer, even if gossip says that it is alive.
+	Down bool `json:"down"`
+
+	// Why says in words why it does not answer.
+	Why string `json:"why"`
+
+	// SeenMs is the age of the numbers of a node that is down, or -1 if no node remembers any.
+	SeenMs int64 `json:"seen_ms"`
+
 	Stakes
-	Topics []TopicStakes `json:"topics"`  // that have messages, those with the most in memory first
-	HomeOf []string      `json:"home_of"` // topics that have their home here without a replica, and so stop with this node
 
-	IdleSidecar bool `json:"idle_sidecar,omitempty"` // a dead sidecar that held nothing when it was last seen
+	// Topics lists those that have messages, beginning with the most in memory.
+	Topics []TopicStakes `json:"topics"`
 
-	WithoutQuorum int64 `json:"without_quorum,omitempty"` // further messages of a node that is down, whose journal has no quorum
+	// HomeOf names the topics that have their home here without a replica, and so stop with this node.
+	HomeOf []string `json:"home_of"`
 
-	replaced bool // by a stock nsqd
+	// IdleSidecar is set for a dead sidecar that held nothing when it was last seen.
+	IdleSidecar bool `json:"idle_sidecar,omitempty"`
+
+	// WithoutQuorum counts further messages of a node that is down, whose journal has no quorum.
+	WithoutQuorum int64 `json:"without_quorum,omitempty"`
+
+	// replaced is set if the node is down, and a stock nsqd has its address.
+	replaced bool
 }
 
 // TopicStakes divides the messages of one topic on one node.
@@ -191,6 +222,8 @@ func unreplicatedHomeNotes(nodes []NodeRisk) (all []string) {
 	return all
 }
 
+// replicaAlerts returns a grave alert for the topics without a quorum, and a warning for those that
+// one more failure stops.
 func replicaAlerts(stopped []api.JournalTopic, atRisk []string) (all []Alert) {
 	if len(stopped) > 0 {
 		var topics []string

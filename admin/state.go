@@ -13,21 +13,41 @@ import (
 // MeshState is the merged state of all nodes at one moment. It never changes.
 type MeshState struct {
 	Coverage
-	Totals   Totals
-	Nodes    []NodeRow // sorted by name, as all lists here
+	Totals Totals
+
+	// Nodes and Topics are sorted by name, and Channels by topic and name.
+	Nodes    []NodeRow
 	Topics   []TopicRow
 	Channels []ChannelRow
-	Alerts   func() []Alert // grave ones first; computed once
 
-	members      memberList
-	raft         *api.Raft             // nil without raft
-	stats        map[*member]statsPair // current or last known counters
-	durability   *Safeties
-	trends       map[channelName]api.Trend
-	rebuildAfter time.Duration // minimum time until the next state is built
-	changes      int64         // Admin.changes when this state was begun
+	// Alerts returns all alerts, grave ones first. It computes them on its first call.
+	Alerts func() []Alert
 
-	weaknesses []api.Weakness // left out for a user who sees only some topics
+	members memberList
+
+	// raft is the state of the catalog group, or nil without raft.
+	raft *api.Raft
+
+	// stats holds each member's current or last known counters. It lacks members of which nothing is
+	// known.
+	stats map[*member]statsPair
+
+	// durability holds the policies and replicated journals of all nodes.
+	durability *Safeties
+
+	// trends holds the recent activity of the channels, summed over nodes.
+	trends map[channelName]api.Trend
+
+	// rebuildAfter is the least age at which the state is refreshed in the background. It grows with
+	// the cost of building it.
+	rebuildAfter time.Duration
+
+	// changes is the value of Admin.changes when this state was begun.
+	changes int64
+
+	// weaknesses lists the gaps in the nodes' security settings. It is nil for a user who sees only
+	// some topics.
+	weaknesses []api.Weakness
 }
 
 const vitalTarget = "/vitals"
@@ -131,7 +151,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	s.Topics, s.Channels = sums.rows(s.durability, s.members.refusals(), s.newStuckDetector(a.Alerts))
 	s.addUp()
 	s.Alerts = sync.OnceValue(s.findAlerts)
-	s.rebuildAfter = min(stateShare*time.Since(replied), maxPause) // limits the share of CPU time that rebuilding takes
+	s.rebuildAfter = min(stateShare*time.Since(replied), maxPause) // this limits the CPU time for rebuilding
 
 	if freshCacheOf(ctx) == nil { // a command's state is not shared, because it was built with the command's own timeout
 		a.latest.Store(s)

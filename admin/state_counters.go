@@ -17,26 +17,43 @@ const statsTarget = "/stats?format=json&include_clients=false"
 // statsAnswer is the answer of a node to /stats or, with AgeMs, to /history/base. Every nsqd sends topics and channels sorted by name.
 type statsAnswer struct {
 	api.Stats
-	AgeMs int64 `json:"age_ms"` // of the counters
 
-	Histories map[Span]api.History `json:"histories,omitempty"` // only from /remembered
+	// AgeMs is how old the counters were when the node sent them.
+	AgeMs int64 `json:"age_ms"`
 
-	at       time.Time // of the counters
-	partial  bool      // without the topics that hold no messages
-	recalled time.Time // when the node was away, and no other node had newer counters of it
+	// Histories has a node's graphs. Only /remembered sends it.
+	Histories map[Span]api.History `json:"histories,omitempty"`
+
+	// at is when the counters were read, by this node's clock.
+	at time.Time
+
+	// partial is set for counters that another node has remembered. They lack the empty topics, and
+	// are no base for rates.
+	partial bool
+
+	// recalled is when the other nodes were last asked for newer counters of this absent node. It is
+	// zero if they were not.
+	recalled time.Time
 }
 
 // lastKnown holds the latest counters and history of each node. They are the base for incremental updates and for rates, and are shown
 // while a node is unreachable.
 type lastKnown struct {
-	mu        sync.Mutex
-	stats     map[string]statsPair // by address
+	mu sync.Mutex
+
+	// stats holds the counters of each node, by its HTTP address.
+	stats map[string]statsPair
+
+	// histories holds the last answer to each request for a node's history. It is cleared when it has
+	// reached maxHistories.
 	histories map[cacheKey]*storedHistory
 }
 
 // restart records how many messages a node had only in memory before it restarted.
 type restart struct {
-	noticed  time.Time
+	// noticed is when the first counters of the new process arrived.
+	noticed time.Time
+
 	inMemory int64
 }
 
@@ -56,9 +73,14 @@ func (c *lastKnown) lostInCrash(address string) int64 {
 
 // statsPair is the latest answer of a node and an earlier one, possibly nil, to compute rates from.
 type statsPair struct {
-	now, before    *statsAnswer
-	withReplicated *statsAnswer // nil unless now leaves the replicated messages to other nodes
-	restart        restart
+	now, before *statsAnswer
+
+	// withReplicated holds the node's complete counters if now omits its replicated messages, because
+	// a new leader counts those. Otherwise it is nil.
+	withReplicated *statsAnswer
+
+	// restart describes the node's latest restart. It is zero if none was noticed.
+	restart restart
 }
 
 // Minimum, preferred and maximum interval between the two answers that rates are computed from.
@@ -173,7 +195,7 @@ func (s *statsAnswer) withUpdate(update *statsAnswer) *statsAnswer {
 		return merged
 	}
 	merged.Topics = make([]api.Topic, 0, len(s.Topics)+len(update.Topics))
-	changed := update.Topics // sorted by name, as s.Topics is
+	changed := update.Topics // both lists are sorted by name
 	for _, t := range s.Topics {
 		i, replaced := findTopic(changed, t.Name)
 		merged.Topics = append(merged.Topics, changed[:i]...)

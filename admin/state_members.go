@@ -18,18 +18,48 @@ import (
 // member is a node of the mesh, or a stock nsqd that registered with one, as this node knows it.
 type member struct {
 	NodeRow
-	gossipHost    string        // host where other members reach it; empty for a registered nsqd
-	lookupAddress string        // address of its lookup API; empty if it has none
-	producer      *api.Producer // as lookups describe it; nil if it is down
-	reportsRDY    bool          // its counters include the consumers' RDY counts
-	isolated      bool          // it is this node, and hears from no other
-	leftEmpty     bool          // it has left, and holds nothing
-	outdated      bool          // this node refuses it
-	replaced      bool          // it is down, and a stock nsqd has its address
-	whyUnchecked  string        // which part of a state it has failed to answer for, and why
-	idleSidecar   bool          // see Missing.IdleSidecar
-	clockAhead    time.Duration // of this node's, or behind; 0 unless they differ
-	failedDials   failedDials   // of other members to it
+
+	// gossipHost is the host at which other members reach it, and the fallback for HTTP requests. It
+	// is empty for a registered nsqd.
+	gossipHost string
+
+	// lookupAddress is the address of its lookup API, or empty if it has none.
+	lookupAddress string
+
+	// producer describes it as lookups do, with its topics. It is nil if it is down, or if producers
+	// were not fetched.
+	producer *api.Producer
+
+	// reportsRDY is set if its counters include the consumers' RDY counts, which those of a stock nsqd
+	// do not.
+	reportsRDY bool
+
+	// isolated is set if it is this node, and reaches no other member.
+	isolated bool
+
+	// leftEmpty is set if it has left the mesh and holds nothing. Such a member is not listed.
+	leftEmpty bool
+
+	// outdated is set if this node refuses it because its release is too old. NodeRow.OutOfDate only
+	// compares versions.
+	outdated bool
+
+	// replaced is set if it is down, and a stock nsqd has its address.
+	replaced bool
+
+	// whyUnchecked says that it failed to report its health, policies or replicas, and why. It is the
+	// text of an alert, or empty.
+	whyUnchecked string
+
+	// idleSidecar is set for a dead sidecar that held nothing when it was last seen.
+	idleSidecar bool
+
+	// clockAhead is how far its clock is ahead of this node's, and is negative if it is behind. It is
+	// 0 unless gossip has found a skew.
+	clockAhead time.Duration
+
+	// failedDials says which other members cannot connect to it.
+	failedDials failedDials
 }
 
 var errOutdated = errors.New("is refused, because its release is too old for this mesh")
@@ -179,7 +209,9 @@ func (a *Admin) producers(ctx context.Context) ([]api.Producer, error) {
 	return registered.Producers, err
 }
 
-// membersWith is like membersAndCatalog, with another source of the producers.
+// membersWith merges the members of gossip with the producers that list returns, and sorts them by
+// name. A producer that is no member becomes a stock nsqd. It also returns the state of the catalog
+// group, which is nil without raft.
 func (a *Admin) membersWith(ctx context.Context, list func(context.Context) ([]api.Producer, error)) (memberList, *api.Raft, error) {
 	var view api.Mesh
 	if err := a.own.lookupd.get(ctx, "/mesh?compare=false", &view); err != nil {
@@ -200,7 +232,7 @@ func (a *Admin) membersWith(ctx context.Context, list func(context.Context) ([]a
 		m := byAddress[address]
 		// A stock nsqd may have taken a dead member's address. Only a stock nsqd has a RemoteAddress other than its TCP address.
 		if m != nil && !m.reachable() && !m.outdated && p.RemoteAddress != joinPort(p.BroadcastAddress, p.TCPPort) {
-			m.replaced, m.Address = true, "" // or the counters at that address would count twice
+			m.replaced, m.Address = true, "" // otherwise the counters at that address would count twice
 			m = nil
 		}
 		if m == nil {
@@ -241,6 +273,7 @@ func (l memberList) present() memberList {
 	return filter(l, func(m *member) bool { return !m.leftEmpty })
 }
 
+// membersOf converts the members that gossip reports. They have no topics or counters yet.
 func membersOf(mesh *api.Mesh) (all memberList) {
 	for i := range mesh.Members {
 		m := &mesh.Members[i]

@@ -17,10 +17,20 @@ import (
 
 const (
 	followedNeighbours = 2
-	followPerTopic     = 4 * time.Millisecond  // with thousands of topics an answer is expensive, so the interval grows
-	followPerChannel   = 10 * time.Millisecond // of the largest topic, which is sent whole when one of its channels changes
-	historyInterval    = 30 * time.Second
-	recallTTL          = 10 * time.Second // after that the others are asked again: the node may have been back in between
+
+	// followPerTopic lengthens the pause between two polls for each topic, because with thousands an
+	// answer is expensive.
+	followPerTopic = 4 * time.Millisecond
+
+	// followPerChannel does so for each channel of the largest topic, which is sent whole when one of
+	// its channels changes.
+	followPerChannel = 10 * time.Millisecond
+
+	historyInterval = 30 * time.Second
+
+	// recallTTL is how long the counters of an absent node are used before the others are asked again.
+	// The node may have been back in between.
+	recallTTL = 10 * time.Second
 )
 
 // rememberedSpans are those for which the history of a whole node is remembered.
@@ -120,6 +130,7 @@ func (a *Admin) RememberedJSON(address string) json.RawMessage {
 
 func unfinished(c *api.Channel) int64 { return c.Depth + c.InFlight + c.Deferred }
 
+// unfinishedInTopic counts a message once for each channel that has it.
 func unfinishedInTopic(t *api.Topic) int64 {
 	n := t.Depth
 	for i := range t.Channels {
@@ -188,7 +199,7 @@ func (a *Admin) registeredTopics(ctx context.Context, address string) []api.Topi
 		if err := a.own.lookupd.get(context.Background(), "/debug", &all); err != nil {
 			return nil, err
 		}
-		for _, key := range slices.Sorted(maps.Keys(all)) { // sorts the channels, and makes most inserts appends
+		for _, key := range slices.Sorted(maps.Keys(all)) { // this sorts the channels, and makes most inserts appends
 			kind, name, _ := strings.Cut(key, ":")
 			topic, channel, _ := strings.Cut(name, ":")
 			here := slices.ContainsFunc(all[key], func(r api.Registration) bool { return joinPort(r.BroadcastAddress, r.HTTPPort) == address })

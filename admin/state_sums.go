@@ -112,7 +112,7 @@ func newQueue() Queue {
 // add adds the numbers of one node, which are its last known ones if it does not answer.
 func (q *Queue) add(m *member, counts Counts, paused bool, l api.Latency) {
 	if len(q.Nodes)+len(q.Away) == 0 {
-		q.Rates = unknownRates // or a sum of unknown rates would be 0
+		q.Rates = unknownRates // otherwise a sum of unknown rates would be 0
 	}
 	q.Counts.add(counts)
 	if m.Answers {
@@ -142,7 +142,7 @@ func (sums *aggregator) rows(durability *Safeties, refusals map[string][]Publish
 		c.Safety = t.Safety
 		channels = append(channels, *c)
 		t.Channels++
-		t.Backlog = max(t.Backlog, t.TopicDepth+c.Depth) // what the slowest channel has yet to deliver
+		t.Backlog = max(t.Backlog, t.TopicDepth+c.Depth) // the slowest channel decides
 	}
 	topics := make([]TopicRow, 0, len(sums.topics))
 	for _, t := range slices.SortedFunc(maps.Values(sums.topics), func(a, b *TopicRow) int { return strings.Compare(a.Name, b.Name) }) {

@@ -9,10 +9,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// Plural is typed.Plural.
+// Plural returns a number with its noun, as in "1 message" and "2 messages".
 func Plural(n int64, one string) string { return typed.Plural(n, one) }
 
-// Grouped is typed.Grouped.
+// Grouped formats a number with separators between its thousands.
 func Grouped(n int64) string { return typed.Grouped(n) }
 
 // JoinNames joins names as "a", "a and b" or "a, b and c". It shortens a long list to its first few.

@@ -171,7 +171,8 @@ func (a *Admin) channelsInLookups(ctx context.Context, topic string) ([]string, 
 	return append([]string{}, known.Channels...), nil // nil would be null in JSON
 }
 
-// Channel returns the details of a channel and its consumers.
+// Channel returns the details of a channel, with its consumers and latest errors. A channel that
+// only lookups know has empty counters.
 func (a *Admin) Channel(ctx context.Context, topic, name string) (*ChannelDetail, error) {
 	s, err := a.stateWith(ctx, topic)
 	if err != nil {
@@ -214,11 +215,12 @@ func (a *Admin) Publishers(ctx context.Context, s *MeshState, t *TopicRow) *Clie
 	return &ClientList{Coverage: replies.coverage(""), Clients: visibleClients(ctx, rows)}
 }
 
+// publishersOf returns a row for each connection that has published.
 func publishersOf(replies replies[statsAnswer]) (rows []ClientRow) {
 	for m, answer := range replies.answered() {
 		for _, c := range answer.Producers {
 			row := m.client(c)
-			for _, p := range c.PubCounts { // at most one, as in stock NSQ
+			for _, p := range c.PubCounts { // there is at most one, as in stock NSQ
 				row.Topic = p.Topic
 				row.Published += int64(p.Count)
 			}
@@ -237,7 +239,7 @@ func consumersOf(replies replies[statsAnswer]) []ClientRow {
 				topic := answer.Topics[i].Name
 				c := &answer.Topics[i].Channels[k]
 				rows = append(rows, m.consumers(topic, c)...)
-				if why := withheldFromAll(c); why != "" { // also from the consumers of other nodes
+				if why := withheldFromAll(c); why != "" { // this affects the consumers of other nodes too
 					reasons[Of{Topic: topic, Channel: c.Name}] = why
 				}
 			}
@@ -265,7 +267,7 @@ func withheldFromAll(c *api.Channel) string {
 	case c.Keys != nil && c.Keys.Behind > 0:
 		return "messages wait behind others of their key"
 	case c.Depth > 0 && !slices.ContainsFunc(c.Clients, hasOwnReason):
-		return c.Withheld // concerns another node, which does not know of it
+		return c.Withheld // the reason concerns another node, which does not know of it
 	}
 	return ""
 }
@@ -315,7 +317,7 @@ func (a *Admin) Node(ctx context.Context, name string) (*NodeDetail, error) {
 	d := &NodeDetail{Known: true, NodeRow: m.NodeRow, Risk: s.riskOf(m), TopicRows: []TopicRow{}, ChannelRows: []ChannelRow{}}
 	if stats, seen := s.stats[m]; seen {
 		sums := newAggregator(len(stats.now.Topics))
-		sums.addNode(new(*m), stats) // a copy, because addNode changes the member
+		sums.addNode(new(*m), stats) // addNode changes the member, so it gets a copy
 		d.TopicRows, d.ChannelRows = sums.rows(s.durability, nil, &stuckDetector{})
 		d.Memory = stats.now.Memory
 	}

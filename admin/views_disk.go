@@ -14,22 +14,41 @@ import (
 // Disk says what fills the data directories of the nodes that answer, in bytes. The topics and the rest add up to Total.
 type Disk struct {
 	Coverage
-	Total  int64           `json:"total"`
-	Topics []api.TopicDisk `json:"topics"` // summed over nodes, the largest first
-	Rest   api.DiskRest    `json:"rest"`   // zero for a user who may see only some topics
-	Nodes  []NodeDisk      `json:"nodes"`
-	Untold []string        `json:"lacksRoute"` // stock nsqds, which do not report it
+	Total int64 `json:"total"`
+
+	// Topics has each topic's sum over the nodes, the largest first.
+	Topics []api.TopicDisk `json:"topics"`
+
+	// Rest is the space that belongs to no topic. It is zero for a user who may see only some topics.
+	Rest api.DiskRest `json:"rest"`
+
+	Nodes []NodeDisk `json:"nodes"`
+
+	// Untold names the stock nsqds, which do not report their disks.
+	Untold []string `json:"lacksRoute"`
 }
 
 // NodeDisk is the data directory of one node.
 type NodeDisk struct {
-	Node     string `json:"node"`
-	Total    int64  `json:"total"` // as du counts it
-	Waiting  int64  `json:"waiting"`
-	Retained int64  `json:"retained"`
-	Copies   int64  `json:"copies"`
-	Rest     int64  `json:"rest"`
-	Free     int64  `json:"free"` // on its file system; -1 if unknown
+	Node string `json:"node"`
+
+	// Total is the size of the directory in bytes, as du counts it.
+	Total int64 `json:"total"`
+
+	// Waiting counts the bytes of unfinished messages.
+	Waiting int64 `json:"waiting"`
+
+	// Retained counts the bytes of finished messages that are kept for replay.
+	Retained int64 `json:"retained"`
+
+	// Copies counts the bytes of replicas of other nodes' messages.
+	Copies int64 `json:"copies"`
+
+	// Rest counts the bytes that belong to no topic.
+	Rest int64 `json:"rest"`
+
+	// Free counts the free bytes of its file system, or is -1 if that is unknown.
+	Free int64 `json:"free"`
 }
 
 // RestPart is a line for space that belongs to no topic.

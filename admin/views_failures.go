@@ -12,9 +12,15 @@ import (
 )
 
 const (
-	shownErrors        = 10  // of one channel
-	comparedErrors     = 100 // from which those are chosen
-	channelsWithErrors = 20  // of one listing, because each costs a request to each of its nodes
+	// shownErrors is the number of errors that one channel shows.
+	shownErrors = 10
+
+	// comparedErrors is the number of distinct errors from which those are chosen.
+	comparedErrors = 100
+
+	// channelsWithErrors limits the channels with errors in one listing, because each costs a request
+	// to each of its nodes.
+	channelsWithErrors = 20
 )
 
 // latestErrors returns the latest failures of a channel's messages on all nodes, the newest first. An error may quote a body, so it returns
@@ -59,6 +65,7 @@ func mergeFailures(all []api.Failure) []api.Failure {
 	return merged[:min(len(merged), shownErrors)]
 }
 
+// areAlike reports whether two failures have the same reason and error, apart from ids in the text.
 func areAlike(f, g api.Failure) bool {
 	return f.Reason == g.Reason && plaintext.WithoutIDs(f.Error) == plaintext.WithoutIDs(g.Error)
 }

@@ -19,14 +19,26 @@ type Listing struct {
 	Nodes    []NodeRow    `json:"nodes"`
 	Topics   []TopicRow   `json:"topics"`
 	Channels []ChannelRow `json:"channels"`
-	Stuck    []Alert      `json:"stuck"` // the alerts of these topics and channels, the most urgent first
 
-	Details    []*TopicDetail   `json:"details,omitempty"`     // with=details: of each named topic that exists
-	Consumers  []ClientRow      `json:"consumers,omitempty"`   // with=consumers
-	Keys       map[string][]Key `json:"keys,omitempty"`        // with=keys: the longest, by topic/channel
-	KeysHidden bool             `json:"keys_hidden,omitempty"` // some are left out, because the user may not consume their channel
+	// Stuck has the alerts of these topics and channels, the most urgent first.
+	Stuck []Alert `json:"stuck"`
 
-	Errors map[string][]api.Failure `json:"errors,omitempty"` // with=errors: the latest, by topic/channel, of up to 20 that the user may consume
+	// Details describes each named topic that exists. It needs with=details.
+	Details []*TopicDetail `json:"details,omitempty"`
+
+	// Consumers lists the connections to these channels. It needs with=consumers.
+	Consumers []ClientRow `json:"consumers,omitempty"`
+
+	// Keys has the ordering keys behind which most messages wait, by topic/channel. It needs
+	// with=keys.
+	Keys map[string][]Key `json:"keys,omitempty"`
+
+	// KeysHidden is set if some keys are left out, because the user may not consume their channel.
+	KeysHidden bool `json:"keys_hidden,omitempty"`
+
+	// Errors has the latest failed deliveries by topic/channel, for up to 20 channels that the user
+	// may consume. It needs with=errors.
+	Errors map[string][]api.Failure `json:"errors,omitempty"`
 }
 
 var errInvalidThreshold = &apiError{http.StatusBadRequest, "INVALID_THRESHOLD"}
@@ -74,6 +86,7 @@ func (a *Admin) showListing(req *http.Request) (any, error) {
 	return l, nil
 }
 
+// changedBy returns the thresholds with the values of ?depth= and ?behind=, where those are given.
 func (t Thresholds) changedBy(q url.Values) (Thresholds, error) {
 	var depthErr, behindErr error
 	if q.Has("depth") {

@@ -70,6 +70,8 @@ func (a *Admin) raftNodes(ctx context.Context, s *MeshState, r *api.Raft) []Raft
 	return nodes
 }
 
+// roleOf returns the role in the catalog group of the node with an id, or "" if it is not in the
+// group.
 func roleOf(r *api.Raft, node string) string {
 	for _, s := range r.Servers {
 		if s.Node == node && node != "" {

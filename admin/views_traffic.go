@@ -10,18 +10,25 @@ import (
 // Traffic has only the counters of topics and channels. It costs one request to each node, so a command can poll it.
 type Traffic struct {
 	Coverage
-	Topics   []TopicRow        `json:"topics"`
-	Channels []ChannelRow      `json:"channels"`
-	Flows    map[string][]Flow `json:"flows"` // by the address of each node that answers
+	Topics   []TopicRow   `json:"topics"`
+	Channels []ChannelRow `json:"channels"`
+
+	// Flows has the counters of each node that answers, by its address.
+	Flows map[string][]Flow `json:"flows"`
 }
 
 // Flow has what rates are computed from, of a channel or a topic's own queue on one node. Sums would not do: a node that starts or stops
 // would look like traffic.
 type Flow struct {
-	Topic    string `json:"topic"`
-	Channel  string `json:"channel"`
-	Messages int64  `json:"messages"`
-	Depth    int64  `json:"depth"`
+	Topic string `json:"topic"`
+
+	// Channel is empty for the topic's own queue.
+	Channel string `json:"channel"`
+
+	// Messages counts those received since the node started.
+	Messages int64 `json:"messages"`
+
+	Depth int64 `json:"depth"`
 }
 
 // showTraffic serves only the counters of all topics, or of ?topic= and ?channel=, cheaply enough for polling. A node
@@ -62,7 +69,7 @@ func (a *Admin) lastCountersOf(ctx context.Context, m *member, topic, channel st
 	if m.reachable() { // the member hangs, and building a state would wait for it again
 		return &statsAnswer{}
 	}
-	s, err := a.State(WithUser(context.Background(), UserOf(ctx))) // from the cache, because those numbers do not change
+	s, err := a.State(WithUser(context.Background(), UserOf(ctx))) // the cache will do, because those numbers do not change
 	if err != nil {
 		return &statsAnswer{}
 	}

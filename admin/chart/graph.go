@@ -18,23 +18,33 @@ import (
 )
 
 const (
-	minPoints = 30 // a graph shows at least this many, even if they are unknown
-	tableRows = 12 // in the table below a graph
+	// minPoints is the length down to which leading unknown values are trimmed.
+	minPoints = 30
+
+	// tableRows limits the rows in the table below a graph.
+	tableRows = 12
 )
 
 // Series is one line of a graph, oldest value first; NaN is an unknown value.
 type Series struct {
 	Name   string
 	Values []float64
-	Bad    bool // it gets the colour of errors, not the next one
+
+	// Bad gives the line the colour of errors, instead of the next one in turn.
+	Bad bool
 }
 
 // Graph is a large graph. All series end now; a shorter one began later.
 type Graph struct {
-	Title  string
-	Unit   Unit
-	Step   time.Duration // between two values
-	End    time.Time     // of the last value
+	Title string
+	Unit  Unit
+
+	// Step is the time between two values.
+	Step time.Duration
+
+	// End is the time of the last value. Labels use its zone.
+	End time.Time
+
 	Series []Series
 	Marks  []Mark
 }
@@ -52,20 +62,37 @@ var graphTemplate = template.Must(template.New("graph").Parse(graphHTML))
 
 // drawing holds the data for graphTemplate.
 type drawing struct {
-	Title        string
-	Lines        []line
-	Gaps, Events []string // paths
-	Scale, Times []string // of the axes
-	Points       []point  // the oldest first
+	Title string
+	Lines []line
+
+	// Gaps holds the SVG paths of the marks that are periods.
+	Gaps []string
+
+	// Events holds the SVG paths of the marks that are moments.
+	Events []string
+
+	// Scale labels the value axis, from the top.
+	Scale []string
+
+	// Times labels the time axis, from the left.
+	Times []string
+
+	// Points has the oldest first.
+	Points []point
 }
 
+// line is a drawn series. Now and Highest are formatted values, and Area and Line are SVG paths.
 type line struct{ Class, Name, Now, Highest, Area, Line string }
 
 // point holds the values at one moment.
 type point struct {
-	When   string
+	When string
+
+	// Values has a formatted value for each line.
 	Values []string
-	What   string // events at that moment
+
+	// What describes the events at that moment.
+	What string
 }
 
 // Rows returns up to tableRows evenly spaced points, newest first.

@@ -9,6 +9,7 @@ import (
 )
 
 // box is the drawing area of a line: the first value is at the left edge, the last at the right.
+// top is the value at the upper edge.
 type box struct{ width, height, top float64 }
 
 // x returns the horizontal position of the i-th of n values. A single value is at the right edge.

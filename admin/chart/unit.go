@@ -12,10 +12,16 @@ import (
 type Unit int
 
 const (
-	Count Unit = iota // messages, clients
-	Rate              // per second
+	// Count is a number of things, such as messages or clients.
+	Count Unit = iota
+
+	// Rate is a number per second.
+	Rate
+
 	Bytes
-	Duration // nanoseconds
+
+	// Duration is in nanoseconds.
+	Duration
 )
 
 // None stands for a value that is not known.
@@ -49,7 +55,7 @@ func (u Unit) Short(v float64) string {
 	return significant(v)
 }
 
-// scale is a larger unit for values from some size on.
+// scale is a larger unit. Values of at least from are divided by size, and get the suffix.
 type scale struct {
 	from, size float64
 	suffix     string
@@ -57,7 +63,7 @@ type scale struct {
 
 var (
 	thousands = []scale{{1e12, 1e12, "T"}, {1e9, 1e9, "G"}, {1e6, 1e6, "M"}, {1e3, 1e3, "k"}}
-	scales    = map[Unit][]scale{ // the largest first
+	scales    = map[Unit][]scale{ // the largest unit comes first
 		Count: thousands, Rate: thousands,
 		Bytes: {{1 << 40, 1 << 40, " TiB"}, {1 << 30, 1 << 30, " GiB"}, {1 << 20, 1 << 20, " MiB"}, {1 << 10, 1 << 10, " KiB"}, {0, 1, " B"}},
 		Duration: {{48 * 3600e9, 24 * 3600e9, " d"}, {2 * 3600e9, 3600e9, " h"}, {120e9, 60e9, " min"}, {1e9, 1e9, " s"},

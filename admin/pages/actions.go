@@ -16,6 +16,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
+// parseAction reads an action from a form or a link. It refuses nothing: invalid values become ones
+// that package admin refuses.
 func parseAction(req *http.Request) admin.Action {
 	a := admin.Action{
 		Kind: admin.Kind(req.PathValue("kind")), Topic: strings.TrimSpace(req.FormValue("topic")), Channel: strings.TrimSpace(req.FormValue("channel")),
@@ -53,20 +55,45 @@ func formValues(req *http.Request, name string) []string {
 // confirmation is the confirmation page of an action. Its template describes the effect and has the input fields.
 type confirmation struct {
 	admin.Action
-	Problem    string // the error in the previously submitted fields
-	Back       string // the page to return to
-	OfTopic    *admin.TopicDetail
-	OfChannel  *admin.ChannelDetail
-	OfNode     *admin.NodeDetail
-	Choices    []choice              // of nodes, topics or times, as the action needs them
-	Rule       admin.PolicyRule      // the current policy
-	Settings   []admin.PolicySetting // that a policy can have
-	Values     map[string]string     // of the form's settings
-	Plan       api.Plan              // of the action as the form has it
-	Since      string                // the typed point of a replay, if it cannot be used
-	Understood string                // how a typed value was read
-	Job        *foundMessage         // to cancel or reschedule; nil if that is not possible
-	TypedDue   string
+
+	// Problem says why the submitted fields were refused, or why the action is not possible.
+	Problem string
+
+	// Back is the page to return to.
+	Back string
+
+	// OfTopic and the next two fields describe the action's subject. At most one of them is set.
+	OfTopic   *admin.TopicDetail
+	OfChannel *admin.ChannelDetail
+	OfNode    *admin.NodeDetail
+
+	// Choices holds the nodes, topics or times that the form offers.
+	Choices []choice
+
+	// Rule is the mesh's current policy for the pattern. It is zero if there is none.
+	Rule admin.PolicyRule
+
+	// Settings lists those that a policy for the pattern can have.
+	Settings []admin.PolicySetting
+
+	// Values holds what the form shows for each setting: the current policy with the user's changes.
+	Values map[string]string
+
+	// Plan is the preview of the action with the form's present values.
+	Plan api.Plan
+
+	// Since is the starting point that the user typed for a replay. It is set only if that cannot be
+	// used, so that she can correct it.
+	Since string
+
+	// Understood tells the user how the starting point of a replay was read.
+	Understood string
+
+	// Job is the one to cancel or reschedule. It is nil if that is not possible.
+	Job *foundMessage
+
+	// TypedDue is the new due time as the user typed it.
+	TypedDue string
 }
 
 // On returns the nodes that the action concerns.

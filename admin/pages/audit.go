@@ -10,11 +10,27 @@ import (
 
 // event is a table row for a node event or a user's action.
 type event struct {
-	When               time.Time
-	Summary            string // in a few words
-	What, On           string
-	Class, Label, Text string // the result
-	Who, From, Node    string
+	When time.Time
+
+	// Summary is the whole entry in a few words, for graphs and short lists.
+	Summary string
+
+	// What names the kind of an action. It is empty for a node's event.
+	What string
+
+	// On names the subject.
+	On string
+
+	// Class is the CSS class of Label.
+	Class string
+
+	// Label is a tag before Text: "failed", the kind of a node's event, or empty.
+	Label string
+
+	// Text describes the result.
+	Text string
+
+	Who, From, Node string
 }
 
 // audit shows node events and users' actions.

@@ -59,6 +59,7 @@ func (p *Pages) clients(v *visit, all []*admin.ClientRow) []client {
 	return rows
 }
 
+// consumers shows the list of all consumers.
 func (p *Pages) consumers(v *visit) error {
 	all, err := p.Admin.Clients(v.ctx())
 	if err != nil {

@@ -11,10 +11,16 @@ import (
 
 type disk struct {
 	*admin.Disk
-	Node  string // empty for all
+
+	// Node names the only node that is shown, or is empty for all.
+	Node string
+
 	Tiles []tile
-	List  table
-	Rows  []*api.TopicDisk
+
+	// List provides the header and the pager for Rows.
+	List table
+
+	Rows []*api.TopicDisk
 }
 
 // disk shows what fills the data directories of all nodes, or of one.

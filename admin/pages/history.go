@@ -11,10 +11,19 @@ import (
 
 // graphs is the part of a page with large graphs.
 type graphs struct {
-	All       []template.HTML
-	Hour, Day string // addresses of the page with the other span
-	IsDay     bool   // a day is shown
-	Zone      string // of the times
+	All []template.HTML
+
+	// Hour is the URL of this page with the last hour.
+	Hour string
+
+	// Day is the URL of this page with the last day.
+	Day string
+
+	// IsDay is set if a day is shown.
+	IsDay bool
+
+	// Zone names the time zone of the labels.
+	Zone string
 }
 
 // sparkPoints is the number of values in a sparkline.

@@ -64,7 +64,7 @@ func (p *Pages) loadJob(v *visit, form *confirmation) error {
 	}
 	form.Job = new(p.foundMessage(v, *job, nil))
 	if form.TypedDue = v.param("due"); form.TypedDue == "" {
-		form.Due = v.now() // for the preview, which does not depend on it
+		form.Due = v.now() // the preview needs a valid time, and any will do
 	} else if _, err := parseDue(v.req); err != nil {
 		form.Problem = capital(err.Error()) + "."
 	}

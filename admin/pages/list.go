@@ -21,18 +21,36 @@ const (
 
 // list is the filter, order and page of a table. All of it is in the address, so links keep it.
 type list struct {
-	Query     string
-	Regexp    bool
-	Problem   string // why the regular expression is invalid
-	sort      string
-	ascending bool
-	page      int
-	per       int
-	total     int // rows that match the filter
+	// Query is the text of the filter.
+	Query string
 
-	url   *url.URL
+	// Regexp is set if Query is a regular expression.
+	Regexp bool
+
+	// Problem says why the regular expression is invalid.
+	Problem string
+
+	// sort names the column to sort by.
+	sort string
+
+	ascending bool
+
+	// page counts from 1.
+	page int
+
+	// per is the number of rows on a page.
+	per int
+
+	// total counts the rows that match the filter. window sets it.
+	total int
+
+	url *url.URL
+
+	// match is the compiled Query. It is nil unless that is a valid regular expression.
 	match *regexp.Regexp
-	fixed bool // a short table that cannot be sorted
+
+	// fixed is set for a short table that cannot be sorted.
+	fixed bool
 }
 
 // readList reads the list settings from a URL. byDefault is the default sort column.
@@ -133,6 +151,8 @@ type pager struct {
 	Range, Previous, Next string
 }
 
+// Pager returns the links below the table, or the zero value if all rows fit on one page. Call
+// arrange first, which counts the rows.
 func (l *list) Pager() pager {
 	if l.total <= l.per {
 		return pager{}

@@ -8,15 +8,25 @@ import (
 
 type mesh struct {
 	*admin.MeshView
-	Class, Verdict string
-	Catalog        catalog
+
+	// Class is the CSS class of Verdict.
+	Class string
+
+	// Verdict summarizes the members' health.
+	Verdict string
+
+	Catalog catalog
 }
 
 // catalog summarizes the state of the catalog group.
 type catalog struct {
 	Class, Verdict string
-	Trouble        string // shown at the top of the page if there is no quorum
-	MaxIndex       uint64 // the highest index that any node has applied
+
+	// Trouble is shown at the top of the page if there is no quorum.
+	Trouble string
+
+	// MaxIndex is the highest index that any node has applied.
+	MaxIndex uint64
 }
 
 func (p *Pages) mesh(v *visit) error {
@@ -65,6 +75,7 @@ func verdict(m *admin.MeshView) (class, text string) {
 	return "good", fmt.Sprintf("All %d members are alive and in sync.", alive)
 }
 
+// catalogOf describes the health of the catalog group, and what to do about it.
 func catalogOf(m *admin.MeshView) catalog {
 	r := m.Raft
 	if r == nil {

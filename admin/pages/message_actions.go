@@ -11,9 +11,20 @@ import (
 
 // messageAction is an action on messages of one queue.
 type messageAction struct {
-	kind           admin.Kind
-	states         []string // that a message may be in; "all" means the first of them
-	one, some, all string   // its labels; without all, it needs a choice of messages
+	kind admin.Kind
+
+	// states are those in which a message allows the action. On all messages, it takes only the first
+	// state.
+	states []string
+
+	// one labels the action in the row of a message.
+	one string
+
+	// some labels it for the selected messages.
+	some string
+
+	// all labels it for the whole queue. It is empty if that is not offered.
+	all string
 }
 
 var messageActions = []messageAction{
@@ -41,6 +52,7 @@ func (a messageAction) applies(v *visit, m api.FoundMessage, where api.Location)
 	return true
 }
 
+// actionsOn returns the links to what the user can do with a message in one queue.
 func (p *Pages) actionsOn(v *visit, m api.FoundMessage, where api.Location) (all []link) {
 	for _, a := range messageActions {
 		if a.applies(v, m, where) {

@@ -13,23 +13,48 @@ import (
 )
 
 const (
-	previewBytes = 200      // of a body, in its row
-	bodyShown    = 64 << 10 // in a row that is opened; the page of one message shows all
+	// previewBytes is how much of a body its row shows.
+	previewBytes = 200
+
+	// bodyShown is how many bytes an expanded row shows. The page of one message shows all.
+	bodyShown = 64 << 10
 )
 
 // foundMessage is a row of the list of messages, with the details that appear when it is expanded.
 type foundMessage struct {
 	api.FoundMessage
-	Size           int
-	Preview, Shown string // the body on one line, and formatted
-	Cut            bool
-	Copy           string // the exact body as a JSON string, because HTML changes line ends; empty if it is binary or cut
+
+	// Size is that of the whole body, in bytes.
+	Size int
+
+	// Preview is the beginning of the body, on one line.
+	Preview string
+
+	// Shown is the formatted body, for the expanded row.
+	Shown string
+
+	// Cut is set if Shown has only the first bodyShown bytes.
+	Cut bool
+
+	// Copy is the exact body for the Copy button. It is a JSON string, because HTML changes line ends.
+	// It is empty if the body is binary or cut.
+	Copy string
+
 	Link, Download string
-	Due            time.Time // in the channel where that is soonest; zero unless it is deferred
-	Selectable     bool
-	Where          []location
-	JobActions     []link
-	Replays        []link // by channel
+
+	// Due is the soonest due time in any channel. It is zero unless the message is deferred.
+	Due time.Time
+
+	// Selectable gives the row a checkbox, because an action on several messages applies to it.
+	Selectable bool
+
+	Where []location
+
+	// JobActions act on the job in all channels, whereas those of Where act in one queue.
+	JobActions []link
+
+	// Replays has a link for each channel that the user may replay from this message.
+	Replays []link
 }
 
 // location is a queue that has a message, with the actions on the message there.
@@ -87,6 +112,7 @@ func truncate(body []byte, n int) []byte {
 	return body[:end]
 }
 
+// preview returns the beginning of a body on one line, in hex if it is binary.
 func preview(body []byte) string {
 	start := truncate(body, previewBytes)
 	text := fmt.Sprintf("binary: % x", start)
@@ -108,7 +134,7 @@ func (m foundMessage) State() tag {
 	case has(api.Deferred):
 		return tag{Label: "deferred", Class: "warn"}
 	case !has(api.Waiting):
-		return tag{Label: "retained"} // not green, because it may have been dropped or given up
+		return tag{Label: "retained"} // it is not green, because it may have been dropped or given up
 	case m.Letter != nil:
 		return tag{Label: "dead", Class: "bad"}
 	}

@@ -15,27 +15,73 @@ import (
 )
 
 const (
-	messagesShown = 25   // on a page
-	searchTime    = "5s" // after which a page shows what it has
+	// messagesShown is the number of messages on a page.
+	messagesShown = 25
+
+	// searchTime is the time after which a page shows what it has.
+	searchTime = "5s"
 )
 
 // messages is the page that lists and searches messages.
 type messages struct {
-	Heading           string
-	Topic, Channel    string // of the queue that the filter names, if it names one
-	Filter, State, As string
-	Suggestions       []string // for the filter
-	Searches, ByID    bool     // the filter chooses among the messages of its queues; it does so by an id
-	States            []stateTab
-	Problem, Period   string // what is wrong with the filter; how its times were read
+	Heading string
 
-	Found                           []foundMessage
-	Missing                         []api.Unsearched
-	Progress, First, Next, NextWord string
+	// Topic is set if the filter names exactly one topic, and no pattern.
+	Topic string
 
-	Bar     []link // actions on all messages of the queue
-	Actions []link // on the chosen ones
-	Queues  []link // where such actions are
+	// Channel is the filter's channel. It is set only together with Topic.
+	Channel string
+
+	// Filter is the text of the filter box.
+	Filter string
+
+	// State is that of the chosen tab, or empty for all.
+	State string
+
+	// As is the format of bodies, for admin.FormatBody.
+	As string
+
+	// Suggestions holds completions for the filter box.
+	Suggestions []string
+
+	// Searches is set if the filter has a text, an id or a time, and so matches only some messages of
+	// its queues.
+	Searches bool
+
+	// ByID is set if the filter has an id. Rows are then expanded.
+	ByID bool
+
+	States []stateTab
+
+	// Problem says what is wrong with the filter.
+	Problem string
+
+	// Period says how the filter's times were read.
+	Period string
+
+	Found   []foundMessage
+	Missing []api.Unsearched
+
+	// Progress says in words how far the search has come.
+	Progress string
+
+	// First is the URL of the first page, or empty on that page.
+	First string
+
+	// Next is the URL that continues the search, or empty at its end.
+	Next string
+
+	// NextWord labels the link to Next.
+	NextWord string
+
+	// Bar holds the actions on all messages of the queue.
+	Bar []link
+
+	// Actions holds those on the selected messages.
+	Actions []link
+
+	// Queues narrows the list to single queues. It is offered instead of Actions, which need one.
+	Queues []link
 }
 
 // stateTab leads to the messages in one state.
@@ -85,7 +131,7 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 	}
 	q.Set("max", strconv.Itoa(messagesShown))
 	q.Set("timeout", searchTime)
-	q.Set("nested", "true") // so that a text finds the same dead letters on each tab
+	q.Set("nested", "true") // a text must find the same dead letters on each tab
 	found, err := p.Admin.Find(v.ctx(), q)
 	if why, bad := admin.BadSearch(err); bad {
 		body.Problem = capital(why) + "."

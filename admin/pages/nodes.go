@@ -27,6 +27,7 @@ func (p *Pages) members(v *visit, nodes []*admin.NodeRow) []member {
 	return rows
 }
 
+// nodeTags returns a node's badges. The first is always its state.
 func (p *Pages) nodeTags(n *admin.NodeRow) (tags []tag) {
 	switch {
 	case n.Status == "left":
@@ -156,8 +157,12 @@ func (p *Pages) connectionsOf(v *visit, n *admin.NodeDetail) table {
 
 type drain struct {
 	*admin.NodeDetail
-	detail            // with the channels that still hold messages, and topics without a channel
-	Drain  *api.Drain // nil unless the node is draining
+
+	// detail has in Channels the queues that still hold messages, including topics' own.
+	detail
+
+	// Drain is nil unless the node is draining.
+	Drain *api.Drain
 }
 
 // drain shows the remaining messages of a node and whether it can be stopped.

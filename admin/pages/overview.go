@@ -11,11 +11,21 @@ import (
 
 type overview struct {
 	*admin.Overview
-	detail // with the deepest channels and the busiest topics
+
+	// detail has the deepest channels and the busiest topics.
+	detail
+
 	Groups []alertGroup
+
+	// Remedy returns the button for an alert's next step, or nil.
 	Remedy func(admin.Alert) *link
-	Events []event        // of the last hour
-	First  *admin.NodeRow // of an empty mesh: where to publish the first message
+
+	// Events holds the latest ones of the last hour.
+	Events []event
+
+	// First is the node to which the page suggests publishing a first message. It is nil once there
+	// are topics.
+	First *admin.NodeRow
 }
 
 // overview shows the start page. It does not list missing nodes, because the alerts name them.
@@ -70,8 +80,12 @@ func (p *Pages) worstNodes(nodes []admin.NodeRow) []*admin.NodeRow {
 type alertGroup struct {
 	Class, Label string
 	Alerts       []admin.Alert
-	More         int // that are not shown
-	Link         string
+
+	// More counts the alerts that are not shown.
+	More int
+
+	// Link leads to a list with their subjects. It is empty if More is 0.
+	Link string
 }
 
 // alerts groups alerts by kind. Each group shows at least one alert, and the first groups more, up to overviewAlerts in all.

@@ -1,9 +1,3 @@
-// Package pages renders the admin UI: HTML templates, a style sheet, and a small script that keeps numbers up to date.
-//
-// It gets its data from package admin, which also carries out all actions and checks rights. Every page works without the script,
-// which asks for the page again every two seconds. A Pages never changes after New, so it needs no lock.
-//
-// This package is a part of the program and may change.
 package pages
 
 import (
@@ -32,7 +26,9 @@ import (
 // Pages serves the admin UI.
 type Pages struct {
 	admin.Options
-	Admin     *admin.Admin
+	Admin *admin.Admin
+
+	// templates returns the template of each page, by its file's name without ".html".
 	templates func() map[string]*template.Template
 }
 
@@ -43,6 +39,8 @@ func New(a *admin.Admin) *Pages {
 	return p
 }
 
+// parseTemplates parses each page with its own copy of the shared templates, so that pages can use
+// the same names for their parts.
 func (p *Pages) parseTemplates() map[string]*template.Template {
 	all := map[string]*template.Template{}
 	base := template.Must(template.New("").Funcs(p.functions()).ParseFS(templateFiles, "templates/shared/*.html"))
@@ -60,23 +58,63 @@ const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; 
 
 // visit holds one request for a page and the data for its template.
 type visit struct {
-	Title, Here, Base, Back string
-	Cluster, Node, Version  string
-	Theme, NextTheme        string
-	Token                   string // CSRF token
-	User                    admin.User
-	NoLogin, ReadOnly       bool
-	LacksRights             bool   // the user has fewer than all
-	HasNode                 bool   // false in an nsqadmin
-	JSON                    string // API path of the page's data
-	Nav                     []tab
-	Zone                    *time.Location // of the reader
+	Title string
+
+	// Here is the path of the navigation's entry to highlight, without Base.
+	Here string
+
+	// Base is the URL prefix of all pages, and may be empty.
+	Base string
+
+	// Back is where this page's forms return to: the page itself or, after a POST, the overview.
+	Back string
+
+	Cluster, Node, Version string
+
+	// Theme is "dark", "light", or empty for the system's colours.
+	Theme string
+
+	// NextTheme is the one that the switch in the header chooses.
+	NextTheme string
+
+	// Token is the CSRF token for forms.
+	Token string
+
+	User admin.User
+
+	// NoLogin is set if the node has no users, so that everyone is anonymous.
+	NoLogin bool
+
+	ReadOnly bool
+
+	// LacksRights is set unless the user has all rights.
+	LacksRights bool
+
+	// HasNode is set if the pages run in a node, and not in a standalone nsqadmin.
+	HasNode bool
+
+	// JSON is the API path of the page's data. Only a page that has one updates itself.
+	JSON string
+
+	Nav []tab
+
+	// Zone is the reader's time zone.
+	Zone *time.Location
+
 	admin.Coverage
+
+	// Took is the time that fetching the page's data took, formatted for the footer.
 	Took string
-	Done *outcome // of the action that led here
+
+	// Done is the result of the action that redirected here, or nil.
+	Done *outcome
+
+	// Body holds the data of the particular page.
 	Body any
 
-	req  *http.Request
+	req *http.Request
+
+	// mesh is the state that the user may see. It is set only for a pageFunc.
 	mesh *admin.MeshState
 }
 
@@ -91,17 +129,27 @@ func (v *visit) MayOn(k admin.Kind, topic, channel string) bool {
 // link points to a page or to the confirmation of an action.
 type link struct {
 	Label, Path string
-	Of          string // names the row's subject for screen readers
-	Danger      bool
+
+	// Of names the row's subject for screen readers.
+	Of string
+
+	// Danger marks an action that destroys something.
+	Danger bool
 }
 
-// route is a page.
+// route is a page, with the rights that it needs and the function that fetches its data.
 type route struct {
-	path, template, here string
-	need                 admin.Need
-	draw                 pageFunc
+	path, template string
+
+	// here is the path of the navigation's entry to highlight, or empty.
+	here string
+
+	need admin.Need
+	draw pageFunc
 }
 
+// routes returns all pages. The navigation uses their rights too, to hide those that would refuse
+// the user.
 func (p *Pages) routes() []route {
 	all := []route{
 		{"/{$}", "overview", "/", admin.ViewsSome, p.overview},
@@ -150,6 +198,7 @@ func (p *Pages) Handler() http.Handler {
 	return mux
 }
 
+// guarded returns h behind a check of the user's rights.
 func (p *Pages) guarded(need admin.Need, h http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		if err := p.Admin.Allow(req.Context(), need(req)); err != nil {
@@ -256,6 +305,7 @@ func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
 	p.render(w, v, status, "error", title, text)
 }
 
+// render sends a page. It renders into a buffer first, so that an error leaves no half page.
 func (p *Pages) render(w http.ResponseWriter, v *visit, status int, name, title string, body any) {
 	v.Title, v.Body = title, body
 	var page bytes.Buffer
@@ -282,6 +332,7 @@ func (p *Pages) setTheme(w http.ResponseWriter, req *http.Request) {
 	p.setPreference(w, req, themeCookie, themes[req.FormValue("theme")])
 }
 
+// preference returns the value of a cookie, or "".
 func preference(req *http.Request, name string) string {
 	if c, err := req.Cookie(name); err == nil {
 		return c.Value
@@ -308,16 +359,17 @@ func (p *Pages) setPreference(w http.ResponseWriter, req *http.Request, name, va
 //go:embed templates
 var templateFiles embed.FS
 
+// functions returns the functions that templates can call.
 func (p *Pages) functions() template.FuncMap {
 	return template.FuncMap{
 		"asset":       func(name string) string { return p.BasePath + "/assets/" + name + "?v=" + assetHash() },
 		"tokenField":  func() string { return admin.TokenField },
-		"namePattern": func() string { return `[.a-zA-Z0-9_\-]{1,64}(#ephemeral)?` }, // of topics and channels
+		"namePattern": func() string { return `[.a-zA-Z0-9_\-]{1,64}(#ephemeral)?` }, // it fits topics and channels
 
 		"topicLink": p.topicLink, "channelLink": p.channelLink, "nodeLink": p.nodeLink, "patternLink": p.patternLink, "actionLink": p.actionLink,
 
 		"count": formatCount, "plural": plural, "names": joinNames, "policySource": policySource, "settingNote": admin.SettingNote,
-		"rises":        func(v admin.Rate) bool { return v > 0 }, // not gt, which treats NaN as greater
+		"rises":        func(v admin.Rate) bool { return v > 0 }, // gt would treat NaN as greater
 		"rate":         func(v admin.Rate) string { return chart.Rate.Text(float64(v)) },
 		"bytes":        func(n any) string { return chart.Bytes.Text(number(n)) },
 		"nanoseconds":  func(n any) string { return chart.Duration.Text(number(n)) },
@@ -341,7 +393,7 @@ func (p *Pages) functions() template.FuncMap {
 	}
 }
 
-// tag is a short word that qualifies a thing.
+// tag is a badge, with its CSS class and its tooltip.
 type tag struct{ Label, Class, Title string }
 
 func (p *Pages) topicLink(topic string) string {
@@ -365,7 +417,7 @@ var assetFiles embed.FS
 // assetHash is part of the address of each style, script and icon, so that browsers may keep them forever.
 var assetHash = sync.OnceValue(func() string {
 	sum := sha256.New()
-	files, _ := assetFiles.ReadDir("assets") // embedded, so it cannot fail
+	files, _ := assetFiles.ReadDir("assets") // reading embedded files cannot fail
 	for _, f := range files {
 		content, _ := assetFiles.ReadFile("assets/" + f.Name())
 		sum.Write(content)
@@ -373,6 +425,8 @@ var assetHash = sync.OnceValue(func() string {
 	return hex.EncodeToString(sum.Sum(nil)[:6])
 })
 
+// serveAsset serves a style, script or icon. Browsers may keep it forever if its URL has the
+// current hash.
 func serveAsset(w http.ResponseWriter, req *http.Request) {
 	if req.URL.Query().Get("v") == assetHash() {
 		w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")

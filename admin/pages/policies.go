@@ -12,7 +12,9 @@ import (
 
 type policies struct {
 	*admin.PolicyList
-	Bar  []link
+	Bar []link
+
+	// Edit is set if the user may change policies.
 	Edit bool
 }
 
@@ -33,7 +35,8 @@ func (p *Pages) policies(v *visit) error {
 	return nil
 }
 
-const meshSource = "mesh" // the Source of policies that can be edited here
+// meshSource is the Source of the policies that can be edited here.
+const meshSource = "mesh"
 
 // patternLink returns the URL that lists the topics that match a pattern.
 func (p *Pages) patternLink(pattern string) string {

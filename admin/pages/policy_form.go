@@ -9,7 +9,10 @@ import (
 
 // policyForm holds the fields of a policy. Folded fields are sent like the others, so folding loses no setting.
 type policyForm struct {
-	First  []policyField // the common settings, and all that the policy has
+	// First holds the fields that are always visible: the common settings, and all that the policy
+	// has.
+	First []policyField
+
 	Folded []settingGroup
 }
 

@@ -44,7 +44,7 @@ func (p *Pages) previewReplay(v *visit, form *confirmation) error {
 		form.Problem = fmt.Sprintf("%q %v.", text, err)
 	}
 	previews, errs := p.previewChoices(v, form)
-	if custom && errs[0] != nil && !errors.Is(errs[0], admin.ErrNotRetained) { // such as an id that no node has
+	if custom && errs[0] != nil && !errors.Is(errs[0], admin.ErrNotRetained) { // it may be an id that no node has
 		form.Since = text
 		form.Problem = fmt.Sprintf("%q cannot be used: the node %v.", text, errs[0])
 		form.Choices = form.Choices[1:]

@@ -12,39 +12,77 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin/chart"
 )
 
-// sparklines is the last hour of a row.
-type sparklines struct{ DepthSpark, RateSpark []float64 } // depth, and messages per second
+// sparklines holds a row's depth and messages per second in the last hour.
+type sparklines struct{ DepthSpark, RateSpark []float64 }
 
 // row is a line of a table of topics or channels, or of the nodes that have one.
 type row struct {
 	admin.Counts
 	sparklines
-	Of               admin.Of
-	Name, Link, Note string
-	Channels, Nodes  int
-	Growth           admin.Rate
-	OldestMs         int64
-	Backlog          int64
-	Tags, Safety     []tag
-	Latency          admin.Latency
-	Zones            admin.Zones
-	Actions          []link
+
+	// Of names the history for the row's sparklines.
+	Of admin.Of
+
+	Name, Link string
+
+	// Note is shown in grey behind the name.
+	Note string
+
+	Channels, Nodes int
+	Growth          admin.Rate
+	OldestMs        int64
+	Backlog         int64
+	Tags, Safety    []tag
+	Latency         admin.Latency
+	Zones           admin.Zones
+	Actions         []link
 }
 
 // table holds rows and the settings for the table's header. With Bar it also serves as the body of a list page.
 type table struct {
 	*list
-	Caption, Noun, Empty              string // Noun names a row: topic, channel, node, consumer or event
-	Rows                              []row
-	Clients                           []client
-	Members                           []member
-	Events                            []*event
-	Total                             *row
-	Nodes, Zones, Safety, ShowChannel bool // which columns there are
-	Actions                           bool
-	All                               int      // rows without the filter
-	Kinds                             []choice // that the filter can choose from
-	Bar                               []link
+
+	// Caption names the table for screen readers.
+	Caption string
+
+	// Noun names a row: topic, channel, node, consumer or event.
+	Noun string
+
+	// Empty is shown if there are no rows even without the filter.
+	Empty string
+
+	// Rows and the next three fields hold the rows of this page. A table uses one of them.
+	Rows    []row
+	Clients []client
+	Members []member
+	Events  []*event
+
+	// Total is the row of sums, or nil.
+	Total *row
+
+	// Nodes adds a column with the number of nodes.
+	Nodes bool
+
+	// Zones adds a column with the distance of deliveries.
+	Zones bool
+
+	// Safety adds the columns for durability, backlog and age.
+	Safety bool
+
+	// ShowChannel adds a column with each client's queue.
+	ShowChannel bool
+
+	// Actions adds a column with each row's actions.
+	Actions bool
+
+	// All counts the rows before filtering and paging.
+	All int
+
+	// Kinds holds the kinds of alerts that the filter can choose from.
+	Kinds []choice
+
+	// Bar holds the buttons beside the page's heading.
+	Bar []link
 }
 
 // unsorted is the list of a short table, which stays in its order.
@@ -100,9 +138,14 @@ type member struct {
 // tile is a number on top of a page.
 type tile struct {
 	Name, Value string
-	Note        string // below the number
-	Spark       template.HTML
-	Bad         bool
+
+	// Note is small print that goes with the number.
+	Note string
+
+	Spark template.HTML
+
+	// Bad gives a minor figure the colour of errors.
+	Bad bool
 }
 
 func (p *Pages) topicRow(t *admin.TopicRow) row {
@@ -207,6 +250,7 @@ func localityBar(z admin.Zones) template.HTML {
 // traffic holds the tiles that the mesh, a node, a topic and a channel all have.
 type traffic struct{ in, out, depth, inFlight tile }
 
+// trafficTiles returns the current figures of c, with sparklines from s.
 func trafficTiles(c admin.Counts, s admin.Series) traffic {
 	t := traffic{
 		in:       tile{Name: "In", Value: chart.Rate.Text(float64(c.Rates.In)), Spark: sparkRate(s.In)},

@@ -13,9 +13,15 @@ import (
 // searchGroup holds the search candidates of one kind and, after the search, the matches.
 type searchGroup struct {
 	Title string
-	More  string // the page that lists all of them
-	Links []link // the first ones
-	All   int
+
+	// More is the path of the page that lists all matches.
+	More string
+
+	// Links holds the first maxMatches matches.
+	Links []link
+
+	// All counts the matches.
+	All int
 
 	candidates []candidate
 }
@@ -30,9 +36,14 @@ type search struct {
 	Query string
 	Found []searchGroup
 
-	Messages    []messageMatch
-	AllMessages string // the page that searches on; empty if the user may not see messages
-	Partial     bool   // not all messages were searched
+	Messages []messageMatch
+
+	// AllMessages is the URL of a full search for the text in messages. It is empty if the user may
+	// not see messages.
+	AllMessages string
+
+	// Partial is set if not all messages were searched.
+	Partial bool
 }
 
 // maxMatches is the maximum number of matches shown per kind.
@@ -150,7 +161,9 @@ func (p *Pages) findMessages(v *visit, body *search) error {
 type messageMatch struct {
 	link
 	Preview string
-	Due     time.Time // zero unless it is deferred
+
+	// Due is zero unless the message is deferred.
+	Due time.Time
 }
 
 func (p *Pages) messageMatch(m api.FoundMessage) messageMatch {

@@ -10,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
+// topics shows the list of all topics.
 func (p *Pages) topics(v *visit) error {
 	v.addCoverage(v.mesh.Coverage)
 	l := v.list("name")
@@ -25,6 +26,7 @@ func (p *Pages) topics(v *visit) error {
 	return nil
 }
 
+// channels shows all channels or, with ?stuck=, those with one kind of alert or with any.
 func (p *Pages) channels(v *visit) error {
 	v.addCoverage(v.mesh.Coverage)
 	all := v.mesh.KnownChannels()
@@ -74,9 +76,16 @@ func pointers[T any](all []T) []*T {
 
 // detail holds the parts of a topic, channel or node page. Unused parts are empty.
 type detail struct {
-	Tags                             []tag
-	Bar                              []link
-	Tiles, Minor                     []tile // Minor is a line of small print
+	Tags []tag
+
+	// Bar holds the buttons beside the page's heading.
+	Bar []link
+
+	Tiles []tile
+
+	// Minor is a line of figures in small print below Tiles.
+	Minor []tile
+
 	Graphs                           graphs
 	Topics, Channels, Nodes, Clients table
 }
@@ -95,6 +104,7 @@ type topic struct {
 	detail
 }
 
+// topic shows one topic with its channels, publishers and nodes.
 func (p *Pages) topic(v *visit) error {
 	name := v.req.PathValue("topic")
 	t, err := p.Admin.Topic(v.ctx(), name)
@@ -133,7 +143,7 @@ func (p *Pages) channelsOf(v *visit, t *admin.TopicDetail) table {
 	for _, name := range t.KnownOnly {
 		all = append(all, admin.ChannelRow{Topic: t.Name, Name: name})
 	}
-	l.per, l.Query = len(all)+1, "" // one page with all channels
+	l.per, l.Query = len(all)+1, "" // all channels go on one page
 	rows := mapSlice(arrange(l, all, admin.ChannelColumns), func(c *admin.ChannelRow) row {
 		r := p.channelRow(c)
 		r.Name = c.Name
@@ -168,6 +178,7 @@ func (c channel) Relays() bool {
 	})
 }
 
+// channel shows one channel with its errors, keys, nodes and consumers.
 func (p *Pages) channel(v *visit) error {
 	topic := v.req.PathValue("topic")
 	name := v.req.PathValue("channel")
@@ -196,8 +207,13 @@ func (p *Pages) channel(v *visit) error {
 
 type lookup struct {
 	*admin.LookupView
-	Topic     string             // that was asked for
-	Answer    *admin.TopicDetail // nil if there is none
+
+	// Topic is the one that the user has asked for, or empty.
+	Topic string
+
+	// Answer is nil unless that topic exists.
+	Answer *admin.TopicDetail
+
 	Producers []producer
 }
 

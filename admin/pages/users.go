@@ -13,10 +13,16 @@ import (
 
 // usersPage is the list of users or, if Form has a verb, the form that changes one. It is not live, so that a new token stays on it.
 type usersPage struct {
-	List     *api.Users // nil without a users file
-	Form     api.UserChange
-	Problem  string
-	Changed  *api.UserChanged
+	// List is nil without a users file.
+	List *api.Users
+
+	Form    api.UserChange
+	Problem string
+
+	// Changed is the result of the change that was just made, or nil.
+	Changed *api.UserChanged
+
+	// NewToken is the token that this change has created. It is shown once, and stored nowhere.
 	NewToken string
 }
 
@@ -65,6 +71,8 @@ func (p *Pages) changeUser(w http.ResponseWriter, req *http.Request) {
 	p.render(w, v, http.StatusOK, "users", "Users", page)
 }
 
+// readUserForm returns the change that a form asks for, with the hash of its password or of a new
+// token. That token is returned too, to be shown once.
 func readUserForm(req *http.Request) (c api.UserChange, token string, err error) {
 	field := req.PostFormValue
 	c.Verb = field("verb")

@@ -15,8 +15,11 @@ import (
 // the node itself is never used.
 
 const (
-	chosenZoneCookie  = "nsqmesh-zone"         // set by the form in the footer
-	browserZoneCookie = "nsqmesh-browser-zone" // set by zone.js
+	// chosenZoneCookie is set by the form in the footer.
+	chosenZoneCookie = "nsqmesh-zone"
+
+	// browserZoneCookie is set by zone.js.
+	browserZoneCookie = "nsqmesh-browser-zone"
 )
 
 var zoneName = regexp.MustCompile(`^[A-Z][\w+/-]{1,63}$`)
@@ -26,7 +29,7 @@ func loadZone(name string) *time.Location {
 	if !zoneName.MatchString(name) || name == "Local" {
 		return nil
 	}
-	zone, _ := time.LoadLocation(name) // nil if there is none
+	zone, _ := time.LoadLocation(name) // it is nil for an unknown name
 	return zone
 }
 
