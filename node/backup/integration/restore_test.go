@@ -24,9 +24,9 @@ import (
 // meddler is a client that interferes with a restore.
 type meddler struct {
 	*mesh
-	taker  string // the address that gets all messages
-	state  func(*backup.State)
-	posted func(path string, content []byte) error // is called after each success, and may lose the answer
+	recipient string // the address that gets all messages
+	state     func(*backup.State)
+	posted    func(path string, content []byte) error // is called after each success, and may lose the answer
 }
 
 func (m meddler) Get(ctx context.Context, address, path string, query url.Values, into any) error {
@@ -38,8 +38,8 @@ func (m meddler) Get(ctx context.Context, address, path string, query url.Values
 }
 
 func (m meddler) Post(ctx context.Context, address, path string, query url.Values, content []byte, into any) error {
-	if path == "/restore" && m.taker != "" {
-		address = m.taker
+	if path == "/restore" && m.recipient != "" {
+		address = m.recipient
 	}
 	if err := m.mesh.Post(ctx, address, path, query, content, into); err != nil || m.posted == nil {
 		return err
@@ -259,7 +259,7 @@ func TestPlanKnowsLimitsAndDisks(t *testing.T) {
 	}
 	for want, chosen := range map[string]topics{
 		"--max-topics": {"a": "a", "b": "b"}, "max-topics=1": {"b": "few2"}, "max-bytes": {"a": "small"}, "need 1.8 MB": {"a": "a"}, "<nil>": {"b": "small"},
-		"has no topic": {"x": "x"}, "cannot both": {"a": "x", "b": "x"}, "lasting": {"a": "a*"},
+		"has no topic": {"x": "x"}, "cannot both": {"a": "x", "b": "x"}, "not a valid topic name": {"a": "a*"},
 	} {
 		if _, err := small.plan(file, chosen); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%v: got %v, want %s", chosen, err, want)
@@ -273,7 +273,7 @@ func TestNodeThatTakesTheShareOfAnotherDropsNothing(t *testing.T) {
 	m.create("orders", `{"durability":"disk","max-depth":2,"when-full":"drop-oldest"}`, "c")
 	m.post(0, "/mpub?topic=orders", "1\n2")
 	m.post(1, "/mpub?topic=orders", "3\n4")
-	meddler{mesh: m, taker: m.nodes[0].HTTP}.finish(m.take(), topics{"orders": "copy"})
+	meddler{mesh: m, recipient: m.nodes[0].HTTP}.finish(m.take(), topics{"orders": "copy"})
 	_ = m.Post(t.Context(), m.nodes[0].HTTP, "/pub", url.Values{"topic": {"copy"}}, []byte("5"), nil) // which a full queue refuses
 	m.awaitPlaces("copy:c 1 2 3 4; orders:c 1 2 3 4")
 }
