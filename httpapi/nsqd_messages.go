@@ -17,10 +17,17 @@ import (
 )
 
 const (
+	// keysDefault is the number of keys that /channel/keys lists by default.
 	keysDefault = 5
+
+	// peekDefault is the number of messages that a peek shows by default.
 	peekDefault = 10
-	peekMax     = 100
-	peekBody    = 64 << 10 // bytes shown of each body
+
+	// peekMax is the most messages or keys that a request may ask for.
+	peekMax = 100
+
+	// peekBody is the number of bytes that a peek shows of each body.
+	peekBody = 64 << 10
 )
 
 var (
@@ -83,6 +90,7 @@ func (a *Nsqd) peekTopic(req *http.Request, q *params) (any, error) {
 	return a.withoutForeignLetters(req, q, a.peekAnswer(topic.Peek(n))), nil
 }
 
+// peekChannel shows a channel's first messages in one state, without consuming them.
 func (a *Nsqd) peekChannel(req *http.Request, q *params) (any, error) {
 	channel, n := a.findChannel(q), q.number("max", peekDefault, peekMax, errInvalidMax)
 	state := cmp.Or(q.Get("state"), queue.Waiting)
@@ -131,6 +139,7 @@ func (a *Nsqd) takesRelayed(q *params) bool {
 	return q.onOff("relayed", true) || (a.Node != nil && !a.Node.RelaysReclaims())
 }
 
+// requeueInFlight takes the selected messages away from their consumers, and queues them again.
 func (a *Nsqd) requeueInFlight(_ *http.Request, q *params, _ admin.Action) (any, error) {
 	channel, which := a.findChannel(q), reclaimArg(q)
 	which.OnlyOwn = !a.takesRelayed(q)

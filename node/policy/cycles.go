@@ -29,6 +29,8 @@ func (r Rules) newCycle(before Rules, pattern string) string {
 // deadLetterGraph holds for each dead-letter topic where its own dead letters may go, sorted. Only such topics can be part of a cycle.
 type deadLetterGraph map[string][]string
 
+// deadLetterGraph returns where the rules send the dead letters of each dead-letter topic, without
+// steps from a topic to itself.
 func (r Rules) deadLetterGraph() deadLetterGraph {
 	all, v := deadLetterGraph{}, newResolver(r)
 	byPatterns := map[string][]string{} // topics that match the same patterns have the same targets

@@ -46,13 +46,22 @@ func (r Rules) Steps(goal Rules, try Try) ([]Change, Rules, error) {
 
 // walk is the search of Steps.
 type walk struct {
+	// start and goal resolve the rules before the first step and after the last.
 	start, goal *resolver
-	both        *Index
-	try         Try
 
-	now   *Index
+	// both holds the rules of start and goal together, to find all queues that a step may affect.
+	both *Index
+
+	try Try
+
+	// now holds the rules after the steps that have been chosen so far.
+	now *Index
+
 	steps []Change
-	seen  map[string]bool // each pattern with the policies that it has had, so that the search ends
+
+	// seen holds each pattern together with each policy that a step has given it. No step may repeat
+	// one, so the search ends.
+	seen map[string]bool
 }
 
 // advance applies each pending policy change that harms no topic in the present state. If there is none, it applies a
@@ -102,7 +111,7 @@ func (w *walk) take(c Change) error {
 	}
 	next := w.now.WithAll(map[string]Policy{c.Pattern: tried.Of(c.Pattern)})
 	state := c.Pattern + " " + next.Of(c.Pattern).Encode()
-	if w.seen[state] { // as with home=auto, which the mesh does not keep while another pattern asks for a home
+	if w.seen[state] { // that happens with home=auto, which the mesh does not keep while another pattern asks for a home
 		return fmt.Errorf("%s %w", c.Pattern, errNoSafeOrder)
 	}
 	concerned := w.both.Concerned(c.Pattern)
@@ -255,7 +264,7 @@ const maxOverlaps = 256
 // overlapsOf returns a pattern and its overlap with each combination of the others: a* and *b give a* and a*b.
 func overlapsOf(pattern string, others []string) []string {
 	all, known := []string{pattern}, map[string]bool{pattern: true}
-	onlyChannels := []string{onlyChannel(pattern)} // of each of all; comparing these is much quicker than commonPattern
+	onlyChannels := []string{onlyChannel(pattern)} // it runs parallel to all; comparing these is much quicker than commonPattern
 	for _, other := range slices.Compact(slices.Sorted(slices.Values(others))) {
 		channel := onlyChannel(other)
 		for i, part := range all[:min(len(all), maxOverlaps)] {
