@@ -425,7 +425,7 @@ var (
 // reset the connection and could destroy the frame in transit.
 func (c *conn) sendFinalError(err error) {
 	f, refused := errors.AsType[*failure](err)
-	if !refused && !errors.Is(err, errLineTooLong) {
+	if !refused && !errors.Is(err, errLineTooLong) && !errors.Is(err, errDismissed) {
 		return
 	}
 	var frames []byte

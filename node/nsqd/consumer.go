@@ -343,7 +343,7 @@ func (c *conn) subscribe(first, second []byte) error {
 		return err
 	}
 	if c.server.dismissing.Load() {
-		return errDismissed
+		return c.dismissAtSubscribe()
 	}
 	c.consumer.refuse, c.consumer.reportRetries = c.refuseResponse, c.negotiated.reportRetries
 	c.negotiated.terms.Worker = c.workerName()

@@ -94,6 +94,8 @@ type connSettings struct {
 	// stopsAtError is set if the client's library reads no answer behind an error.
 	stopsAtError bool
 
+	dismissal dismissal
+
 	// sharesWrites is set if publishes to different topics may be stored at the same time. One may
 	// then succeed behind one that has failed, which the client must understand.
 	sharesWrites bool
@@ -140,6 +142,7 @@ func (c *conn) identify() error {
 	c.negotiated.terms.NoRelay = isForwarder(id.UserAgent)
 	c.negotiated.terms.Process = id.process()
 	c.negotiated.stopsAtError = stopsAtError(id.UserAgent)
+	c.negotiated.dismissal = id.dismissal()
 	c.negotiated.sharesWrites = !c.negotiated.stopsAtError && !id.isEarlierGoClient()
 	c.mu.Lock()
 	c.info.ClientID, c.info.Hostname, c.info.UserAgent = id.ClientID, id.Hostname, id.UserAgent
