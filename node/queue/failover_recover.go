@@ -97,7 +97,7 @@ func (r *recovery) recoverDeliveries(s store) {
 			budget -= len(m.Body) + flightBytes
 			return budget > 0 && r.wouldAwaitClaim(m, claim)
 		}
-		return c.WhileFrozen(func() error {
+		return r.whileFrozen(func() error {
 			lend(shouldAdopt, func(lent []message.Message) { r.adoptLent(s, lent, claims, held) })
 			return nil
 		})
@@ -105,6 +105,15 @@ func (r *recovery) recoverDeliveries(s store) {
 	c.mu.Lock()
 	c.contents.setRecovering(s.Store, false)
 	c.unlockAndDispatch()
+}
+
+// whileFrozen is Channel.WhileFrozen, but also works during a stop. If several nodes stop together,
+// one of them may become a journal's last leader, and must store the answers to its running jobs.
+func (r *recovery) whileFrozen(do func() error) error {
+	if c := r.channel; c.options.stopping.Load() {
+		return c.whileFrozenUnless(0, do)
+	}
+	return r.channel.WhileFrozen(do)
 }
 
 // suspectUnclaimed marks messages as suspected poison if they may have been in flight, have one

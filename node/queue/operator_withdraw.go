@@ -104,12 +104,15 @@ func idSet(ids []message.ID) map[message.ID]bool {
 }
 
 // WhileFrozen calls do while the channel delivers nothing, and nobody else moves, skips or empties
-// its messages. It returns ErrBusy instead if the channel is exiting or a drain has suspended it.
-func (c *Channel) WhileFrozen(do func() error) error {
+// its messages. It returns ErrBusy instead if the channel is exiting or suspended.
+func (c *Channel) WhileFrozen(do func() error) error { return c.whileFrozenUnless(suspended, do) }
+
+// whileFrozenUnless is WhileFrozen with a choice of the pauses that make it return ErrBusy.
+func (c *Channel) whileFrozenUnless(obstacles pauseReasons, do func() error) error {
 	c.contents.moving.Lock()
 	defer c.contents.moving.Unlock()
 	c.mu.Lock()
-	busy := c.exiting || c.pausedBy&suspended != 0
+	busy := c.exiting || c.pausedBy&obstacles != 0
 	c.mu.Unlock()
 	if busy {
 		return ErrBusy
