@@ -141,7 +141,8 @@ func TestOthersWorkOnDuringALongStop(t *testing.T) {
 	long(t)
 	byHand(t, `mesh nodes=5 raft-bootstrap-expect=5 stop-grace=1m
 policy topic=jobs replicas=3
-policy topic=idle channel-idle-delete=10s
+policy topic=idle* channel-idle-delete=10s
+policy topic=pinned key=topic home=node1
 create topic=jobs channel=c
 wait for=30s`, func(w *world, take func(string)) {
 		j, idle := w.runningJob("jobs", 1, 1, time.Minute), w.subscribeBy(1, "idle", 1000, 1)
@@ -160,21 +161,21 @@ wait for=30s`, func(w *world, take func(string)) {
 		if idle.next(time.Minute); time.Since(began).Round(time.Second) != 5*time.Second {
 			t.Errorf("the idle consumer was disconnected after %v", time.Since(began))
 		}
-		late, err := w.connect(context.Background(), 1)
-		must(err)
-		defer late.Close()
-		if a := late.ask(nil, "SUB", "jobs", "c"); a.outcome == model.OK || strings.HasPrefix(a.text, "E_") {
-			t.Errorf("SUB got %q, want a closed connection", a.text)
+		w.subscribeBy(2, "idle.elsewhere", 1000, 1).Close() // its consumer may now be trying node 1
+		if a := w.call(2, nsqdPort, "POST /pub", "job", "topic", "pinned"); a.outcome == model.OK {
+			t.Error("a topic that is pinned to the node got another home")
 		}
-		take("wait for=35s")
+		take("wait for=30s")
 		if !isListed() || before == 0 || replicas() != before {
 			t.Errorf("consumers find the node: %t; it has %d of its %d replicas", isListed(), replicas(), before)
 		}
 		if got := w.get(2, lookupPort, "/mesh"); !strings.Contains(got, `"stopping":true`) || !strings.Contains(got, `"voters_alive":4`) {
 			t.Errorf("the mesh does not count the node as stopped: %s", got)
 		}
-		if got := w.get(2, lookupPort, "/channels", "topic", "idle"); !strings.Contains(got, `"c"`) {
-			t.Errorf("the channel of the dismissed consumer is gone: %s", got)
+		for _, topic := range []string{"idle", "idle.elsewhere"} {
+			if got := w.get(2, lookupPort, "/channels", "topic", topic); !strings.Contains(got, `"c"`) {
+				t.Errorf("the channel of %s is gone: %s", topic, got)
+			}
 		}
 		w.nodes[1].process.server.Hurry()
 		if took := awaitEnd(); took > time.Second {
@@ -183,6 +184,38 @@ wait for=30s`, func(w *world, take func(string)) {
 		if got := w.get(2, lookupPort, "/mesh"); strings.Contains(got, `"stopping"`) || strings.Contains(got, `"draining":true`) {
 			t.Errorf("the stop has not ended: %s", got)
 		}
+	})
+}
+
+func TestLongStopDismissesNewConsumersAsTheirLibrariesNeed(t *testing.T) {
+	byHand(t, "mesh nodes=3 stop-grace=1m\nwait for=6s", func(w *world, take func(string)) {
+		j := w.runningJob("jobs", 1, 1, time.Minute)
+		defer j.close()
+		awaitEnd := w.beginStop(1)
+		take("wait for=6s")
+		type ending struct {
+			ok    bool
+			after time.Duration
+		}
+		for identity, want := range map[string]ending{
+			`{"user_agent":"go-nsq/1.1.0"}`:                          {after: 2 * time.Second},
+			`{"user_agent":"go-nsq/1.1.0","report_duplicates":true}`: {},
+			`{"user_agent":"nsqjs/0.13.0"}`:                          {ok: true},
+		} {
+			c, err := w.connect(context.Background(), 1)
+			must(err)
+			c.ask([]byte(identity), "IDENTIFY")
+			began := time.Now()
+			a := c.ask(nil, "SUB", "jobs", "c")
+			c.next(patience)
+			got := ending{a.outcome == model.OK, time.Since(began).Round(time.Second)}
+			if got != want || strings.HasPrefix(a.text, "E_") {
+				t.Errorf("%s got %q and %+v, want %+v", identity, a.text, got, want)
+			}
+			c.Close()
+		}
+		j.worker.send(nil, "FIN", j.id)
+		awaitEnd()
 	})
 }
 
@@ -206,6 +239,28 @@ func TestWholeMeshEndsSoonAfterItsJobs(t *testing.T) {
 			})
 		}
 		stops.Wait()
+	})
+}
+
+// Node 1 has chosen its successor before that begins to stop too.
+func TestStoppingNodeThatBecomesLeaderStoresAnswers(t *testing.T) {
+	byHand(t, "mesh nodes=3 stop-grace=1m\npolicy topic=jobs replicas=3\nwait for=12s", func(w *world, take func(string)) {
+		j := w.runningJob("jobs", 1, 1, time.Minute)
+		defer j.close()
+		for node := 2; node <= 3; node++ { // these jobs keep a majority running
+			defer w.runningJob(fmt.Sprint("t", node), node, node, 10*time.Second).close()
+		}
+		w.beginStop(1)
+		take("wait for=500ms")
+		w.beginStop(2)
+		w.beginStop(3)
+		take("wait for=4s")
+		j.worker.send(nil, "FIN", j.id)
+		take("stop node=1\nstop node=2\nstop node=3\nstart node=1\nstart node=2\nstart node=3\nwait for=10s")
+		counts, _ := w.counts()
+		if left, found := counts[[2]string{"jobs", "c"}]; !found || left.InFlight+left.Waiting+left.Deferred > 0 {
+			t.Errorf("after the FIN the channel exists: %t, and has %+v", found, left)
+		}
 	})
 }
 
@@ -245,4 +300,39 @@ func TestStopKeepsAnAnswerThatMeetsTheChangeOfLeader(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLastNodeKeepsIdleConsumersAndIgnoresEphemeralJobs(t *testing.T) {
+	byHand(t, "mesh nodes=3 stop-grace=1m\nwait for=6s", func(w *world, take func(string)) {
+		tail, err := w.connect(context.Background(), 1)
+		must(err)
+		defer tail.Close()
+		tail.ask(nil, "SUB", "jobs", "tail#ephemeral")
+		tail.send(nil, "RDY", 1)
+		j, idle := w.runningJob("jobs", 1, 1, time.Minute), w.subscribeBy(1, "idle", 1000, 1)
+		defer j.close()
+		defer idle.Close()
+		take("stop node=2\nstop node=3")
+		began, awaitEnd := time.Now(), w.beginStop(1)
+		if idle.next(10 * time.Second); time.Since(began) < 10*time.Second {
+			t.Error("a consumer was sent away, although no other node serves")
+		}
+		j.worker.send(nil, "FIN", j.id)
+		if took := awaitEnd(); took > 2*time.Second {
+			t.Errorf("the node ended %v after its last job", took)
+		}
+	})
+}
+
+func TestLastWaitOfAStopEndsWithoutTheLeader(t *testing.T) {
+	byHand(t, "mesh nodes=3 stop-grace=1m\npolicy topic=jobs replicas=3\nwait for=12s", func(w *world, take func(string)) {
+		j := w.runningJob("jobs", 1, 1, time.Minute)
+		defer j.close()
+		awaitEnd := w.beginStop(1)
+		take("wait for=4s\ncut node=1")
+		j.worker.send(nil, "FIN", j.id)
+		if took := awaitEnd(); took > 8*time.Second {
+			t.Errorf("the node ended %v after its job", took)
+		}
+	})
 }
