@@ -40,12 +40,12 @@ const actionTimeout = 8 * time.Second
 
 // Do performs an action as the user of ctx. An error means that nothing was changed; otherwise the result reports on each node.
 func (a *Admin) Do(ctx context.Context, act Action) (*Result, error) {
-	return a.do(ctx, act, "", &roster{Admin: a})
+	return a.do(ctx, act, "", &memberResolver{Admin: a})
 }
 
 // do checks an action, performs it on the nodes, and adds it to the audit log with what it has taken away. rollout is
 // the id of the nsqmesh apply that the action is a step of, or empty.
-func (a *Admin) do(ctx context.Context, act Action, rollout string, members *roster) (*Result, error) {
+func (a *Admin) do(ctx context.Context, act Action, rollout string, members *memberResolver) (*Result, error) {
 	mesh, err := a.admit(ctx, &act, members)
 	if err != nil {
 		return nil, err
@@ -70,7 +70,7 @@ func (a *Admin) do(ctx context.Context, act Action, rollout string, members *ros
 		act.Name = plaintext.Brief(job, longestName)
 	}
 	now, u := time.Now(), UserOf(ctx)
-	r := &Result{Action: act, Nodes: nodes, Plan: p.conclude(context.WithoutCancel(ctx), nodes...), Key: strconv.FormatInt(now.UnixNano(), 36)}
+	r := &Result{Action: act, Nodes: nodes, Plan: p.actualPlan(context.WithoutCancel(ctx), nodes...), Key: strconv.FormatInt(now.UnixNano(), 36)}
 	r.Job = job
 	r.summarize()
 	a.Log.Info("admin action", "who", u.Name, "from", u.From, "action", act.Kind, "topic", act.Topic, "channel", act.Channel,
@@ -82,7 +82,7 @@ func (a *Admin) do(ctx context.Context, act Action, rollout string, members *ros
 }
 
 // admit checks an action and the rights of its user, and returns the members.
-func (a *Admin) admit(ctx context.Context, act *Action, members *roster) (memberList, error) {
+func (a *Admin) admit(ctx context.Context, act *Action, members *memberResolver) (memberList, error) {
 	if a.readOnly(ctx) {
 		return nil, ErrForbidden
 	}

@@ -258,7 +258,7 @@ func (d definitions) apply(req *http.Request) (any, error) {
 	}
 	r := Rollout{Actions: all}
 	id := strconv.FormatInt(time.Now().UnixNano(), 36)
-	members := &roster{Admin: d.Admin}
+	members := &memberResolver{Admin: d.Admin}
 	return r.Run(req.Context(), func(ctx context.Context, act Action) (*Result, error) { return d.do(ctx, act, id, members) }), nil
 }
 

@@ -12,9 +12,9 @@ import (
 // producersTTL is how long the actions of an nsqmesh apply share a list of producers.
 const producersTTL = time.Second
 
-// roster finds the members for one action after another. The list of producers names every topic of
+// memberResolver finds the members for one action after another. The list of producers names every topic of
 // every node, so later actions reuse it, and look up only which nodes have their own topic.
-type roster struct {
+type memberResolver struct {
 	*Admin
 
 	// listed is the last complete list of producers, which is reused for producersTTL after listedAt.
@@ -24,7 +24,7 @@ type roster struct {
 }
 
 // membersOf returns the members with what an action needs to know of them.
-func (r *roster) membersOf(ctx context.Context, act *Action) (memberList, error) {
+func (r *memberResolver) membersOf(ctx context.Context, act *Action) (memberList, error) {
 	if actions[act.Kind].about == ofPattern && len(act.Nodes) == 0 { // this node alone does it
 		all, _, err := r.membersWith(ctx, func(context.Context) ([]api.Producer, error) { return nil, nil })
 		if err != nil || slices.Contains(all, all.self()) { // without gossip, it is only among the producers
@@ -48,7 +48,7 @@ func (r *roster) membersOf(ctx context.Context, act *Action) (memberList, error)
 // reuseFor returns the cached producers, each with only the given topic if a fresh lookup says that
 // it has it. ok is false if the cache is too old or disagrees with that lookup; the caller must
 // then fetch the whole list.
-func (r *roster) reuseFor(ctx context.Context, topic string) (all []api.Producer, ok bool) {
+func (r *memberResolver) reuseFor(ctx context.Context, topic string) (all []api.Producer, ok bool) {
 	if time.Since(r.listedAt) > producersTTL {
 		return nil, false
 	}

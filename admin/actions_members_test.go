@@ -22,7 +22,7 @@ func TestActionsOfAnApplyShareAListOfProducers(t *testing.T) {
 				f.lookup(w, req)
 			}
 		})
-		r := roster{Admin: New(Options{Name: "n1", Address: f.address(0), Log: slog.New(slog.DiscardHandler), Nsqd: lookupd, Lookupd: lookupd})}
+		r := memberResolver{Admin: New(Options{Name: "n1", Address: f.address(0), Log: slog.New(slog.DiscardHandler), Nsqd: lookupd, Lookupd: lookupd})}
 		check := func(act Action, wantHolders, wantLists int) {
 			t.Helper()
 			all, err := r.membersOf(t.Context(), &act)

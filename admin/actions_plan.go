@@ -21,7 +21,7 @@ import (
 // Preview returns what an action would take away, such as messages, and changes nothing. It needs the same rights as
 // Do.
 func (a *Admin) Preview(ctx context.Context, act Action) (*Result, error) {
-	mesh, err := a.admit(ctx, &act, &roster{Admin: a})
+	mesh, err := a.admit(ctx, &act, &memberResolver{Admin: a})
 	if err != nil {
 		return nil, err
 	}
@@ -66,7 +66,7 @@ type planner struct {
 	plan api.Plan
 
 	// counted holds the counters of a queue that is deleted or emptied: first those of nodes that give
-	// no report, and after conclude all.
+	// no report, and after actualPlan all.
 	counted api.Dropped
 
 	// consumers counts those that a delete disconnects.
@@ -110,9 +110,9 @@ func (p *planner) countBeforehand(ctx context.Context) {
 	}
 }
 
-// conclude returns what a performed action has taken away, for the audit log, by adding up the reports of the nodes. It
+// actualPlan returns what a performed action has taken away, for the audit log, by adding up the reports of the nodes. It
 // is empty if the action surely failed everywhere; a call that timed out may have succeeded.
-func (p *planner) conclude(ctx context.Context, nodes ...NodeResult) api.Plan {
+func (p *planner) actualPlan(ctx context.Context, nodes ...NodeResult) api.Plan {
 	var messages, skipped int64
 	mayBeDone := false
 	for i := range nodes {

@@ -114,7 +114,7 @@ func TestStockNsqdIsCountedBeforehand(t *testing.T) {
 		act := Action{Kind: EmptyChannel, Topic: "topic-1", Channel: "a", Nodes: []string{"n2"}}
 		p := f.admin().newPlanner(act, memberList{stock})
 		p.countBeforehand(t.Context())
-		if got := fmt.Sprint(p.conclude(t.Context(), NodeResult{}).Warnings()); !strings.Contains(got, "111 messages") {
+		if got := fmt.Sprint(p.actualPlan(t.Context(), NodeResult{}).Warnings()); !strings.Contains(got, "111 messages") {
 			t.Errorf("got %s", got)
 		}
 	})

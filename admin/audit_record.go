@@ -86,7 +86,7 @@ func (a *Admin) RecordIdleDelete(ctx context.Context, name api.QueueName, droppe
 		return
 	}
 	act := Action{Kind: DeleteChannel, Topic: name.Topic, Channel: name.Channel}
-	plan := a.newPlanner(act, nil).conclude(ctx, NodeResult{dropped: dropped})
+	plan := a.newPlanner(act, nil).actualPlan(ctx, NodeResult{dropped: dropped})
 	a.Record(AuditEntry{Through: "channel-idle-delete", Action: act, Result: Result{OK: true, Summary: "deleted, because it had no consumer", Plan: plan}})
 }
 
@@ -136,7 +136,7 @@ func (a *Admin) Execute(req *http.Request, act Action, execute func() (answer an
 	here.recordAnswer(act.Kind, answer)
 	a.recordRequest(req, act, Result{
 		OK: true, Summary: cmp.Or(here.Text, actions[act.Kind].done, "done"),
-		Plan: p.conclude(context.WithoutCancel(req.Context()), here), Policy: here.policy,
+		Plan: p.actualPlan(context.WithoutCancel(req.Context()), here), Policy: here.policy,
 	})
 	return answer, nil
 }

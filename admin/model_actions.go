@@ -237,7 +237,7 @@ type NodeResult struct {
 	// skipped counts the undelivered messages that a replay has moved past.
 	skipped int64
 
-	// dropped is the node's report of a delete or an empty. conclude adds it up, and clears it.
+	// dropped is the node's report of a delete or an empty. actualPlan adds it up, and clears it.
 	dropped api.Dropped
 
 	// policy is the node's report of a change of a policy, or nil.
