@@ -96,6 +96,8 @@ func (s *scrape) channel(topic string, c *api.Channel) {
 	gauge(s, "channel_deferred_messages", "Deferred messages that are not yet due.", c.Deferred, labels...)
 	gauge(s, "channel_oldest_message_age_seconds", "Time since the first waiting message was published, delays and earlier attempts included; 0 if none waits.",
 		age(c.Oldest).Seconds(), labels...)
+	gauge(s, "channel_oldest_in_flight_age_seconds", "Time since the message that has been in flight longest was sent; 0 if none is. "+
+		"A touch does not reset it. A relayed message counts on both nodes.", age(c.OldestInFlight).Seconds(), labels...)
 	counter(s, "channel_messages_total", "Messages that the channel received.", c.MessageCount, labels...)
 	counter(s, "channel_finished_messages_total", "Messages that consumers finished. One that was relayed counts on the node that stored it.", c.FinishCount, labels...)
 	counter(s, "channel_requeues_total", "Messages that consumers requeued or rejected.", c.RequeueCount, labels...)

@@ -44,6 +44,13 @@ type Found struct {
 	// Literal is always empty. Release 0.8.0 names the nodes of 0.7.0 here, which find a text only as
 	// it is stored.
 	Literal []string `json:"literal,omitempty"`
+
+	// Attempts lists the recent deliveries of a message that was sought by its id and not found, as
+	// after it was finished. It needs attempts=true.
+	Attempts []Attempt `json:"attempts,omitempty"`
+
+	// Records says how complete the attempts of this page are. It is absent if none were looked for.
+	Records *AttemptRecords `json:"records,omitempty"`
 }
 
 // FoundMessage is a message with all places that have it.
@@ -66,6 +73,10 @@ type FoundMessage struct {
 
 	// Letter is present only for a dead letter whose origin is known.
 	Letter *Letter `json:"dead_letter,omitempty"`
+
+	// Attempts lists up to 20 recent deliveries for each channel, the oldest first. A dead letter also
+	// has those of its original, unless that is on the same page. It needs attempts=true.
+	Attempts []Attempt `json:"attempts,omitempty"`
 }
 
 // Bytes returns the body as it was published.
@@ -96,6 +107,19 @@ type Location struct {
 
 	// LeftMs is the time until a message in flight times out or a deferred one is due, in milliseconds.
 	LeftMs int64 `json:"left_ms,omitempty"`
+
+	// Worker gives the client id, host name and address of the worker of a message in flight, on
+	// whichever node. Like the following fields it needs attempts=true, and is absent if unknown.
+	Worker string `json:"worker,omitempty"`
+
+	// WorkerNode names the node to which that worker is connected.
+	WorkerNode string `json:"worker_node,omitempty"`
+
+	// HeldMs is for how long that worker has had the message, in milliseconds.
+	HeldMs int64 `json:"held_ms,omitempty"`
+
+	// Abandoned is set if that worker no longer has the message, which only waits for its timeout.
+	Abandoned bool `json:"abandoned,omitempty"`
 }
 
 // Due returns when a deferred message is due, given the time of the answer. It is zero in the other states.

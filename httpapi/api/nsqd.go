@@ -279,6 +279,10 @@ type Channel struct {
 
 	// CancelledCount counts the messages that were cancelled before a consumer finished them.
 	CancelledCount int64 `json:"cancelled_count,omitempty"`
+
+	// OldestInFlight is when the message that has been in flight longest was sent, in Unix nanoseconds.
+	// A relayed one counts on both nodes. It is absent if none is in flight.
+	OldestInFlight int64 `json:"oldest_in_flight,omitempty"`
 }
 
 // Finished returns the number of finished messages: those received that are not held, lost, moved, handed over, replaced
@@ -410,6 +414,14 @@ type Client struct {
 	// Withheld explains why the consumer gets fewer messages than its RDY allows. It is absent
 	// otherwise, and in stock NSQ.
 	Withheld string `json:"withheld,omitempty"`
+
+	// OldestJobMs is for how long the consumer has had its oldest message in flight, in milliseconds. A
+	// touch does not reset it. It is absent if the consumer has none, and in stock NSQ.
+	OldestJobMs int64 `json:"oldest_job_ms,omitempty"`
+
+	// UsualJobMs is a moving average of the time from a delivery to its FIN, rounded up to milliseconds.
+	// It includes any wait inside the consumer. It is absent before the first FIN, and in stock NSQ.
+	UsualJobMs int64 `json:"usual_job_ms,omitempty"`
 }
 
 // PubCount is the number of messages that a connection has published to a topic.
@@ -692,7 +704,19 @@ type Trend struct {
 	// FailedInARow counts the requeues and timeouts since a message was last finished, within the
 	// last hour.
 	FailedInARow int64 `json:"failed_in_a_row,omitempty"`
+
+	// InLastMinute is the part of In that is of the last minute.
+	InLastMinute int64 `json:"in_last_minute,omitempty"`
+
+	// OutLastMinute is the part of Out that is of the last minute.
+	OutLastMinute int64 `json:"out_last_minute,omitempty"`
+
+	// Depths has the depth now, 20 seconds ago, and so on for five minutes. An unknown one is 0.
+	Depths [16]int64 `json:"depths,omitzero"`
 }
+
+// DepthsStep is the time between two of a Trend's Depths.
+const DepthsStep = 20 * time.Second
 
 // LatelySpan is the time that FailedLately and FinishedLately of a Trend cover.
 const LatelySpan = 30 * time.Second

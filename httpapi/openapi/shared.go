@@ -28,6 +28,7 @@ var SearchArgs = []Arg{
 	Switch("nested", "a field in text also matches JSON that is quoted inside a string; needed only if dead is the only state"),
 	Text("id", "of the message, of the original of a dead letter, or of a job in a topic with replace"),
 	Switch("no_jobs", "id is that of a message, so no body is read for it"),
+	Switch("attempts", "add the recent attempts of each message, and the worker of one in flight"),
 	Text("from", "published then or later"),
 	Text("until", "published before then"),
 	Text("state", "all by default", "waiting", "in_flight", "deferred", "dead", "retained").Repeated(),

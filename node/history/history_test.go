@@ -329,6 +329,10 @@ func TestTrendsReportGrowthAndIdleTime(t *testing.T) {
 			time.Sleep(step)
 		}
 		want := api.Trend{Topic: "t", Channel: "c", SpanMs: trendSpan.Milliseconds(), In: 300, Out: 60, Grown: 29 * 8, FinishedLately: 6}
+		want.InLastMinute, want.OutLastMinute = 60, 12
+		for i := range want.Depths {
+			want.Depths[i] = int64(60-2*i) * 8
+		}
 		if all := k.Trends(); len(all.Channels) != 1 || all.Channels[0] != want || all.AgeMs > step.Milliseconds() {
 			t.Errorf("while it grows: got %+v, want %+v", all, want)
 		}

@@ -151,6 +151,14 @@ func (s *series) trend(now int64) (t api.Trend) {
 		if moment > now-int64(api.LatelySpan/step) {
 			t.FailedLately, t.FinishedLately = t.FailedLately+failed, t.FinishedLately+v[out]
 		}
+		age := time.Duration(now-moment) * step
+		if age < time.Minute {
+			t.InLastMinute += v[in]
+			t.OutLastMinute += v[out]
+		}
+		if i := int(age / api.DepthsStep); age%api.DepthsStep == 0 && i >= 0 && i < len(t.Depths) {
+			t.Depths[i] = v[depth]
+		}
 		if moment < from {
 			return
 		}

@@ -34,22 +34,9 @@ func (s *consumer) explain(id message.ID, rest []byte) {
 	}
 }
 
-// maxNamePart limits the client id and the host name in a worker's name, which leaves room for its address.
-const maxNamePart = 53
-
 // workerName returns the name by which errors and dead letters refer to the connection.
 func (c *conn) workerName() string {
-	id, host := c.info.ClientID, c.info.Hostname
-	var name string
-	switch {
-	case id == "" || id == host || strings.HasPrefix(host, id+"."): // libraries default to the short host name
-		name = plaintext.Brief(host, 2*maxNamePart)
-	case host == "":
-		name = plaintext.Brief(id, 2*maxNamePart)
-	default:
-		host = plaintext.Brief(host, max(2*maxNamePart-len(id), maxNamePart))
-		name = plaintext.Brief(id, 2*maxNamePart-len(host)) + " on " + host
-	}
+	name := plaintext.ClientName(c.info.ClientID, c.info.Hostname)
 	if name == "" || strings.HasPrefix(c.info.RemoteAddress, name+":") { // without IDENTIFY the name is the IP address
 		return c.info.RemoteAddress
 	}

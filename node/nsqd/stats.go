@@ -28,6 +28,7 @@ func (c *conn) stats() ClientStats {
 	if sub != nil {
 		n := sub.Stats()
 		s.ReadyCount, s.InFlight, s.Withheld = int64(n.Ready), int64(n.InFlight), n.Withheld
+		s.OldestJobMs, s.UsualJobMs = n.OldestJobMs, n.UsualJobMs
 		s.MessageCount, s.FinishCount, s.RequeueCount = int64(n.MessageCount), int64(n.FinishCount), int64(n.RequeueCount)
 	}
 	return s

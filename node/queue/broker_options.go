@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/attempts"
 	"github.com/nsqmesh/nsqmesh/node/internal/limits"
 	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -153,6 +154,9 @@ type Options struct {
 	// budget accounts for the memory of all queues. It is nil without a MemoryLimit.
 	budget *membudget.Budget
 
+	// attempts remembers how the recent deliveries of all channels have ended.
+	attempts *attempts.Log
+
 	// shortage records when a lack of memory last affected any queue, for Broker.Memory.
 	shortage *shortage
 
@@ -227,6 +231,7 @@ func (o Options) withDefaults() Options {
 	}
 	o.stopping, o.tapped = new(atomic.Bool), new(atomic.Bool)
 	o.budget, o.shortage, o.copying = membudget.New(o.MemoryLimit), new(shortage), make(chan struct{}, maxCopying)
+	o.attempts = attempts.NewLog(o.MemoryLimit)
 	o.MemQueueSize = max(o.MemQueueSize, 0)
 	return o
 }

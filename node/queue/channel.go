@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/attempts"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -96,6 +97,9 @@ type Channel struct {
 	// ended is set by the first close or remove, so that a second one does nothing.
 	ended bool
 
+	// retains caches whether the policy has retain, which each FIN needs to know.
+	retains bool
+
 	// wanting is set while a store has been asked for messages, so that the request is withdrawn
 	// when the demand ends.
 	wanting bool
@@ -124,8 +128,8 @@ type Channel struct {
 
 	counts counts
 
-	// failures holds the latest failed deliveries of this node's messages, for Errors.
-	failures delivery.RecentFailures
+	// recorded holds how recent deliveries have ended. It is nil until records is called.
+	recorded *attempts.Records
 
 	// moved counts the messages that were moved to another node or topic.
 	moved atomic.Uint64
@@ -385,6 +389,7 @@ func (c *Channel) end() bool {
 		return false
 	}
 	c.exiting, c.ended = true, true
+	c.recorded.Forget()
 	c.throttle.close()
 	c.contents.timer.stop()
 	if c.checkTimer != nil {

@@ -60,6 +60,10 @@ type Subscription struct {
 	// in Channel.borrowers.
 	borrows atomic.Bool
 
+	// usualJob is the moving average of the nanoseconds from a delivery to its FIN, or 0 before the
+	// first. Only statistics read it, and Channel.mu guards it. Here it takes no room of its own.
+	usualJob float32
+
 	// The next fields are set once.
 
 	// worker names the consumer in errors and dead letters.
@@ -94,6 +98,10 @@ type Subscription struct {
 
 	// listed is set while the subscription is in flightTable.holders. Only the table changes it.
 	listed bool
+
+	// isReordered is set for good once the order of deadlines may differ from that of the deliveries,
+	// as after a TOUCH. Only the table changes it.
+	isReordered bool
 
 	// polls is set if the consumer uses SetDemand in place of RDY. demand is how many more messages
 	// it then wants.

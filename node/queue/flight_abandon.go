@@ -52,12 +52,12 @@ func (s *Subscription) abandon(slot uint32, requeue []message.Message) []message
 	if f.abandoned {
 		return requeue
 	}
-	f.abandoned = true
+	_, now := q.clock()
+	q.inFlight.markAbandoned(f, now)
 	policyApplies := f.isOwn() && c.policy != nil && c.pausedBy&stopping == 0 // a stop is no fault of the message
 	if policyApplies && c.hasOneAttemptLeft(&f.message) {
 		q.suspect(f.message.ID, maxGroup)
 	}
-	_, now := q.clock()
 	if z := q.quarantine; z != nil {
 		z.unanswered(f)
 		z.notBefore = now + crashTime // until the other connections of a crashed consumer have ended too

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/attempts"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
@@ -28,7 +29,9 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 	c := s.channel
 	refused := 0
 	var answer dispatch.Answer
+	var toRecord *attempts.Successes
 	c.mu.Lock()
+	firstRecorded := c.firstRecordedSuccess()
 	now := c.contents.monotonic()
 	var wall int64
 	if c.latency != nil {
@@ -55,6 +58,12 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		if c.latency != nil {
 			c.latency.Add(wall - f.message.Timestamp)
 		}
+		if f.message.Attempts >= firstRecorded {
+			if toRecord == nil {
+				toRecord = attempts.NewSuccesses()
+			}
+			toRecord.Add(&f.message, f.delivered, now)
+		}
 		if f.message.StoredElsewhere() { // its journal or its source node needs the answer
 			s.remember(&f.message, Finished, 0)
 			c.finishAtSource(&f.message)
@@ -63,7 +72,11 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 			c.contents.inFlight.remove(slot)
 		}
 	}
+	if toRecord != nil {
+		s.recordSuccesses(toRecord)
+	}
 	if n := len(ids) - refused; n > 0 {
+		s.noteJobTime(answer.Took)
 		s.finishes += uint64(n)
 		c.intake.waits = false
 		answer.Count = n

@@ -3,6 +3,7 @@ package queue
 import (
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/keyed"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
@@ -51,21 +52,25 @@ type ending struct {
 
 	// isError is set if the source node lists the failure in Channel.Errors.
 	isError bool
+
+	// recordedAs is the outcome that users see among the attempts of the message, unless reportOf knows
+	// why no answer came. It is empty if no worker has tried the message.
+	recordedAs string
 }
 
 var endings = [causes]ending{
-	byRequeue:           {outcome: Requeued, count: (*counts).addRequeue, isError: true},
-	byReject:            {outcome: Rejected, count: (*counts).addRequeue, isError: true},
-	byPostpone:          {outcome: Postponed, count: (*counts).addPostponed, refundsAttempt: true},
+	byRequeue:           {outcome: Requeued, count: (*counts).addRequeue, isError: true, recordedAs: api.AttemptRequeued},
+	byReject:            {outcome: Rejected, count: (*counts).addRequeue, isError: true, recordedAs: api.AttemptRejected},
+	byPostpone:          {outcome: Postponed, count: (*counts).addPostponed, refundsAttempt: true, recordedAs: api.AttemptPostponed},
 	byReturn:            {outcome: Returned, refundsAttempt: true},
-	byTimeout:           {outcome: TimedOut, count: (*counts).addTimeout, isError: true},
-	byDisconnect:        {outcome: TimedOut, count: (*counts).addRequeue, isError: true},
-	byOperator:          {outcome: Requeued, count: (*counts).addRequeue},
-	byFailover:          {outcome: TimedOut},
-	byStop:              {outcome: TimedOut, isError: true},
-	byClaimedFinish:     {outcome: Finished},
-	byRelayedDisconnect: {outcome: Abandoned},
-	byRelayedAgain:      {outcome: Superseded},
+	byTimeout:           {outcome: TimedOut, count: (*counts).addTimeout, isError: true, recordedAs: api.AttemptTimedOut},
+	byDisconnect:        {outcome: TimedOut, count: (*counts).addRequeue, isError: true, recordedAs: api.AttemptTimedOut},
+	byOperator:          {outcome: Requeued, count: (*counts).addRequeue, recordedAs: api.AttemptReleased},
+	byFailover:          {outcome: TimedOut, recordedAs: api.AttemptUnclaimed},
+	byStop:              {outcome: TimedOut, isError: true, recordedAs: api.AttemptCutOff},
+	byClaimedFinish:     {outcome: Finished, recordedAs: api.AttemptFinished},
+	byRelayedDisconnect: {outcome: Abandoned, recordedAs: api.AttemptTimedOut},
+	byRelayedAgain:      {outcome: Superseded, recordedAs: api.AttemptTakenBack},
 	byDeadLetterStored:  {outcome: Finished, count: (*counts).addDeadLetter},
 	byDeadLetterUnset:   {outcome: Requeued},
 }
@@ -90,12 +95,10 @@ func (c *Channel) endDelivery(slot uint32, by cause, delay time.Duration, requeu
 	if e.count != nil && f.isOwn() {
 		e.count(&c.counts)
 	}
+	c.recordEnd(f, e)
 	var why *Failure
 	if e.namesWorker() {
 		why = new(q.inFlight.failure(f, e.outcome))
-		if e.isError && f.isOwn() {
-			c.failures.Add(*why, f.message.Attempts, c.options.Clock.Now())
-		}
 		c.intake.retried(int64(delay))
 		if by == byOperator && !f.isOwn() { // or the source node would blame the worker
 			why.Outcome = Reclaimed

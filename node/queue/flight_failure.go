@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/attempts"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
@@ -24,7 +24,7 @@ type FailureWatcher interface {
 }
 
 // disconnected is the error of an abandoned message.
-const disconnected = "the consumer disconnected"
+const disconnected = attempts.Disconnected
 
 // Explain says which worker is about to fail a message in flight to this consumer, and why. An empty ID or
 // Worker stands for this consumer's. If why.Outcome is a verdict, the Requeue that follows applies
@@ -48,18 +48,4 @@ func (c *Channel) explainTimeout(f *flight) {
 	why := q.inFlight.detailsOf(f).failure
 	why.Error = fmt.Sprintf("not finished within the node's --max-msg-timeout of %v, which no touch extends", limit)
 	q.inFlight.explain(f, why)
-}
-
-// Errors returns the latest different failures of this node's messages, the newest first.
-func (c *Channel) Errors() []api.Failure {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	all, now := make([]api.Failure, len(c.failures)), c.options.Clock.Now()
-	for i, f := range c.failures {
-		all[i] = api.Failure{
-			Worker: f.Worker, Reason: f.Outcome.Reason(), Error: f.Error, Count: f.Count,
-			ID: f.ID.String(), Attempt: int(f.Attempt), AgoMs: time.Duration(max(now-f.At, 0)).Milliseconds(),
-		}
-	}
-	return all
 }

@@ -87,6 +87,10 @@ type flightDetails struct {
 	// restarted it, and otherwise 0.
 	restarted int64
 
+	// abandonedAt takes the place of deadlines.abandonedAt unless it is 0. Another node loses its
+	// workers one by one, and names each.
+	abandonedAt int64
+
 	// isTouched is set if a consumer with a named process has sent TOUCH. The job has then begun, so
 	// progress with others no longer restarts its timeout.
 	isTouched bool
@@ -104,6 +108,9 @@ type deadlines struct {
 	first, last uint32
 
 	count int
+
+	// abandonedAt is the monotonic time at which the consumer was found to be gone, or 0.
+	abandonedAt int64
 }
 
 // smallestTable is the first size of a table, and must be a power of two. A larger one costs every
@@ -197,6 +204,7 @@ func (t *flightTable) add(id message.ID, m *message.Message, consumer *Subscript
 	*link, *chain = n, n
 	if f.after != 0 {
 		t.slots[f.after].before = n
+		consumer.isReordered = true
 	} else {
 		d.last = n
 	}
@@ -272,6 +280,7 @@ func (t *flightTable) setDeadline(slot uint32, deadline int64) {
 	t.lastSlot = slot - 1 // so that add, which sorts the flight into its list, takes the same slot
 	t.add(old.id, &old.message, old.consumer, old.delivered, deadline)
 	t.lastSlot, t.slots[slot].position = last, old.position
+	old.consumer.isReordered = true
 	if old.hasDetails {
 		t.annotate(&t.slots[slot], func(d *flightDetails) { *d = kept })
 	}
@@ -297,6 +306,21 @@ func (t *flightTable) detailsOf(f *flight) flightDetails { return t.details[f.id
 // markTouched records that the consumer has sent TOUCH, and so has begun to work on the message.
 func (t *flightTable) markTouched(f *flight) {
 	t.annotate(f, func(d *flightDetails) { d.isTouched = true })
+}
+
+// markAbandoned records that the consumer is gone.
+func (t *flightTable) markAbandoned(f *flight, now int64) {
+	f.abandoned = true
+	if f.hasDetails {
+		t.annotate(f, func(d *flightDetails) { d.abandonedAt = now })
+	} else {
+		f.consumer.deadlines.abandonedAt = now // details for all its flights would cost much memory
+	}
+}
+
+// abandonedAt returns when the consumer of an abandoned flight was found to be gone.
+func (t *flightTable) abandonedAt(f *flight) int64 {
+	return cmp.Or(t.detailsOf(f).abandonedAt, f.consumer.deadlines.abandonedAt)
 }
 
 // markRestarted records that the timeout of a flight counts from start.
@@ -327,6 +351,18 @@ func (t *flightTable) earliest(s *Subscription) (slot uint32, deadline int64) {
 		return 0, never
 	}
 	return d.first, t.slots[d.first].deadline
+}
+
+// firstDelivered returns when a consumer got the message that it has had longest, or never if it has none.
+func (t *flightTable) firstDelivered(s *Subscription) int64 {
+	first := int64(never)
+	for _, f := range t.of(s) {
+		first = min(first, f.delivered)
+		if !s.isReordered {
+			break
+		}
+	}
+	return first
 }
 
 // of yields the slots and flights of a consumer, by deadline. The caller may remove the current one.

@@ -35,11 +35,17 @@ func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
 		add(&t.queue.contents)
 	}
 	for _, c := range r.channels {
-		if c.name == scope.Channel || (scope.Channel == "" && !r.isObserver(c.name)) {
+		if r.isSearched(c.name, scope.Channel) {
 			add(&c.contents)
 		}
 	}
 	return h
+}
+
+// isSearched reports whether a search for the wanted channel, or for all if that is empty, reads a
+// channel. One that only watches its topic must be named.
+func (r *route) isSearched(channel, wanted string) bool {
+	return channel == wanted || (wanted == "" && !r.isObserver(channel))
 }
 
 // IsInFlight reports whether a consumer has a message.

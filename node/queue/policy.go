@@ -62,6 +62,7 @@ func (t *Topic) Enforce() {
 func (c *Channel) setPolicy(p *policy.Limits) {
 	if !names.Tail(c.name) { // a tail has only copies, which must not become dead letters
 		c.policy = p
+		c.retains = p != nil && p.Retains()
 		c.setRetries()
 		c.setThrottle()
 		c.setKeys(p)

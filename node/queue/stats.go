@@ -4,6 +4,7 @@ import (
 	"hash/maphash"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -20,6 +21,10 @@ type SubscriptionStats struct {
 
 	// Withheld says why the consumer gets fewer messages than its RDY allows, or is empty.
 	Withheld string
+
+	// OldestJobMs is for how long the consumer has had its oldest message in flight, and UsualJobMs
+	// about how long it has lately taken to finish one. They are rounded up, so that 0 means none.
+	OldestJobMs, UsualJobMs int64
 }
 
 // Stats returns the counters of one topic (all for ""), with only the channels of one name (all for
@@ -121,6 +126,7 @@ func (c *Channel) stats() api.Channel {
 		ClientCount:      int64(local.Count),
 		ReadyCount:       int64(local.Ready),
 		Oldest:           q.oldestWaiting(),
+		OldestInFlight:   q.oldestInFlight(),
 		Throttled:        c.throttledBy(),
 		Withheld:         c.withheld(),
 		Unfiltered:       int64(c.counts.unfiltered),
@@ -168,6 +174,21 @@ func (q *contents) oldestWaiting() int64 {
 	return oldest
 }
 
+// oldestInFlight returns the wall time of the earliest delivery that has not ended, or 0. Relayed
+// messages count too, because a new leader does not know when their deliveries began. q.mu is held.
+func (q *contents) oldestInFlight() int64 {
+	first := int64(never)
+	for _, s := range q.inFlight.consumers() {
+		if !s.forDeadLetters {
+			first = min(first, q.inFlight.firstDelivered(s))
+		}
+	}
+	if first == never {
+		return 0
+	}
+	return first + q.clockDiff
+}
+
 // oldestWaiting returns the earliest publish time among the messages that no channel has yet, or 0.
 func (t *Topic) oldestWaiting() int64 {
 	if t.depth() == 0 {
@@ -186,14 +207,33 @@ func (t *Topic) oldestWaiting() int64 {
 func (s *Subscription) Stats() SubscriptionStats {
 	s.channel.mu.Lock()
 	defer s.channel.mu.Unlock()
-	return SubscriptionStats{
+	stats := SubscriptionStats{
 		Ready:        s.readyCount,
 		InFlight:     s.unanswered(),
 		MessageCount: s.messages,
 		FinishCount:  s.finishes,
 		RequeueCount: s.requeues,
 		Withheld:     s.withheld(),
+		UsualJobMs:   ceilMs(time.Duration(s.usualJob)),
 	}
+	if q := &s.channel.contents; stats.InFlight > 0 {
+		stats.OldestJobMs = ceilMs(time.Duration(q.monotonic() - q.inFlight.firstDelivered(s)))
+	}
+	return stats
+}
+
+func ceilMs(d time.Duration) int64 { return (d + time.Millisecond - 1).Milliseconds() }
+
+// averagedJobs is the number of answers over which a consumer's usual time fades. With fewer it jumps
+// with each job; with more, a consumer that has become slow shows late.
+const averagedJobs = 8
+
+// noteJobTime adds the time from a delivery to its FIN to the consumer's average. c.mu is held.
+func (s *Subscription) noteJobTime(took time.Duration) {
+	if s.usualJob == 0 {
+		s.usualJob = float32(took)
+	}
+	s.usualJob += (float32(took) - s.usualJob) / averagedJobs
 }
 
 // Marks has a number for each topic that changes whenever the topic's counters do.

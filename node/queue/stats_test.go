@@ -257,7 +257,7 @@ func TestEveryStatisticWasConsideredForTheHash(t *testing.T) {
 			ReplacedCount CancelledCount JobIDs Restoring Move`,
 		reflect.TypeFor[api.Channel](): `Name Depth BackendDepth InFlight Deferred MessageCount ZoneLocalCount RegionLocalCount
 			GlobalCount FinishCount RequeueCount TimeoutCount PostponeCount Lost MovedCount HandedOver
-			ReadyCount Oldest Replicated Throttled Withheld Unfiltered Keys Relayed ClientCount
+			ReadyCount Oldest OldestInFlight Replicated Throttled Withheld Unfiltered Keys Relayed ClientCount
 			Clients Paused Latency ReplacedCount CancelledCount`,
 	} {
 		for _, f := range reflect.VisibleFields(document) {

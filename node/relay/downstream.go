@@ -469,6 +469,9 @@ var (
 // String returns the consumer name shown in lists of messages in flight.
 func (rc *remoteConsumer) String() string { return "another node" }
 
+// NodeID returns the id of the node, by which the records of attempts say where a worker was.
+func (rc *remoteConsumer) NodeID() string { return rc.session.node }
+
 // Wake implements queue.Consumer: the channel has granted the node messages. They answer its pending
 // pull, or else it gets an offer.
 func (rc *remoteConsumer) Wake() {

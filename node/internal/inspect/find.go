@@ -59,6 +59,9 @@ type Search struct {
 
 	// Timeout is the time after which no further round begins, even if the page is not full.
 	Timeout time.Duration
+
+	// WithAttempts adds the recent deliveries of each message, which costs a further call to all nodes.
+	WithAttempts bool
 }
 
 // ErrUnknownNode means that no node has a name.
@@ -91,7 +94,12 @@ func (in *Inspector) Find(ctx context.Context, s Search, alone bool) (*api.Found
 			return nil, err
 		}
 	}
-	return rounds.describe(page), nil
+	found := rounds.describe(page)
+	if s.WithAttempts {
+		matchedNothing := page.Next == nil && !rounds.hasMatched
+		in.addAttempts(ctx, &s, found, matchedNothing, alone)
+	}
+	return found, nil
 }
 
 // run returns the next page of a search. The queries are alternatives, such as a message id and
@@ -108,11 +116,11 @@ func (a *pageSearch) run(ctx context.Context, s *Search, queries []search.Query)
 	for {
 		q := search.Question{Query: queries[cursor.Query], Cursor: cursor, Most: s.Most}
 		page, err = search.Run(ctx, q, time.Until(deadline), func(q search.Question) []search.Answer { return a.round(ctx, q) })
-		matched := cursor.Matched || len(page.Hits) > 0
+		a.hasMatched = cursor.Matched || len(page.Hits) > 0
 		if page.Next != nil {
-			page.Next.Matched = matched
+			page.Next.Matched = a.hasMatched
 		}
-		if err != nil || page.Next != nil || matched || cursor.Query == len(queries)-1 {
+		if err != nil || page.Next != nil || a.hasMatched || cursor.Query == len(queries)-1 {
 			return page, err
 		}
 		cursor = s.startOf(queries, cursor.Query+1)

@@ -33,6 +33,12 @@ const (
 	maxSearchAnswer = 64 << 20
 )
 
+// roundQuestion asks a node for one round of a search or, if it has Attempts, only for those.
+type roundQuestion struct {
+	search.Question
+	Attempts []wantedAttempts `json:"attempts,omitempty"`
+}
+
 // roundAnswer is a node's answer to one round of a search.
 type roundAnswer struct {
 	search.Answer
@@ -46,25 +52,31 @@ type roundAnswer struct {
 	// Error says why the node has not searched everything. It continues a sentence that begins with
 	// the node's name.
 	Error string `json:"error"`
+
+	// Attempts is nil unless the question has asked for them.
+	Attempts *attemptsAnswer `json:"attempts,omitempty"`
 }
 
 // handingOver is the Error of a node while the last step of a handover hides messages there. It is asked again.
 const handingOver = "has a topic that is moving to another home"
 
 // newSearchCall defines the RPC by which nodes ask each other to search the next slice of their messages.
-func newSearchCall(maxMsgSize int64) peers.Call[search.Question, roundAnswer] {
-	return peers.Call[search.Question, roundAnswer]{
+func newSearchCall(maxMsgSize int64) peers.Call[roundQuestion, roundAnswer] {
+	return peers.Call[roundQuestion, roundAnswer]{
 		Name: SearchPurpose, OnStream: true, CallOptions: peers.CallOptions{Timeout: roundTimeout},
-		Question: peers.JSON[search.Question](maxSearchQuestion), Answer: peers.JSON[roundAnswer](maxSearchAnswer + 2*maxMsgSize),
+		Question: peers.JSON[roundQuestion](maxSearchQuestion), Answer: peers.JSON[roundAnswer](maxSearchAnswer + 2*maxMsgSize),
 	}
 }
 
 // searchHere searches the next slice of this node's messages. If it meets dead letters whose source channel it does not
 // know, it learns that from other nodes and reads again.
-func (in *Inspector) searchHere(ctx context.Context, q search.Question) (roundAnswer, error) {
-	a, unknown := in.readRound(ctx, &q)
+func (in *Inspector) searchHere(ctx context.Context, q roundQuestion) (roundAnswer, error) {
+	if q.Attempts != nil {
+		return roundAnswer{Attempts: in.attemptsHere(q.Attempts)}, nil
+	}
+	a, unknown := in.readRound(ctx, &q.Question)
 	if len(unknown) > 0 && in.o.Origins.Learn(ctx, unknown) {
-		a, _ = in.readRound(ctx, &q)
+		a, _ = in.readRound(ctx, &q.Question)
 	}
 	return a, nil
 }
@@ -135,6 +147,9 @@ type pageSearch struct {
 
 	// missing says, by node name, why that node's messages were not all searched.
 	missing map[string]string
+
+	// hasMatched is set if this page or an earlier one has a hit.
+	hasMatched bool
 }
 
 // newPageSearch prepares the search for one page of results: on the named nodes, on this one alone, or else on all.
@@ -161,7 +176,7 @@ func (a *pageSearch) round(ctx context.Context, q search.Question) (all []search
 	var answers []peers.Answer[roundAnswer]
 	covered := peers.Cover(ctx, a.retryUntil, func(c *peers.Coverage) bool {
 		members := p.Members().Where(func(m peers.Member) bool { return a.only == nil || slices.Contains(a.only, m.ID) })
-		answers, c.Missing = a.in.searchCall.AskAll(ctx, p, members, q)
+		answers, c.Missing = a.in.searchCall.AskAll(ctx, p, members, roundQuestion{Question: q})
 		c.Answered, c.Handover = nil, false // only the latest answers are used
 		for _, r := range answers {
 			c.Add(r.From, r.Value.Journals, r.Value.Copies)

@@ -2,13 +2,14 @@
 // for its own queues and for the journals that it leads. A result is complete, or names the nodes that
 // it lacks.
 //
-//	find.go         turns a user's search into queries, and their hits into a page
-//	find_job.go     the queries for the id of a job
-//	find_round.go   one round of a search, at the asking node and at those that answer
-//	replay.go       reads the history of a topic, or moves a channel in it
-//	replay_wire.go  the call for both
-//	replicated.go   whether other nodes have all messages of a node that is down
-//	backup.go       this node's part of a backup
+//	find.go           turns a user's search into queries, and their hits into a page
+//	find_job.go       the queries for the id of a job
+//	find_round.go     one round of a search, at the asking node and at those that answer
+//	find_attempts.go  who has had the messages of a page, and how that ended
+//	replay.go         reads the history of a topic, or moves a channel in it
+//	replay_wire.go    the call for both
+//	replicated.go     whether other nodes have all messages of a node that is down
+//	backup.go         this node's part of a backup
 package inspect
 
 import (
@@ -17,7 +18,6 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/internal/search"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -55,7 +55,7 @@ type Options struct {
 // Inspector asks the mesh about messages, and gives this node's answers.
 type Inspector struct {
 	o           Options
-	searchCall  peers.Call[search.Question, roundAnswer]
+	searchCall  peers.Call[roundQuestion, roundAnswer]
 	historyCall peers.Call[question, answer]
 
 	// searching is a semaphore that lets only one round of a search read at a time.

@@ -295,6 +295,7 @@ func addCounters(sum *queue.SubscriptionStats, s queue.SubscriptionStats) {
 	sum.MessageCount += s.MessageCount
 	sum.FinishCount += s.FinishCount
 	sum.RequeueCount += s.RequeueCount
+	sum.UsualJobMs = cmp.Or(s.UsualJobMs, sum.UsualJobMs) // that of the latest subscription which has finished a job
 }
 
 // stats describes the worker like a TCP client, with the counters of all its subscriptions so far.
@@ -306,10 +307,12 @@ func (w *worker) stats() api.Client {
 		one := s.Stats()
 		addCounters(&sum, one)
 		c.InFlight += int64(one.InFlight)
+		c.OldestJobMs = max(c.OldestJobMs, one.OldestJobMs)
 		if s == w.current {
 			c.Withheld = one.Withheld
 		}
 	}
+	c.UsualJobMs = sum.UsualJobMs
 	c.ReadyCount = c.InFlight + int64(w.demand)
 	c.MessageCount, c.FinishCount, c.RequeueCount = int64(sum.MessageCount), int64(sum.FinishCount), int64(sum.RequeueCount)
 	return c

@@ -1,0 +1,88 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/attempts"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+func wantAttempts(t *testing.T, c *Channel, id message.ID, want ...string) {
+	t.Helper()
+	var got []string
+	for _, r := range c.attemptsOf([]message.ID{id}, &attempts.Reach{}) {
+		got = append(got, fmt.Sprintf("%d %s %s %v", r.Attempt, r.Worker, r.Outcome, r.Took.Round(time.Second)))
+	}
+	if slices.Sort(got); !slices.Equal(got, want) {
+		t.Errorf("got the attempts %q, want %q", got, want)
+	}
+}
+
+func TestACrashIsRecordedWithItsOwnTime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testChannel(t, testOptions(t))
+		first, _ := subscribe(t, c, 1, Terms{Worker: "a"})
+		put(t, c, numbered(1, 1))
+		take(first)
+		time.Sleep(5 * time.Second)
+		wantAttempts(t, c, 1, "1 a running 5s")
+		first.Close()
+		time.Sleep(5 * time.Second)
+		wantAttempts(t, c, 1, "1 a disconnected 5s")
+		time.Sleep(time.Minute)
+		second, _ := subscribe(t, c, 1, Terms{Worker: "b"})
+		second.Finish(message.IDs(take(second)), noFailure(t))
+		wantAttempts(t, c, 1, "1 a disconnected 5s", "2 b finished 0s")
+
+		if err := c.remove(); err != nil {
+			t.Fatal(err)
+		}
+		wantAttempts(t, c, 1)
+	})
+}
+
+func TestOnlyRetainRecordsAFirstSuccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testChannel(t, testOptions(t))
+		s, _ := subscribe(t, c, 1, Terms{Worker: "a"})
+		put(t, c, numbered(1, 2))
+		s.Finish(message.IDs(take(s)), noFailure(t))
+		if c.recorded != nil {
+			t.Error("a first success has allocated records")
+		}
+		c.mu.Lock()
+		c.setPolicy(&policy.Limits{Retain: time.Hour})
+		c.mu.Unlock()
+		s.Finish(message.IDs(take(s)), noFailure(t))
+		wantAttempts(t, c, 2, "1 a finished 0s")
+	})
+}
+
+func TestATouchDoesNotHideTheOldestJob(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, began := testChannel(t, testOptions(t)), time.Now()
+		s, _ := subscribe(t, c, 3, Terms{})
+		for id := range message.ID(3) {
+			put(t, c, numbered(id+1, 1))
+			take(s)
+			time.Sleep(10 * time.Second)
+		}
+		s.Touch([]message.ID{1}, noFailure(t))
+		s.Finish([]message.ID{3}, noFailure(t))
+		if got := s.Stats(); got.OldestJobMs != 30_000 || got.UsualJobMs != 10_000 {
+			t.Errorf("got %+v", got)
+		}
+		if got := time.Unix(0, c.stats().OldestInFlight); got.Sub(began).Abs() > 10*time.Millisecond {
+			t.Errorf("the oldest delivery is of %v, want %v", got, began)
+		}
+		s.Finish([]message.ID{1, 2}, noFailure(t))
+		if s.Stats().OldestJobMs != 0 || c.stats().OldestInFlight != 0 {
+			t.Error("an idle consumer has an oldest job")
+		}
+	})
+}
