@@ -159,18 +159,18 @@ func (s *Server) anonymousRights(l net.Listener, plain bool) string {
 	}
 	o, all := s.opts, s.listeners
 	// Ask the gate about a made-up request, and then take away what the port itself refuses.
-	stranger := s.gate.Stranger(s.gate.WithLimit(&http.Request{RemoteAddr: addressOf(l)}, s.narrowestLimit(l), ""))
+	anonymous := s.gate.Stranger(s.gate.WithLimit(&http.Request{RemoteAddr: addressOf(l)}, s.narrowestLimit(l), ""))
 	if plain && o.TLSRequired == TLSRequiredEverywhere {
-		stranger = stranger.Without(access.Consume)
+		anonymous = anonymous.Without(access.Consume)
 		if l == all.lookupHTTP { // it then refuses the admin API, through which it would take publishes
-			stranger = stranger.Without(access.Publish)
+			anonymous = anonymous.Without(access.Publish)
 		}
 	}
 	switch {
 	case l == all.admin && o.AdminReadOnly:
-		stranger = stranger.Without(access.AllRights &^ access.View)
+		anonymous = anonymous.Without(access.AllRights &^ access.View)
 	case l == all.lookupHTTP && all.lookupHTTPS != nil:
-		stranger = stranger.Without(access.Manage)
+		anonymous = anonymous.Without(access.Manage)
 	}
 	var words []string
 	for _, action := range []struct {
@@ -184,7 +184,7 @@ func (s *Server) anonymousRights(l net.Listener, plain bool) string {
 		{"delete", access.Need{Rights: access.Manage, SomeTopic: true}},
 		{"manage the mesh", access.Need{Rights: access.Manage}},
 	} {
-		if stranger.May(action.need) {
+		if anonymous.May(action.need) {
 			words = append(words, action.words)
 		}
 	}

@@ -25,8 +25,8 @@ import (
 // nodeStopped is the error of a job that a stop has cut off.
 const nodeStopped = "the node stopped before the job ended"
 
-// lastingChannels yields the channels whose messages outlive a stop.
-func (b *Broker) lastingChannels() iter.Seq[*Channel] {
+// nonEphemeralChannels yields the channels whose messages outlive a stop.
+func (b *Broker) nonEphemeralChannels() iter.Seq[*Channel] {
 	return func(yield func(*Channel) bool) {
 		for _, t := range b.Topics() {
 			for _, c := range t.route.Load().channels {
@@ -42,7 +42,7 @@ func (b *Broker) lastingChannels() iter.Seq[*Channel] {
 // without those of ephemeral channels. Each key names a channel and a worker, for people to read.
 func (b *Broker) RunningJobs() map[string]int {
 	all := map[string]int{}
-	for c := range b.lastingChannels() {
+	for c := range b.nonEphemeralChannels() {
 		c.mu.Lock()
 		for _, s := range c.contents.inFlight.consumers() {
 			if n := s.runningJobs(); n > 0 && !seeded.Sometimes(seeded.SkipGrace, 1) {
@@ -78,10 +78,10 @@ func (f *flight) isRunning() bool {
 func (b *Broker) CutOffJobs(ctx context.Context) {
 	const pause = 10 * time.Millisecond
 	hasTime := ctx.Err() == nil
-	for c := range b.lastingChannels() {
+	for c := range b.nonEphemeralChannels() {
 		c.cutOffJobs(hasTime)
 	}
-	for c := range b.lastingChannels() {
+	for c := range b.nonEphemeralChannels() {
 		for ctx.Err() == nil && (c.hasUnstoredAnswers() || c.holdsSlotsForOthers()) {
 			sleep.For(ctx, pause)
 		}

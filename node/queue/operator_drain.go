@@ -67,7 +67,7 @@ func (b *Broker) Suspend(on bool) {
 // InFlight counts the messages that connected consumers have to finish, without those of ephemeral
 // channels.
 func (b *Broker) InFlight() (n int) {
-	for c := range b.lastingChannels() {
+	for c := range b.nonEphemeralChannels() {
 		c.mu.Lock()
 		for _, s := range c.consumers {
 			n += s.unanswered()

@@ -16,8 +16,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// Terms are the settings of a policy that a Window follows.
-type Terms struct {
+// Settings holds the parts of a policy that a Window follows.
+type Settings struct {
 	Field  field.Field
 	Length time.Duration
 	MaxIDs int64
@@ -31,7 +31,7 @@ type Piece func(yield func(*message.Message) bool) error
 
 // Window holds the ids that a topic has stored lately.
 type Window struct {
-	Terms
+	Settings
 	history History
 
 	// clock judges the age of the timestamps in the history.
@@ -66,8 +66,8 @@ type reservation struct {
 }
 
 // New returns a Window that reads its history at the first publish.
-func New(terms Terms, clock *message.Clock, history History) *Window {
-	return &Window{Terms: terms, history: history, clock: clock, began: time.Now(), pending: map[ID]reservation{}}
+func New(settings Settings, clock *message.Clock, history History) *Window {
+	return &Window{Settings: settings, history: history, clock: clock, began: time.Now(), pending: map[ID]reservation{}}
 }
 
 // Len returns how many ids the window holds. It does not wait.

@@ -16,7 +16,7 @@ var byID, _ = field.Parse("/id")
 
 // windowOver returns a window of a minute, with a piece of history for each message.
 func windowOver(maxIDs int64, stored ...message.Message) *Window {
-	return New(Terms{byID, time.Minute, maxIDs}, new(message.Clock), func(_, _ int64) (pieces []Piece, _ error) {
+	return New(Settings{byID, time.Minute, maxIDs}, new(message.Clock), func(_, _ int64) (pieces []Piece, _ error) {
 		for _, m := range stored {
 			pieces = append(pieces, func(yield func(*message.Message) bool) error {
 				yield(&m)

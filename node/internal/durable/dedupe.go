@@ -53,9 +53,9 @@ func (t *Topic) setWindows() {
 			s.window.Store(nil)
 			continue
 		}
-		terms := dedupe.Terms{Field: p.Dedupe, Length: p.DedupeWindow, MaxIDs: p.MaxIDs()}
-		if w := s.window.Load(); w == nil || w.Terms != terms {
-			s.window.Store(dedupe.New(terms, t.queue.Clock(), t.Recent))
+		settings := dedupe.Settings{Field: p.Dedupe, Length: p.DedupeWindow, MaxIDs: p.MaxIDs()}
+		if w := s.window.Load(); w == nil || w.Settings != settings {
+			s.window.Store(dedupe.New(settings, t.queue.Clock(), t.Recent))
 		}
 	}
 }
