@@ -55,8 +55,11 @@ var errQueryRefused = errors.New("the query was refused")
 
 // Servers asks one of several equal authorization servers over HTTP. Its methods may be called from several goroutines.
 type Servers struct {
-	urls   []string
-	post   bool
+	urls []string
+
+	// post sends the parameters of a query as JSON in a POST, and not in the URL of a GET.
+	post bool
+
 	client *http.Client
 	log    *slog.Logger
 }
@@ -236,10 +239,14 @@ type authAnswer struct {
 	Authorizations []authEntry `json:"authorizations"`
 }
 
+// authEntry is one grant in an authAnswer. Topic and Channels are regular expressions.
 type authEntry struct {
-	Topic       string   `json:"topic"`
+	Topic string `json:"topic"`
+
+	// Permissions holds "publish", "subscribe" or both.
 	Permissions []string `json:"permissions"`
-	Channels    []string `json:"channels"`
+
+	Channels []string `json:"channels"`
 }
 
 // ParseAuthorization reads the answer of an authorization server that arrived now. One bad entry makes the whole answer invalid.

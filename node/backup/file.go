@@ -50,8 +50,11 @@ type Head struct {
 
 // Catalog ends a backup. It describes the mesh at the moment whose messages it has.
 type Catalog struct {
-	Ended    time.Time     `json:"ended"`
-	Nodes    int           `json:"nodes"`
+	Ended time.Time `json:"ended"`
+
+	// Nodes counts the nodes of the mesh, including those that could not be read.
+	Nodes int `json:"nodes"`
+
 	Policies []policy.Rule `json:"policies"`
 	Topics   []Topic       `json:"topics"`
 

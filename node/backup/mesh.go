@@ -27,7 +27,9 @@ type State struct {
 	// Moves rises after messages were copied to another queue, and before they leave the old one.
 	Moves uint64 `json:"moves"`
 
-	Draining   bool  `json:"draining"`
+	// Draining is set while the node refuses all publishes, as it does in a drain.
+	Draining bool `json:"draining"`
+
 	MaxMsgSize int64 `json:"max_msg_size"`
 
 	// Members includes this node.
@@ -263,6 +265,7 @@ func unjoined(node string) string {
 
 var errAnotherNode = errors.New("another node has its address")
 
+// stateAnswer holds a node's State, or the error of the request for it.
 type stateAnswer struct {
 	State
 	err error

@@ -59,6 +59,7 @@ type Letter struct {
 	// Original is the id of the message that was given up, or 0 if that is unknown.
 	Original message.ID
 
+	// Attempts is how often that message had been delivered.
 	Attempts uint16
 
 	// Published and Died are when that message was published and given up, in Unix nanoseconds.

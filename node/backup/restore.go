@@ -18,11 +18,15 @@ import (
 
 // Restored describes a restore.
 type Restored struct {
-	Nodes    int   `json:"nodes"`
+	// Nodes counts the nodes of the mesh that is filled, not of the one that was backed up.
+	Nodes int `json:"nodes"`
+
 	Policies int   `json:"policies"`
 	Topics   int   `json:"topics"`
 	Messages int64 `json:"messages"`
-	Bytes    int64 `json:"bytes"`
+
+	// Bytes is the total size of the bodies.
+	Bytes int64 `json:"bytes"`
 
 	// MaybeTwice counts the messages that were sent to a memory topic again after a lost answer, and
 	// so may be duplicates.

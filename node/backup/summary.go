@@ -32,7 +32,9 @@ type Summary struct {
 // Contents counts the messages of a topic.
 type Contents struct {
 	Messages int64 `json:"messages"`
-	Bytes    int64 `json:"bytes"`
+
+	// Bytes is the total size of the bodies.
+	Bytes int64 `json:"bytes"`
 
 	// Waiting counts the messages in the topic queue.
 	Waiting int64 `json:"waiting"`

@@ -16,6 +16,7 @@ const (
 
 // link is a node that a consumer should be connected to.
 type link struct {
+	// address is the host:port of the node's TCP protocol.
 	address string
 
 	// tried is closed after the first attempt to connect, whatever its result.

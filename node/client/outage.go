@@ -29,6 +29,7 @@ func Outage(err error) error {
 	return outage{err}
 }
 
+// outage marks a handler's error as the failure of something that all messages need.
 type outage struct{ error }
 
 func (o outage) Unwrap() error { return o.error }

@@ -307,7 +307,7 @@ func (x *pipe) read() {
 	}
 }
 
-// endAfterRead closes the connection after a failed read, and records the most telling cause.
+// endAfterRead closes the connection after a failed read, and records the most informative cause.
 func (x *pipe) endAfterRead(err error) {
 	x.mu.Lock()
 	switch {

@@ -86,6 +86,7 @@ func (m *publish) copyBodies() {
 	}
 }
 
+// command says which command of the protocol carries a publish.
 type command byte
 
 const (

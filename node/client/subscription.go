@@ -32,9 +32,12 @@ const (
 // the node can send more while the other half is handled. It writes them earlier if no message is left, or after a millisecond.
 type subscription struct {
 	consumer *Consumer
-	address  string
-	conn     *conn
-	in       frameReader
+
+	// address is the host:port of the node's TCP protocol.
+	address string
+
+	conn *conn
+	in   frameReader
 
 	// ended is set once reading has failed, so that the node takes no more answers.
 	ended atomic.Bool

@@ -19,6 +19,7 @@ func Reject(err error) error {
 	return rejectedError{err}
 }
 
+// rejectedError marks an error that Reject has returned.
 type rejectedError struct{ error }
 
 func (r rejectedError) Unwrap() []error { return []error{r.error, ErrRejected} }

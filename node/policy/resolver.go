@@ -25,8 +25,10 @@ type resolver struct {
 
 // ruleGroup holds the rules whose patterns have the same topic part.
 type ruleGroup struct {
+	// topics is that part: the name of a topic, or a pattern of topics.
 	topics string
-	all    []*groupedRule
+
+	all []*groupedRule
 
 	// named has the rules for a single channel, by its name. general has the others.
 	named   map[string][]*groupedRule

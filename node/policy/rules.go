@@ -172,7 +172,8 @@ func (r Rules) TopicLimit(topic string) (pattern string, limit int) {
 	return found[MaxTopics].Pattern, found.limits().MaxTopics
 }
 
-// Effective is one setting of an effective policy, and the rule that it comes from.
+// Effective is one setting of an effective policy. Pattern and Source are those of the Rule that it
+// comes from.
 type Effective struct{ Setting, Value, Pattern, Source string }
 
 // Effective returns the settings of a topic's effective policy in the order of Settings, without those that no rule sets.

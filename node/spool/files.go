@@ -47,7 +47,10 @@ func (p position) limitFor(file int64) int64 {
 
 // state is the content of a meta file.
 type state struct {
-	depth       int64
+	// depth counts the unread records.
+	depth int64
+
+	// read is the position of the next record to read, and write that of the next one to append.
 	read, write position
 }
 

@@ -69,6 +69,7 @@ type Health struct {
 	failure atomic.Pointer[failedWrite]
 }
 
+// failedWrite holds the error of a write, and when it happened.
 type failedWrite struct {
 	err error
 	at  time.Time

@@ -22,7 +22,7 @@ type Report struct {
 	// Topics may also hold the topics of other watchers. Use Find to get one.
 	Topics []Topic `json:"topics"`
 
-	// Publishers lists the nodes that accept publishes. It is nil if the report has no news of them.
+	// Publishers lists the nodes that accept publishes. It is nil if the report says nothing about them.
 	Publishers []Node `json:"publishers"`
 
 	// Stock is set for a lookup without /watch. It may not know all nodes, so that a missing one means nothing.

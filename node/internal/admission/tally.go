@@ -31,6 +31,7 @@ type tally struct {
 	swept time.Time
 }
 
+// subject is the key of a burst: a topic, and the reason why it was refused.
 type subject struct {
 	// topic is empty if the topic is not known. Such refusals count only in the totals.
 	topic string

@@ -31,6 +31,7 @@ const (
 
 // reading is what a clock shows. An answer also has its skews.
 type reading struct {
+	// Now is the time in Unix nanoseconds.
 	Now int64 `json:"now"`
 
 	// Skews keeps its former name on the wire.

@@ -33,6 +33,7 @@ type table struct {
 	periods []period
 }
 
+// entry is one remembered id. The entries of a bucket form a chain, from the newest to the oldest.
 type entry struct {
 	Digest
 
@@ -50,6 +51,7 @@ const (
 	periodsInWindow = 1 << 14
 )
 
+// block is the unit in which the memory for entries is allocated and released.
 type block [blockSize]entry
 
 // period gives a time to entries that follow each other. Times need not rise from one period to the next.
@@ -57,6 +59,8 @@ type period struct {
 	// end is the number after the period's last entry.
 	end uint64
 
+	// earliest and latest bound the times at which the entries were stored. All of them expire a
+	// window after latest.
 	earliest, latest time.Duration
 }
 

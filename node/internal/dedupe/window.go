@@ -18,8 +18,13 @@ import (
 
 // Settings holds the parts of a policy that a Window follows.
 type Settings struct {
-	Field  field.Field
+	// Field is the part of a body that holds its id.
+	Field field.Field
+
+	// Length is how long an id is remembered.
 	Length time.Duration
+
+	// MaxIDs is the most ids to remember. Beyond it, the oldest are forgotten early.
 	MaxIDs int64
 }
 

@@ -10,6 +10,7 @@ import (
 
 // Topics passes the names of changed topics to one loop. It is safe for concurrent use.
 type Topics struct {
+	// added wakes the loop. Several signals may coalesce.
 	added chan struct{}
 
 	mu    sync.Mutex

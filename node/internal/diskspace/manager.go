@@ -28,7 +28,9 @@ func harmlessSize(reserve int64) int64 { return reserve / 64 }
 
 // Manager decides who may write to one disk. It has no goroutine: it measures when somebody asks.
 type Manager struct {
-	size    func() (free, total int64)
+	// size measures the disk, in bytes.
+	size func() (free, total int64)
+
 	log     *slog.Logger
 	started time.Time
 

@@ -26,6 +26,7 @@ type Users struct {
 
 // Use holds the bytes of each topic.
 type Use struct {
+	// OnDisk and InMemory are keyed by the name of the topic. Both count towards max-bytes.
 	OnDisk, InMemory map[string]int64
 
 	// Durable is set if some journal has a topic. Only then must disk queues leave the reserve.

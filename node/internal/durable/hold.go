@@ -19,6 +19,7 @@ type Holds struct {
 	backups map[string]*heldBackup
 }
 
+// heldBackup holds the snapshots that this node keeps for one running backup.
 type heldBackup struct {
 	// surveys holds up to backup.HeldSurveys sets of snapshots, the oldest first.
 	surveys []heldSurvey

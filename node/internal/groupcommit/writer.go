@@ -10,6 +10,7 @@ type Group struct {
 	// Waiters counts the publishers, and others that wait for the write.
 	Waiters int
 
+	// Messages counts the messages of all waiters.
 	Messages int
 }
 

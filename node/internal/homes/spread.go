@@ -65,9 +65,11 @@ type spreader struct {
 
 // activity holds a topic's counts of messages, and since when they have not changed.
 type activity struct {
+	// published counts the messages that the topic has got, and stored those that it still holds.
 	published uint64
-	stored    int64
-	since     time.Time
+
+	stored int64
+	since  time.Time
 }
 
 // Spread evens out the homes of the nodes until ctx is done. It sleeps while no policy asks for a home.

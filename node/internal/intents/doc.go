@@ -51,7 +51,8 @@
 //
 //	For 45 s, consumers and other nodes do not bring a topic back.  registry: StillDeleted
 //	It is forgotten an hour after all nodes have been present,      registry: forgetDeletes
-//	  and after 72 hours at the latest. The catalog keeps 100,000.
+//	  unless a node still has the deleted queue, and after 72 hours
+//	  at the latest. A node, and the catalog, keep at most 100,000.
 //
 // The record of a topic's home belongs to its name, and outlives every delete.
 package intents

@@ -304,7 +304,7 @@ func (in *Intents) inCatalog(topic, channel string) bool {
 func (in *Intents) change(ctx context.Context, i registry.Intent) error {
 	audience := in.peers.Others
 	repeated := in.isInForce(i)
-	if repeated { // it is already in force, so telling the linked nodes is enough
+	if repeated { // it is already in force, so notifying the linked nodes is enough
 		audience = in.peers.Near
 	}
 	var err error

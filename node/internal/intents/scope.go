@@ -15,6 +15,7 @@ import (
 
 type scopeKey struct{}
 
+// scope says which nodes a change applies to. A context carries it.
 type scope int
 
 const (

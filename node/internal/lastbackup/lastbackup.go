@@ -23,6 +23,7 @@ type LastBackup struct {
 	last   atomic.Pointer[savedBackup] // nil if there has been none
 }
 
+// savedBackup is the content of the file.
 type savedBackup struct {
 	// Began is on this node's clock.
 	Began time.Time `json:"began"`

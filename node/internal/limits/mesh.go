@@ -11,6 +11,7 @@ type Mesh struct {
 	// Live lists the members that are up, including this node.
 	Live []Member
 
+	// Ended lists the members that have died or left.
 	Ended []End
 
 	// RoundTrip is the longest round trip to a live member.

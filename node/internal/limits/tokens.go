@@ -12,7 +12,9 @@ const maxRoundTrip = 200 * time.Millisecond
 // bucket holds the tokens of max-rate that no node has. Together with those of the nodes they never exceed one burst.
 // While a node is the sole holder, tokens accrue there instead.
 type bucket struct {
-	tokens   float64
+	tokens float64
+
+	// filledAt is when tokens was last brought up to date.
 	filledAt time.Time
 }
 

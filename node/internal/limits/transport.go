@@ -142,7 +142,10 @@ type transport struct {
 	boxes map[string]*outbox
 }
 
+// outbox queues the updates for one other node.
 type outbox struct {
+	// updates holds those that wait to be sent, the oldest first. Beyond maxUpdates, new ones are
+	// dropped.
 	updates Updates
 
 	// failingSince is since when calls to the node have failed although it is up, or zero.

@@ -22,8 +22,10 @@ type turnQueue struct {
 
 // Turn is a place in the queue, and then the right to hold some bytes until End.
 type Turn struct {
-	queue   *turnQueue
-	bytes   int64
+	queue *turnQueue
+	bytes int64
+
+	// hasCome is set once the wait is over, so that the bytes may be held.
 	hasCome bool
 }
 

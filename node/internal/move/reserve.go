@@ -23,8 +23,10 @@ var reserveCall = peers.Call[request, grant]{
 
 // request sets the disk space that is reserved for a move. Zero bytes cancel the reservation.
 type request struct {
-	Move  string `json:"move"`
-	Bytes int64  `json:"bytes"`
+	// Move is the id of the move.
+	Move string `json:"move"`
+
+	Bytes int64 `json:"bytes"`
 }
 
 // grant is a node's answer to a request for disk space.
@@ -35,6 +37,7 @@ type grant struct {
 	Granted bool `json:"granted"`
 }
 
+// reservation is the disk space that this node keeps free for one move.
 type reservation struct {
 	bytes int64
 

@@ -33,6 +33,7 @@ type origin struct {
 	topic, channel string
 }
 
+// nodeID is a node's id as bytes, the form in which a receipt holds it.
 type nodeID [16]byte
 
 // delivery tells the deliveries of a message apart. Its attempts cannot, because a postponement repeats them.

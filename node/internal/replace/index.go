@@ -94,7 +94,8 @@ type indexedLog struct {
 // span is the range [from, to) of sequence numbers.
 type span struct{ from, to uint64 }
 
-// progress changes whenever a log's messages are finished.
+// progress holds the End, Rewinds and Unfinished of a log. It changes whenever messages are finished,
+// so a sweep skips a log whose progress is the same as last time.
 type progress struct {
 	end, rewinds uint64
 	unfinished   int64

@@ -19,7 +19,9 @@ var (
 
 // entry names a message in the index.
 type entry struct {
-	log    *journal.Topic
+	log *journal.Topic
+
+	// number is the message's sequence number in log.
 	number uint64
 }
 

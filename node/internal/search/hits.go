@@ -14,11 +14,16 @@ const pageBytes = 4 << 20
 
 // Hit is a message that matches, with the places where it was seen.
 type Hit struct {
-	Topic     string         `json:"topic"`
-	ID        message.ID     `json:"id"`
-	Timestamp int64          `json:"timestamp"`
-	Body      []byte         `json:"body"`
-	Places    []api.Location `json:"places"`
+	Topic string     `json:"topic"`
+	ID    message.ID `json:"id"`
+
+	// Timestamp is when the message was published, in Unix nanoseconds.
+	Timestamp int64 `json:"timestamp"`
+
+	// Body is the whole body, also if only a part of it has matched.
+	Body []byte `json:"body"`
+
+	Places []api.Location `json:"places"`
 
 	// Letter says where a dead letter comes from. It is nil for other messages, or if that is unknown.
 	Letter *api.Letter `json:"letter,omitempty"`

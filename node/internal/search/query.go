@@ -8,8 +8,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// Query says which messages are wanted. A field with its zero value restricts nothing.
+// Query says which messages are wanted. Apart from Scopes, a field with its zero value restricts
+// nothing.
 type Query struct {
+	// Scopes lists the queues to search. Without any, nothing is found.
 	Scopes []Scope `json:"scopes"`
 
 	// ID is the id of the message or, for a dead letter, of its original.

@@ -27,8 +27,12 @@ type Memory func(yield func(m *message.Message, where api.Location))
 
 // Holdings are the messages of a Scope on one node.
 type Holdings struct {
-	Scope    *Scope
-	Stores   []Store
+	Scope *Scope
+
+	// Stores reads the messages on disk, of which a round takes only a part.
+	Stores []Store
+
+	// Memories reads the messages in memory, all of them in each round.
 	Memories []Memory
 }
 

@@ -18,6 +18,7 @@ type Histogram struct {
 	// all bounds.
 	buckets [len(bounds) + 1]atomic.Uint64
 
+	// sum is the total of all durations, in nanoseconds.
 	sum atomic.Int64
 }
 

@@ -37,6 +37,8 @@ type Destination struct {
 	Home policy.Home
 }
 
+// forecastQuestion asks a node which of some topics it would refuse. The answer maps each of those to
+// its encoded Result.
 type forecastQuestion struct {
 	Safety policy.Safety `json:"safety"`
 	Topics []string      `json:"topics"`

@@ -155,7 +155,7 @@ func (s *Sender) MayLead(home policy.Home, topic string) peers.Members {
 }
 
 // HomeError tells a client that a home was not found, and what an operator can do about it. last is
-// the most telling answer of another node, or nil.
+// the most informative answer of another node, or nil.
 func (s *Sender) HomeError(home policy.Home, last error) error {
 	var what, advice string
 	switch m, known := s.o.Peers.Members().Find(home.ID); {

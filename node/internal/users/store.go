@@ -18,6 +18,7 @@ const (
 	storeFormat = 1
 )
 
+// savedRecords is the content of the store's file.
 type savedRecords struct {
 	Format  int      `json:"format"`
 	Records []record `json:"records"`
