@@ -10,10 +10,12 @@ ARG TARGETARCH
 RUN CGO_ENABLED=0 GOARCH=$TARGETARCH go build -trimpath -buildvcs=false \
       -ldflags "-s -w -X github.com/nsqmesh/nsqmesh/cmd/cli.version=${VERSION}" -o /out/nsqmesh ./cmd/nsqmesh && mkdir -p /out/data /out/links && \
     for name in nsqd nsqlookupd nsqadmin; do ln -s /usr/bin/nsqmesh /out/links/$name; done
+RUN mkdir -p /out/doc && cp LICENSE /out/doc/ && go run ./deploy/licenses linux/$TARGETARCH >/out/doc/THIRD_PARTY_LICENSES
 
 FROM scratch
 COPY --from=build /etc/ssl/certs/ca-certificates.crt /etc/ssl/certs/ca-certificates.crt
 COPY --from=build /out/nsqmesh /usr/bin/nsqmesh
+COPY --from=build /out/doc/ /usr/share/doc/nsqmesh/
 # For manifests that were written for the image of stock NSQ: under the name of a daemon the program plays its role.
 COPY --from=build /out/links/ /
 COPY --from=build /out/links/ /usr/local/bin/

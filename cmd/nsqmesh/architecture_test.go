@@ -98,6 +98,7 @@ var allowedImports = map[string][]string{
 	"admin/pages/browser":         {},
 	"deploy/examples/worker":      {"node/client"},
 	"deploy/examples/ordered":     {},
+	"deploy/licenses":             {},
 	"cmd/drills":                  {},
 	"cmd/conformance":             {},
 	"cmd/metrics/process":         {},

@@ -27,6 +27,7 @@ var directFileUsers = map[string][]string{
 	"the file that bbolt opens itself":    {"raftstore/pages.go"},
 	"DirSize, kept for other programs":    {"node/journal/compat.go"},
 	"example clients, which run no node":  {"deploy/examples/"},
+	"a step of the release":               {"deploy/licenses/"},
 }
 
 // checkFileUse keeps the data directory behind files.System, where the simulation can make it fail.

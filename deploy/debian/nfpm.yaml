@@ -17,5 +17,6 @@ contents:
   - {src: deploy/debian/nsqmesh.service, dst: /lib/systemd/system/nsqmesh.service}
   - {src: deploy/debian/nsqmesh.toml, dst: /etc/nsqmesh/nsqmesh.toml, type: config|noreplace}
   - {src: LICENSE, dst: /usr/share/doc/nsqmesh/copyright}
+  - {src: "${LICENSES}", dst: /usr/share/doc/nsqmesh/THIRD_PARTY_LICENSES, file_info: {mode: 0644}, expand: true}
   - {src: CHANGELOG.md, dst: /usr/share/doc/nsqmesh/CHANGELOG.md}
 scripts: {postinstall: deploy/debian/postinst, preremove: deploy/debian/prerm}
