@@ -24,7 +24,7 @@ const (
 	apiCommand = "go test ./cmd/nsqmesh -run TestPublicAPI -write-api"
 )
 
-// publicPackages are those whose API is stable (docs/appendix/go-client.md).
+// publicPackages are those whose API is stable (docs/stability.md).
 var publicPackages = []string{"node/client", "node/client/watch", "httpapi/follow", "httpapi/api", "cmd/server", "cmd/server/servertest"}
 
 // opaqueTypes are made and used only by a node. Programs may name them, and no more.

@@ -1,0 +1,60 @@
+package main
+
+import (
+	"os/exec"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+)
+
+// namesInReference has, for each generated page, a pattern whose groups match the names that a line introduces.
+var namesInReference = map[string]*regexp.Regexp{
+	"options.md":  regexp.MustCompile("^\\| `(--[^`]+)` \\| (?:`([^`]+)`)?"),
+	"settings.md": regexp.MustCompile("^\\| `([^`]+)` \\|"),
+	"metrics.md":  regexp.MustCompile("^\\| `([^`]+)` \\|"),
+	"http.md":     regexp.MustCompile(`^### ([A-Z]+ /\S*)`),
+	"commands.md": regexp.MustCompile(`^##+ (nsqmesh.*)|^  (?:-\w, )?(--?[a-z][a-z0-9-]*)(?: <|$)`),
+}
+
+// namesOf returns the names on a page of the reference. A flag is preceded by its command.
+func namesOf(file, page string) (names []string) {
+	command := ""
+	for _, line := range strings.Split(page, "\n") {
+		for i, name := range namesInReference[file].FindStringSubmatch(line) {
+			switch {
+			case i == 0 || name == "":
+			case strings.HasPrefix(name, "nsqmesh") && file == "commands.md":
+				command = name + " "
+				names = append(names, name)
+			default:
+				names = append(names, command+name)
+			}
+		}
+	}
+	return names
+}
+
+// Other tests keep the reference equal to the code, so a name that has left it has left the program (docs/stability.md).
+func TestNoNameOfTheLastReleaseIsGone(t *testing.T) {
+	releases := strings.Fields(readPage(t, "../../.ci/releases"))
+	version, commit := releases[len(releases)-2], releases[len(releases)-1]
+	if exec.Command("git", "cat-file", "-e", commit).Run() != nil {
+		t.Skip("needs the git history, without which make upgrade fails")
+	}
+	for file := range namesInReference {
+		page, err := exec.Command("git", "show", commit+":docs/reference/"+file).Output()
+		if err != nil {
+			t.Fatalf("%s of %s: %v", file, version, err)
+		}
+		released, now := namesOf(file, string(page)), namesOf(file, readPage(t, "../../docs/reference/"+file))
+		if len(released) < 30 {
+			t.Errorf("found only %d names in %s of %s", len(released), file, version)
+		}
+		for _, name := range released {
+			if !slices.Contains(now, name) {
+				t.Errorf("%s of %s has %q, which is gone", file, version, name)
+			}
+		}
+	}
+}
