@@ -56,10 +56,14 @@ func TestCommandsInDocsWork(t *testing.T) {
 				followTutorial(s, string(text))
 				return
 			}
+			before, _ := filepath.Glob(filepath.Join(s.dir, "*"))
 			for _, command := range commands {
 				if s.run(command); t.Failed() {
 					return // the later ones may need what it did
 				}
+			}
+			if after, _ := filepath.Glob(filepath.Join(s.dir, "*")); filepath.Base(page) == "README.md" && !slices.Equal(before, after) {
+				t.Errorf("the commands leave files in the clone: it had %q, and has %q", before, after)
 			}
 		})
 	}
@@ -79,21 +83,24 @@ func deletePolicies(t *testing.T, node *process) {
 	}
 }
 
-// shellLines returns the shell commands of a page, each with its continuation lines and here-document.
+var assignment = regexp.MustCompile(`^\w+=\$\(`)
+
+// shellLines returns the shell commands of a page, each with its continuation lines and here-document. A command that
+// sets a variable takes the rest of its block along, because each command gets a shell of its own.
 func shellLines(page string) (all []string) {
 	for i, part := range strings.Split(page, "```") {
 		block, isShell := strings.CutPrefix(part, "sh\n")
 		if !isShell || i%2 == 0 {
 			continue
 		}
-		here := false // in a text that ends with EOF
+		here := false // in a text that ends with EOF, or after an assignment
 		for line := range strings.Lines(strings.ReplaceAll(strings.TrimSpace(block), "\\\n", "")) {
 			if here {
 				all[len(all)-1] += line
 				here = strings.TrimSpace(line) != "EOF"
 			} else {
 				all = append(all, line)
-				here = strings.Contains(line, "<<'EOF'")
+				here = strings.Contains(line, "<<'EOF'") || assignment.MatchString(line)
 			}
 		}
 	}
@@ -280,6 +287,9 @@ func (s *pageShell) execute(command string, forever bool, limit time.Duration) e
 	}
 	if err != nil && !(forever && slices.Contains([]int{cli.ExitOK, -1, 128 + int(syscall.SIGINT)}, status)) {
 		return fmt.Errorf("%w: %.2000s", err, out)
+	}
+	if s.transcript != "" && strings.Contains(command, "curl ") && !strings.HasSuffix(string(out), "\n") {
+		return fmt.Errorf("the next output would continue the line %q", out)
 	}
 	if s.transcript != "" && strings.HasPrefix(command, "nsqmesh tail ") {
 		// The other lines are warnings about a killed node.
