@@ -38,6 +38,7 @@
 package model
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -122,8 +123,9 @@ func (m *Model) NoMemoryQueues() { m.noMemory = true }
 // Members returns the numbers of all nodes, sorted.
 func (m *Model) Members() []int { return slices.Sorted(maps.Keys(m.up)) }
 
-// Breach returns the first promise that was broken, or nil.
-func (m *Model) Breach() *Breach { return m.breach }
+// Breach returns the first promise that was broken, or nil. It returns a known misjudgement only if
+// there is no other breach, so that one cannot hide a later fault.
+func (m *Model) Breach() *Breach { return cmp.Or(m.breach, m.sharing.misjudged) }
 
 // Broken records a broken promise.
 func (m *Model) Broken(promise, format string, args ...any) {

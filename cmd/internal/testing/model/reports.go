@@ -156,6 +156,9 @@ func (m *Model) dropped(node int, msg *message, channel string, deed invariants.
 		}
 	default:
 		m.dropByPolicy(msg, channel)
+		if deed == invariants.Filtered {
+			m.sharing.noteFiltered(msg.topic.channel(channel), node, m.now())
+		}
 	}
 }
 

@@ -39,6 +39,9 @@ type Worker struct {
 	moved    time.Duration // when it last started a job or became idle
 	quick    time.Duration // when it last answered quickly
 	failed   time.Duration // when it last failed a job, or answered too late
+
+	// passedOver holds when jobs went to a busy worker in this one's place, since it last got one.
+	passedOver []time.Duration
 }
 
 type arrival struct {
@@ -53,6 +56,9 @@ type sharing struct {
 	zone   func(node int) int
 	crews  map[*channel]*crew
 	doubts []doubt // the oldest first
+
+	// misjudged is the first breach that a known misjudgement explains, or nil.
+	misjudged *Breach
 }
 
 // crew holds the workers of a channel.
@@ -61,6 +67,7 @@ type crew struct {
 	shortest  time.Duration           // of the jobs that they have run
 	passed    map[int]overtaking      // by node, since it last sent a job
 	delivered map[int][]time.Duration // by node, when any of its consumers got a job
+	filtered  map[int]time.Duration   // by node, when its filter last left a job out
 }
 
 // overtaking counts the clearly younger jobs that workers have got while those of a node waited.
@@ -72,6 +79,7 @@ type overtaking struct {
 // doubt is a job that was sent to a busy worker. It breaks the promise unless the idle worker gets its share at about the same time.
 type doubt struct {
 	job        *message
+	sender     int
 	at         time.Duration
 	busy, idle *Worker
 	ahead      int // jobs that the busy one had
@@ -88,7 +96,7 @@ func (m *Model) Employ(c Consumer, prefetch int) *Worker {
 	m.passTime()
 	ch, crews := m.topic(c.Topic).channel(c.Channel), m.sharing.crews
 	if crews[ch] == nil {
-		crews[ch] = &crew{shortest: forever, passed: map[int]overtaking{}, delivered: map[int][]time.Duration{}}
+		crews[ch] = &crew{shortest: forever, passed: map[int]overtaking{}, delivered: map[int][]time.Duration{}, filtered: map[int]time.Duration{}}
 	}
 	w := &Worker{Consumer: c, m: m, crew: crews[ch], prefetch: prefetch, joined: m.now(), moved: m.now()}
 	w.crew.workers = append(w.crew.workers, w)
@@ -118,6 +126,7 @@ func (w *Worker) Got(body string) {
 		w.moved = m.now()
 	}
 	w.arrivals = append(w.arrivals, got)
+	w.passedOver = nil
 }
 
 // Answered says that the worker has ended its oldest job, and whether it has finished it.
@@ -196,7 +205,7 @@ func (w *Worker) checkChoice(job *message, sender int) {
 	for _, other := range w.crew.workers {
 		near := other.Node == w.Node || (!mayStay && m.sharing.zone(other.Node) == m.sharing.zone(w.Node))
 		if other != w && near && other.idleAt(known) && other.availableTo(sender) <= known {
-			m.sharing.doubts = append(m.sharing.doubts, doubt{job, m.now(), w, other, ahead})
+			m.sharing.doubts = append(m.sharing.doubts, doubt{job, sender, m.now(), w, other, ahead})
 		}
 	}
 }
@@ -267,8 +276,7 @@ func (m *Model) resolveDoubts() {
 			room -= d.idle.crew.gotByOutsiders(d.idle.Node, d.at-s.news)
 		}
 		if got < room && float64(got*uneven)*d.idle.slowness(d.at) < float64(d.ahead) {
-			m.Broken("idle", "%s/%s sent %s at %v to a worker on node %d that had %d jobs, while an idle one on node %d got %d",
-				d.busy.Topic, d.busy.Channel, d.job, d.at, d.busy.Node, d.ahead, d.idle.Node, got)
+			m.reportWrongChoice(d, got, room)
 		}
 	}
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
@@ -141,7 +142,8 @@ func TestFixedSeeds(t *testing.T) {
 	}
 }
 
-// TestSearch tries seeds for as long as it is told, and prints a short script for each that fails.
+// TestSearch tries seeds for as long as it is told, and prints a short script for each that fails. It only counts the known
+// misjudgements of workers, and fails if they have become more frequent.
 func TestSearch(t *testing.T) {
 	if *searchTime == 0 && *firstSeed == 0 {
 		t.Skip("needs -search or -seed")
@@ -150,6 +152,7 @@ func TestSearch(t *testing.T) {
 		*firstSeed = 1 + rand.Uint64N(1e12) // searches that run side by side do not meet
 	}
 	var searched time.Duration
+	var known misjudgements
 	tried, failed := 0, 0
 	for seed := *firstSeed; tried == 0 || searched < *searchTime; seed++ {
 		script := Plan(seed)
@@ -164,7 +167,11 @@ func TestSearch(t *testing.T) {
 			tried++
 			began := time.Now()
 			f := try(t, script)
-			if searched += time.Since(began); f.promise == "" {
+			searched += time.Since(began)
+			if known.add(f); f.promise == model.Misjudged {
+				t.Logf("the trace is in %s\n# %s", f.save(t), f.how)
+			}
+			if !f.failsSearch() {
 				return
 			}
 			failed++
@@ -181,6 +188,9 @@ func TestSearch(t *testing.T) {
 		}
 	}
 	t.Logf("%d of %d seeds failed in %v, from %d on", failed, tried, searched.Round(time.Second), *firstSeed)
+	if t.Log(known); known.tooMany() {
+		t.Error("workers are misjudged more often than the known causes explain")
+	}
 	if invariants.On && tried > 1 {
 		sumUp(t, tried >= wholeSearch && *like == "")
 	}

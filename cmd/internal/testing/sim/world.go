@@ -39,8 +39,9 @@ var today = time.Date(2026, time.January, 1, 0, 0, 0, 0, time.UTC)
 // Stalled is the promise that a run breaks if its clock stops (see inBubble).
 const Stalled = "stalled"
 
-// Run runs a script and the ending. It returns the first promise that is broken, or nil, and how much was judged. If trace is not nil,
-// it gets the steps, the calls, the deliveries and the logs of the nodes. Only one Run may be under way in a process.
+// Run runs a script and the ending. It returns the first promise that is broken, or nil, and how much was judged. It goes on after a
+// known misjudgement, and returns that only if nothing else is broken. If trace is not nil, it gets the steps, the calls, the deliveries
+// and the logs of the nodes. Only one Run may be under way in a process.
 func Run(t *testing.T, script Script, trace io.Writer) (first *model.Breach, judged model.Shares) {
 	return runAndCheck(t, script, trace, func(*world) {})
 }
@@ -54,10 +55,12 @@ func runAndCheck(t *testing.T, script Script, trace io.Writer, check func(*world
 				check(w)
 			}
 			w.take(step)
-			if w.tell(func(m *model.Model) { first = m.Breach() }); first != nil {
-				w.say("! %v", first)
-				return
+			if w.tell(func(m *model.Model) { first = m.Breach() }); first != nil && first.Promise != model.Misjudged {
+				break
 			}
+		}
+		if first != nil {
+			w.say("! %v", first)
 		}
 	})
 	if stacks != "" {
