@@ -90,7 +90,7 @@ func TestAChannelThatIsDeletedOnOneNodeStaysAwayUntilItIsAskedFor(t *testing.T) 
 			noError(t, a.Lookup().CreateChannel(t.Context(), "t", "c"))
 		},
 		"a repeated create": func(t *testing.T, a, b *testNode) {
-			a.neighbour = b
+			a.neighbour.set(b)
 			noError(t, a.Lookup().CreateChannel(t.Context(), "t", "c"))
 			noError(t, b.DeleteChannel(Alone(t.Context()), "t", "c"))
 			wantChannels(t, a, b)
@@ -107,7 +107,7 @@ func TestAChannelThatIsDeletedOnOneNodeStaysAwayUntilItIsAskedFor(t *testing.T) 
 			noError(t, a.Lookup().CreateChannel(t.Context(), "t", "c"))
 			wantChannels(t, a, b, "c")
 			wantChannels(t, b, a, "c")
-			a.silent = errors.New("cut off")
+			a.silent.set(errors.New("cut off"))
 			noError(t, b.DeleteChannel(Alone(t.Context()), "t", "c"))
 			noError(t, a.Lookup().CreateChannel(t.Context(), "t", "c"))
 		},
@@ -170,7 +170,7 @@ func TestTheFirstChannelToArriveDoesNotTakeTheBacklogFromTheOthers(t *testing.T)
 				noError(t, a.Lookup().CreateChannel(t.Context(), "t", "missed"))
 				b.put(t, "t", "x", "y")
 				synctest.Wait()
-				b.neighbour = a
+				b.neighbour.set(a)
 				arrive(t, b)
 				synctest.Wait()
 				syncRegistries(t, a, b)

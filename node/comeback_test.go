@@ -19,7 +19,8 @@ import (
 // pairWithChannels returns two nodes that call each other, and have some channels of topic t.
 func pairWithChannels(t *testing.T, p policy.Policy, channels ...string) (a, b *testNode) {
 	a, b = relayingPair(t)
-	a.neighbour, b.neighbour = b, a
+	a.neighbour.set(b)
+	b.neighbour.set(a)
 	for _, n := range []*testNode{a, b} {
 		n.configure(p)
 		for _, channel := range channels {
@@ -124,7 +125,8 @@ func TestDeletingAChannelNodeByNode(t *testing.T) {
 			third.channel(t, "t", "c")
 			third.intents.Local.Register("t")
 			syncRegistries(t, third, last)
-			last.silent, last.mesh.hung = errors.New("cut off"), third.registry.ID()
+			last.silent.set(errors.New("cut off"))
+			last.mesh.hung.set(third.registry.ID())
 		}, true},
 	} {
 		t.Run(name, func(t *testing.T) {

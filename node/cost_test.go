@@ -38,7 +38,7 @@ func TestChannelCostsTheSameBesideManyOthers(t *testing.T) {
 func TestEphemeralChannelOfARelayIsNotAnnouncedButObeys(t *testing.T) {
 	const name = "c#ephemeral"
 	a, b := newNode(t, 1), newNode(t, 2)
-	a.neighbour = b
+	a.neighbour.set(b)
 	a.channel(t, "t", name)
 	a.follow()
 	a.registry.Intend(registry.Intent{Kind: registry.Pause, Topic: "t", Channel: name, Paused: true})

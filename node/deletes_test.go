@@ -24,7 +24,8 @@ func (n *testNode) resetUnseenBy(t *testing.T, other *testNode, what string) {
 		must(t, n.DeleteChannel(t.Context(), "t", "c"))
 	}
 	n.channel(t, "t", "c")
-	n.neighbour, other.neighbour = other, n
+	n.neighbour.set(other)
+	other.neighbour.set(n)
 }
 
 func (n *testNode) wantAfterGossip(t *testing.T, from *testNode, want ...string) {

@@ -148,7 +148,7 @@ func TestCreatedChannelIsAtTheHomeWhenTheCallReturns(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		away, home, _ := awayAndHome(t, policy.Policy{"key": "body"})
 		synctest.Wait() // the node reads its members after a new policy
-		away.neighbour = home
+		away.neighbour.set(home)
 		home.channel(t, "t", "first")
 		must(t, away.CreateTopic(t.Context(), "t"))
 		must(t, away.CreateChannel(t.Context(), "t", "nsqd"))

@@ -139,7 +139,8 @@ func TestAChannelStaysDeletedThoughANodeIsStillOpeningItsTopic(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				disk := stalledDisk{files.OS{}, make(chan struct{})}
 				a, b := newNode(t, 1), newNodeOn(t, disk, 2, t.TempDir(), nil)
-				a.neighbour, b.neighbour = b, a
+				a.neighbour.set(b)
+				b.neighbour.set(a)
 				a.channel(t, "t", "c")
 				a.channel(t, "t", "stalled")
 				synctest.Wait()
@@ -161,11 +162,11 @@ func TestANewTopicGetsADeletedChannelOnlyIfItMayExistAgain(t *testing.T) {
 	}{
 		"the neighbour has not heard of the delete": {func(*testing.T, *testNode, *fakeCatalog) {}, "d"},
 		"the neighbour has created it again": {func(t *testing.T, n *testNode, _ *fakeCatalog) {
-			wantChannels(t, n, n.neighbour, "d")
-			n.neighbour.channel(t, "t", "c")
+			wantChannels(t, n, n.neighbour.get(), "d")
+			n.neighbour.get().channel(t, "t", "c")
 		}, "c d"},
 		"the neighbour falls silent": {func(_ *testing.T, n *testNode, _ *fakeCatalog) {
-			n.neighbour.mesh.handlers["register"] = func(context.Context, string, []byte) ([]byte, error) {
+			n.neighbour.get().mesh.handlers["register"] = func(context.Context, string, []byte) ([]byte, error) {
 				return nil, errors.New("cut off")
 			}
 		}, "c d"},
@@ -178,7 +179,8 @@ func TestANewTopicGetsADeletedChannelOnlyIfItMayExistAgain(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				g := &fakeCatalog{}
 				a, b := newNode(t, 1), newNode(t, 2, func(o *Options) { o.Catalog = g })
-				g.n, b.neighbour = b, a
+				g.n = b
+				b.neighbour.set(a)
 				a.channel(t, "t", "c")
 				a.channel(t, "t", "d")
 				synctest.Wait()
@@ -197,7 +199,7 @@ func TestANewTopicGetsADeletedChannelOnlyIfItMayExistAgain(t *testing.T) {
 func TestDeleteReachesATopicThatIsBackOnAnotherNode(t *testing.T) {
 	for _, backOnBoth := range []bool{false, true} {
 		a, b := newNode(t, 1), newNode(t, 2)
-		a.neighbour = b
+		a.neighbour.set(b)
 		b.put(t, "t", "first")
 		must(t, b.DeleteTopic(t.Context(), "t"))
 		must(t, a.DeleteTopic(t.Context(), "t")) // as nsqadmin repeats it
@@ -217,16 +219,16 @@ func TestDeleteReachesATopicThatIsBackOnAnotherNode(t *testing.T) {
 func TestDeleteIsNoRepetitionWhileANodeIsSilent(t *testing.T) {
 	n := newNode(t, 1)
 	n.put(t, "t", "x")
-	n.silent = errors.New("node 2 is silent")
+	n.silent.set(errors.New("node 2 is silent"))
 	must(t, n.Lookup().DeleteTopic(t.Context(), "t"))
-	if err := n.DeleteTopic(t.Context(), "t"); !errors.Is(err, ErrNoQuorum) || !errors.Is(err, n.silent) {
+	if err := n.DeleteTopic(t.Context(), "t"); !errors.Is(err, ErrNoQuorum) || !errors.Is(err, n.silent.get()) {
 		t.Errorf("got %v, want ErrNoQuorum with the silent node", err)
 	}
 }
 
 func TestResumeComesAfterAPauseOnAnotherNode(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	a.neighbour = b
+	a.neighbour.set(b)
 	must(t, b.CreateTopic(t.Context(), "t"))
 	syncRegistries(t, a, b)
 	must(t, b.PauseTopic(t.Context(), "t", true))

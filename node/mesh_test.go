@@ -24,10 +24,22 @@ type testMesh struct {
 	streams   testStreams
 	listeners sync.Map // by purpose
 
-	crowd  []gossip.Member // further members, without documents
-	hung   string          // id of a member with a document that is silent too
-	called sync.Map        // ids
-	pulls  atomic.Int32    // by this node
+	crowd  shared[[]gossip.Member] // further members, without documents
+	hung   shared[string]          // id of a member with a document that is silent too
+	called sync.Map                // ids
+	pulls  atomic.Int32            // by this node
+}
+
+// shared holds a value that a test changes while the goroutines of its nodes read it.
+type shared[T any] struct{ value atomic.Pointer[T] }
+
+func (s *shared[T]) set(value T) { s.value.Store(&value) }
+
+func (s *shared[T]) get() (value T) {
+	if p := s.value.Load(); p != nil {
+		value = *p
+	}
+	return value
 }
 
 const silentID = "silent"
@@ -38,19 +50,19 @@ func (m *testMesh) Forgotten(string) bool              { return false }
 func (m *testMesh) Missing() map[string]time.Time      { return nil }
 func (m *testMesh) Expect(string, time.Time)           {}
 func (m *testMesh) SilentSince(string, time.Time) bool { return false }
-func (m *testMesh) Members() []gossip.Member           { return m.crowd }
+func (m *testMesh) Members() []gossip.Member           { return m.crowd.get() }
 
 func (m *testMesh) LowestProtocol() int { return cmp.Or(int(m.protocol.Load()), gossip.Protocol) }
 
 func (m *testMesh) Names() map[string]string {
 	all := map[string]string{}
-	for _, member := range m.crowd {
+	for _, member := range m.crowd.get() {
 		all[member.ID] = member.Name
 	}
-	if other := m.of.neighbour; other != nil {
+	if other := m.of.neighbour.get(); other != nil {
 		all[other.registry.ID()] = "neighbour"
 	}
-	if m.of.silent != nil {
+	if m.of.silent.get() != nil {
 		all[silentID] = silentID
 	}
 	return all
@@ -63,7 +75,7 @@ func (m *testMesh) Neighbours() []string {
 		all[d.Owner] = d.Node.Name
 	}
 	delete(all, m.of.registry.ID())
-	for _, member := range m.crowd {
+	for _, member := range m.crowd.get() {
 		if !member.Linked {
 			delete(all, member.ID)
 		}
@@ -80,10 +92,10 @@ type callerKey struct{}
 
 func (m *testMesh) Call(ctx context.Context, id, kind string, body []byte) ([]byte, error) {
 	m.called.Store(id, nil)
-	if id == silentID || id == m.hung {
-		return nil, m.of.silent
+	if id == silentID || id == m.hung.get() {
+		return nil, m.of.silent.get()
 	}
-	if other := m.of.neighbour; other != nil && other.registry.ID() == id {
+	if other := m.of.neighbour.get(); other != nil && other.registry.ID() == id {
 		return other.mesh.handlers[kind](context.WithValue(ctx, callerKey{}, m.of), m.of.registry.ID(), body)
 	}
 	return nil, nil
@@ -92,7 +104,7 @@ func (m *testMesh) Call(ctx context.Context, id, kind string, body []byte) ([]by
 func (m *testMesh) CatchUp(ctx context.Context, id string) error {
 	m.pulls.Add(1)
 	caller, _ := ctx.Value(callerKey{}).(*testNode)
-	if other := cmp.Or(caller, m.of.neighbour); other != nil && other.registry.ID() == id {
+	if other := cmp.Or(caller, m.of.neighbour.get()); other != nil && other.registry.ID() == id {
 		syncRegistries(m.t, m.of, other)
 	}
 	return nil

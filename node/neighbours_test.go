@@ -15,7 +15,7 @@ import (
 func TestNewsCarriesTheChangeSoThatNobodyPulls(t *testing.T) {
 	for _, behind := range []int{0, 200} { // changes that the other node has missed
 		a, b := newNode(t, 1), newNode(t, 2)
-		a.neighbour = b
+		a.neighbour.set(b)
 		b.channel(t, "t", "old")
 		b.intents.Local.Register("t")
 		syncRegistries(t, a, b)
@@ -34,7 +34,7 @@ func TestNewsCarriesTheChangeSoThatNobodyPulls(t *testing.T) {
 
 func TestRepeatedCreatePassesOnTheIntentOfAThirdNode(t *testing.T) {
 	a, b, third := newNode(t, 1), newNode(t, 2), newNode(t, 3)
-	a.neighbour = b
+	a.neighbour.set(b)
 	b.channel(t, "t", "old")
 	syncRegistries(t, a, b)
 	must(t, third.Lookup().CreateChannel(t.Context(), "t", "new"))
@@ -47,7 +47,7 @@ func TestOnlyARealChangeAsksAllOfALargeMesh(t *testing.T) {
 	const all, linked = 100, 20
 	n, ctx := newNode(t, 1), t.Context()
 	for i := range all {
-		n.mesh.crowd = append(n.mesh.crowd, gossip.Member{ID: fmt.Sprint(i), Status: gossip.Alive, Linked: i < linked})
+		n.mesh.crowd.set(append(n.mesh.crowd.get(), gossip.Member{ID: fmt.Sprint(i), Status: gossip.Alive, Linked: i < linked}))
 	}
 	check := func(what string, err error, want int) {
 		t.Helper()
@@ -79,7 +79,7 @@ func TestOnlyARealChangeAsksAllOfALargeMesh(t *testing.T) {
 
 func TestPreviewNamesANodeThatIsOnlyRemembered(t *testing.T) {
 	n := newNode(t, 1)
-	n.mesh.crowd = []gossip.Member{{ID: "2", Name: "down", Status: gossip.Dead}}
+	n.mesh.crowd.set([]gossip.Member{{ID: "2", Name: "down", Status: gossip.Dead}})
 	report, err := n.PreviewPolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t", Set: policy.Policy{"message-ttl": "1s"}})
 	if err != nil || !slices.Equal(report.Uncounted, []string{"down"}) {
 		t.Errorf("got %q as not counted (%v), want the node that is down", report.Uncounted, err)
@@ -88,7 +88,8 @@ func TestPreviewNamesANodeThatIsOnlyRemembered(t *testing.T) {
 
 func TestTombstoneFailsIfItsNodeDoesNotConfirm(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	a.neighbour, a.silent = b, errors.New("a third node hangs")
+	a.neighbour.set(b)
+	a.silent.set(errors.New("a third node hangs"))
 	b.put(t, "t", "x")
 	if err := a.Lookup().Tombstone("t", "127.0.0.1:1002"); err != nil || !b.registry.Tombstoned("t") {
 		t.Errorf("got %v, want the node to know of its tombstone", err)
@@ -101,7 +102,7 @@ func TestTombstoneFailsIfItsNodeDoesNotConfirm(t *testing.T) {
 
 func TestNeighboursKnowAtOnceThatATopicWasTakenOff(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	a.neighbour = b
+	a.neighbour.set(b)
 	a.channel(t, "t", "c")
 	a.intents.Local.Register("t")
 	syncRegistries(t, a, b)

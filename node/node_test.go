@@ -25,8 +25,8 @@ type testNode struct {
 	*Node
 	broker    *queue.Broker
 	mesh      *testMesh
-	neighbour *testNode // may be asked
-	silent    error     // of another one, which does not answer
+	neighbour shared[*testNode] // may be asked
+	silent    shared[error]     // of another one, which does not answer
 }
 
 func newNode(t *testing.T, number int, edits ...func(*Options)) *testNode {
@@ -170,7 +170,7 @@ func (n *testNode) channels(topic string) (names []string) {
 
 func TestANewTopicAsksTheNeighbours(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	b.neighbour = a
+	b.neighbour.set(a)
 	for _, channel := range []string{"mesh", "short#ephemeral"} {
 		if _, err := a.Channel("t", channel); err != nil {
 			t.Fatal(err)
@@ -305,7 +305,7 @@ func TestPauseReachesCurrentAndLaterNodes(t *testing.T) {
 
 func TestAPauseHoldsOnTheNeighboursWhenItReturns(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	a.neighbour = b
+	a.neighbour.set(b)
 	b.channel(t, "t", "c")
 	for _, paused := range []bool{true, false} {
 		if err := a.PauseChannel(t.Context(), "t", "c", paused); err != nil || b.paused("t", "c") != paused {
@@ -332,7 +332,7 @@ func TestANodeThatStartsGetsTheChannelsThatWereCreatedForAll(t *testing.T) {
 
 func TestAChannelThatIsCreatedForAllReachesTheNodesThatHaveItsTopic(t *testing.T) {
 	a, b := newNode(t, 1), newNode(t, 2)
-	a.neighbour = b
+	a.neighbour.set(b)
 	a.channel(t, "t", "old")
 	b.channel(t, "t", "old")
 	must(t, a.Lookup().CreateChannel(t.Context(), "t", "new"))
