@@ -108,7 +108,7 @@ func init() {
 			run: (*Admin).tombstone, registers: true},
 		Publish: {path: "/pub", done: "published", rights: access.Publish,
 			run: (*Admin).onOneNode},
-		Requeue: {path: "/channel/requeue", done: "requeued", about: ofChannel, rights: access.Requeue,
+		Requeue: {path: "/channel/requeue", done: "released", about: ofChannel, rights: access.Requeue,
 			run: (*Admin).takeMessages},
 		ReleaseMessage: {path: "/channel/release", done: "released", about: ofChannel, rights: access.Requeue,
 			run: (*Admin).takeMessages},

@@ -56,10 +56,11 @@ type symptoms struct {
 }
 
 // diagnoseChannel sets a channel's Stuck and Why, which must be empty, from the first diagnosis that
-// applies. It also sets Growth, and adds the limit's value to Throttled.
+// applies. It also sets Growth and ClearsInMs, and adds the limit's value to Throttled.
 func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	trend := d.trends[channelName{c.Topic, c.Name}]
 	c.Growth = growthOf(c, trend)
+	c.ClearsInMs = clearsIn(c, trend).Milliseconds()
 	if len(c.Nodes) == 0 { // the alerts of its absent nodes cover this
 		return
 	}
@@ -83,19 +84,6 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 }
 
 func (c *ChannelRow) hasWork() bool { return c.Depth+c.InFlight > 0 }
-
-// growthOf returns the recent change of a channel's depth per second, or 0 once it has no work.
-func growthOf(c *ChannelRow, t api.Trend) Rate {
-	switch {
-	case !c.hasWork():
-		return 0
-	case t.SpanMs <= 0:
-		return UnknownRate
-	}
-	return Rate(float64(t.Grown) / spanSeconds(t))
-}
-
-func spanSeconds(t api.Trend) float64 { return float64(t.SpanMs) / 1000 }
 
 func (s *symptoms) waitingText() string { return Plural(s.Depth, "message") + " waiting" }
 

@@ -2,13 +2,11 @@ package admin
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"math"
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -118,46 +116,12 @@ const (
 	// notReadyTime is how long all consumers may have RDY 0. go-nsq moves its RDY between nodes within
 	// this time.
 	notReadyTime = 15 * time.Second
-
-	// trendsTTL is how long trends are cached. Nodes sample their queues this often.
-	trendsTTL = 10 * time.Second
 )
-
-// fetchTrends returns the recent activity of the channels, summed over all nodes. Stock nsqds report none.
-func (a *Admin) fetchTrends(ctx context.Context, members memberList) map[channelName]api.Trend {
-	all := map[channelName]api.Trend{}
-	for _, answer := range askAll[api.Trends](ctx, a, members.withoutStock(), "/history/trends").answered() {
-		for _, one := range answer.Channels {
-			name := channelName{one.Topic, one.Channel}
-			if sum, had := all[name]; had {
-				one = sumTrends(one, sum)
-			}
-			all[name] = one
-		}
-	}
-	return all
-}
-
-// sumTrends merges the trends of one channel on two nodes. It is idle only as long as on both.
-func sumTrends(a, b api.Trend) api.Trend {
-	a.SpanMs = max(a.SpanMs, b.SpanMs)
-	a.IdleMs = min(a.IdleMs, b.IdleMs)
-	a.In += b.In
-	a.Out += b.Out
-	a.Lost += b.Lost
-	a.Grown += b.Grown
-	a.Requeues += b.Requeues
-	a.Timeouts += b.Timeouts
-	a.FailedLately += b.FailedLately
-	a.FinishedLately += b.FinishedLately
-	a.FailedInARow += b.FailedInARow
-	return a
-}
 
 // stuckDetector finds stuck topics and channels, and the reason for each.
 type stuckDetector struct {
 	Thresholds
-	trends map[channelName]api.Trend
+	trends channelTrends
 	rules  policy.Rules
 
 	// alertRules holds those rules that set alert thresholds, so that the others need not be matched
@@ -169,7 +133,7 @@ type stuckDetector struct {
 }
 
 func (s *MeshState) newStuckDetector(limits Thresholds) *stuckDetector {
-	d := &stuckDetector{Thresholds: limits, trends: s.trends, rules: s.durability.rules, deadLetterSources: map[string][]string{}}
+	d := &stuckDetector{Thresholds: limits, trends: s.trends.sums, rules: s.durability.rules, deadLetterSources: map[string][]string{}}
 	for _, rule := range d.rules {
 		if rule.Policy[policy.AlertDepth] != "" || rule.Policy[policy.AlertBehind] != "" {
 			d.alertRules = append(d.alertRules, rule)

@@ -68,8 +68,10 @@ func (s *MeshState) only(sees topicFilter) *MeshState {
 	for _, whole := range s.members {
 		m := whole.only(sees)
 		if stats, seen := s.stats[whole]; seen {
-			part.stats[m] = statsPair{now: stats.now.only(sees), before: stats.before, withReplicated: stats.withReplicated.only(sees)}
-			sums.addNode(m, part.stats[m]) // this recomputes the totals in m
+			stats.now = stats.now.only(sees)
+			stats.withReplicated = stats.withReplicated.only(sees)
+			part.stats[m] = stats
+			sums.addNode(m, stats) // this recomputes the totals in m
 		}
 		part.members = append(part.members, m)
 		part.Nodes = append(part.Nodes, m.NodeRow)

@@ -12,10 +12,10 @@
 //	admin       the Admin, its options, and its clients for each node
 //	model       the JSON types that several parts share
 //	fetch       asking nodes concurrently, and caching their answers
-//	state       MeshState: the members, their counters and sums, and what absent nodes last held
+//	state       MeshState: the members, their counters, sums and trends, and what absent nodes last held
 //	views       the answers about a topic, channel, node or disk, and the lists for commands
 //	history     the series for graphs, summed over nodes
-//	messages    searching and counting messages
+//	messages    searching and counting messages, and describing their attempts
 //	policies    listing and changing policies, and the effective policy of a queue
 //	safety      which failures a topic survives, and what the failure of each node would cost
 //	alerts      the table of problems, their conditions, and the diagnosis of a stuck queue

@@ -30,7 +30,7 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 				return nil, err
 			}
 		}
-		h.Series[i] = Series{Of: subject, Gaps: []Gap{}, Latency: []LatencySeries{}}
+		h.Series[i] = Series{Of: subject, Gaps: []Gap{}, Latency: []LatencySeries{}, Without: []string{}}
 		nodes := s.members.withoutStock()
 		if subject.Node != "" {
 			m := s.members.named(subject.Node)
@@ -57,7 +57,11 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 		past := a.lastKnown.storeHistory(r, target(r.member))
 		crashed := crashedRuns(events, r.member.Name)
 		for i, index := range indexes[r.member] {
-			h.Series[index].add(past, i, r.member.Name, crashed...)
+			if series := &h.Series[index]; past != nil {
+				series.add(past, i, r.member.Name, crashed...)
+			} else if s.hasSubject(r.member, series.Of) && !slices.Contains(series.Without, r.member.Name) {
+				series.Without = append(series.Without, r.member.Name)
+			}
 		}
 	}
 	for i := range h.Series {
@@ -65,6 +69,16 @@ func (a *Admin) History(ctx context.Context, span Span, points int, of ...Of) (*
 	}
 	h.Coverage = replies.coverage("keeps no history because its web UI is off")
 	return h, nil
+}
+
+// hasSubject reports whether a member has, or was last known to have, the queues that a history is about.
+func (s *MeshState) hasSubject(m *member, of Of) bool {
+	counters := s.stats[m].now
+	if of.Topic == "" {
+		return counters != nil && len(counters.Topics) > 0
+	}
+	t := counters.topic(of.Topic)
+	return t != nil && (of.Channel == "" || channelOf(t, of.Channel) != nil)
 }
 
 // name returns "topic:channel", "topic" or "", as /history and the patterns of rights write it.
@@ -110,7 +124,7 @@ func (c *lastKnown) storeHistory(r reply[api.History], target string) *storedHis
 // add merges the i-th series of a node's answer into s, if it exists. Nodes sample independently, so merged values are up to one
 // step apart. crashed lists the runs of the node that ended in a crash.
 func (s *Series) add(stored *storedHistory, i int, node string, crashed ...period) {
-	if stored == nil || i >= len(stored.Series) {
+	if i >= len(stored.Series) {
 		return
 	}
 	past := stored.Series[i]

@@ -97,20 +97,22 @@ var (
 		"up":      vitalColumn(func(v *api.Vitals) float64 { return float64(v.UptimeMs) }),
 	})}
 	ClientColumns = Columns[ClientRow]{func(c *ClientRow) string {
-		return c.Topic + "/" + c.Channel + " " + c.Hostname + " " + c.ClientID + " " + c.RemoteAddress + " " + c.Node + " " + c.UserAgent
+		return strings.Join([]string{c.Topic + "/" + c.Channel, c.Hostname, c.ClientID, c.RemoteAddress, c.Node, c.UserAgent, c.Name()}, " ")
 	}, map[string]func(*ClientRow) any{
-		"topic":     func(c *ClientRow) any { return c.Topic },
-		"channel":   func(c *ClientRow) any { return c.Topic + "/" + c.Channel },
-		"node":      func(c *ClientRow) any { return c.Node },
-		"hostname":  func(c *ClientRow) any { return c.Hostname },
-		"name":      func(c *ClientRow) any { return c.Hostname },
-		"in_flight": func(c *ClientRow) any { return float64(c.InFlight) },
-		"flight":    func(c *ClientRow) any { return float64(c.InFlight) },
-		"ready":     func(c *ClientRow) any { return float64(c.ReadyCount) },
-		"messages":  func(c *ClientRow) any { return float64(c.MessageCount) },
-		"finished":  func(c *ClientRow) any { return float64(c.FinishCount) },
-		"requeued":  func(c *ClientRow) any { return float64(c.RequeueCount) },
-		"connected": func(c *ClientRow) any { return float64(c.Connected) },
+		"topic":      func(c *ClientRow) any { return c.Topic },
+		"channel":    func(c *ClientRow) any { return c.Topic + "/" + c.Channel },
+		"node":       func(c *ClientRow) any { return c.Node },
+		"hostname":   func(c *ClientRow) any { return c.Hostname },
+		"name":       func(c *ClientRow) any { return c.Name() },
+		"in_flight":  func(c *ClientRow) any { return float64(c.InFlight) },
+		"flight":     func(c *ClientRow) any { return float64(c.InFlight) },
+		"ready":      func(c *ClientRow) any { return float64(c.ReadyCount) },
+		"messages":   func(c *ClientRow) any { return float64(c.MessageCount) },
+		"finished":   func(c *ClientRow) any { return float64(c.FinishCount) },
+		"requeued":   func(c *ClientRow) any { return float64(c.RequeueCount) },
+		"connected":  func(c *ClientRow) any { return float64(c.Connected) },
+		"oldest_job": func(c *ClientRow) any { return float64(c.OldestJobMs) },
+		"usual_job":  func(c *ClientRow) any { return float64(c.UsualJobMs) },
 	}}
 )
 

@@ -96,7 +96,8 @@ func reasonOf(err error, statuses ...int) (why string, has bool) {
 	return cmp.Or(why, code), true
 }
 
-// DescribePlace says where a message is: "in flight in billing on node1 to 10.0.0.9:5, 2 attempts, times out in 40 s".
+// DescribePlace says where a message is: "in flight in billing on node1 to mailer-2 (10.0.0.9:5) via
+// node2 for 20 s, 2 attempts, times out in 40 s".
 func DescribePlace(p api.Location) string {
 	text := strings.ReplaceAll(p.State, "_", " ")
 	switch {
@@ -105,12 +106,7 @@ func DescribePlace(p api.Location) string {
 	case p.State != api.Retained:
 		text += " in the topic"
 	}
-	if text += " on " + p.Node; p.Client != "" {
-		text += " to " + OneLine(p.Client)
-	}
-	if p.State == api.Retained {
-		text += ", outcome unknown"
-	}
+	text += " on " + p.Node + OneLine(describeHolder(p))
 	if p.Attempts > 0 {
 		text += ", " + Plural(int64(p.Attempts), "attempt")
 	}
@@ -120,6 +116,24 @@ func DescribePlace(p api.Location) string {
 		text += ", times out in " + left
 	default:
 		text += ", due in " + left
+	}
+	return text
+}
+
+// describeHolder says which worker has a message, and for how long. It is empty unless that is in flight.
+func describeHolder(p api.Location) string {
+	var text string
+	switch {
+	case p.Worker != "" || p.WorkerNode != "":
+		text = " to " + describeWorker(p.Worker, p.WorkerNode)
+	case p.Client != "": // the search has not asked for attempts, or the node runs 0.9.0
+		text = " to " + p.Client
+	}
+	switch {
+	case p.Abandoned:
+		text += ", which no longer has it"
+	case p.HeldMs > 0:
+		text += " for " + formatJobTime(p.HeldMs)
 	}
 	return text
 }

@@ -21,12 +21,28 @@ func (r *Rate) UnmarshalJSON(text []byte) error {
 	return json.Unmarshal(text, (*float64)(r))
 }
 
-// appendNumber appends x as JSON, rounded to two decimals, or null if JSON cannot express it.
+// Text formats a known rate with one decimal, or with as many as a slow one needs to differ from 0.
+func (r Rate) Text() string {
+	switch size := math.Abs(float64(r)); {
+	case size == 0:
+		return "0.0" // a node of 0.9.0 may send -0
+	case size < 0.1:
+		return strconv.FormatFloat(float64(r), 'g', 2, 64)
+	}
+	return strconv.FormatFloat(float64(r), 'f', 1, 64)
+}
+
+// appendNumber appends x as JSON, or null if JSON cannot express it. It rounds to two decimals, and to
+// four where that would turn the rate of a slow queue into 0 or -0.
 func appendNumber(b []byte, x float64) []byte {
 	if math.IsNaN(x) || math.IsInf(x, 0) {
 		return append(b, "null"...)
 	}
-	return strconv.AppendFloat(b, math.Round(x*100)/100, 'f', -1, 64)
+	scale := 100.0
+	if math.Abs(x) < 0.1 {
+		scale = 10_000
+	}
+	return strconv.AppendFloat(b, math.Round(x*scale)/scale, 'f', -1, 64)
 }
 
 // UnknownRate is the rate before there are two samples to compare.

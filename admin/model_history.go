@@ -60,6 +60,10 @@ type Series struct {
 	// Latency has a series for each measured quantile. It is empty for all topics together.
 	Latency []LatencySeries `json:"latency"`
 
+	// Without names the nodes that have the subject, and whose history is not known, as when they are
+	// down. All values lack their part.
+	Without []string `json:"without"`
+
 	// incomplete lists the values for which a crash has lost the samples of a node, in steps before
 	// End.
 	incomplete []int

@@ -1,9 +1,11 @@
 package admin
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // NodeRow is a node in a list: a member of the mesh, or a stock nsqd that registered with one.
@@ -149,6 +151,12 @@ type ClientRow struct {
 	// Connected is the age of the connection in nanoseconds. It depends on the clocks of its node and
 	// of the one that answers.
 	Connected time.Duration `json:"connected"`
+}
+
+// Name returns the client id with the host name, as errors, attempts and dead letters give it before
+// the address.
+func (c *ClientRow) Name() string {
+	return cmp.Or(plaintext.ClientName(c.ClientID, c.Hostname), c.RemoteAddress)
 }
 
 // Client is a connection in /stats.

@@ -51,7 +51,8 @@ func (c Counts) LostForGood() int64 { return c.Lost.Dropped() + c.Lost.Emptied }
 // Lost counts messages that left a queue without being finished, by the reason. It is empty where there are none.
 type Lost = api.Lost
 
-// Rates holds rates per second. Out is calculated from the messages received and those remaining.
+// Rates holds rates per second, of the last few seconds. For a slow queue, In and Out are of up to five
+// minutes. Out is calculated from the messages received and those remaining.
 type Rates struct {
 	In       Rate `json:"in"`
 	Out      Rate `json:"out"`
@@ -215,6 +216,14 @@ type ChannelRow struct {
 
 	// SharedLimit is set if several nodes divide the limit in Throttled among them, by demand.
 	SharedLimit bool `json:"shared_limit"`
+
+	// OldestJobMs is for how long the oldest message in flight has been with its worker. It is 0 if
+	// there is none, or it is unknown.
+	OldestJobMs int64 `json:"oldest_job_ms"`
+
+	// ClearsInMs estimates the time until no message waits. It is 0 unless the depth has been falling
+	// steadily.
+	ClearsInMs int64 `json:"clears_in_ms"`
 
 	// rdyUnknown is set if some node with consumers does not report their RDY counts, so that Ready
 	// may be too low.

@@ -35,8 +35,8 @@ type MeshState struct {
 	// durability holds the policies and replicated journals of all nodes.
 	durability *Safeties
 
-	// trends holds the recent activity of the channels, summed over nodes.
-	trends map[channelName]api.Trend
+	// trends holds the recent activity of the channels.
+	trends meshTrends
 
 	// rebuildAfter is the least age at which the state is refreshed in the background. It grows with
 	// the cost of building it.
@@ -166,7 +166,7 @@ func (a *Admin) queryMembers(ctx context.Context, s *MeshState) (replies[statsAn
 	var asked sync.WaitGroup
 	asked.Go(func() {
 		s.trends, _ = cached(ctx, a.cacheOf(ctx), cacheKey{target: "trends"}, trendsTTL,
-			func() (map[channelName]api.Trend, error) { return a.fetchTrends(ctx, s.members), nil })
+			func() (meshTrends, error) { return a.fetchTrends(ctx, s.members), nil })
 	})
 	asked.Go(func() { vitals = askAll[api.Vitals](ctx, a, s.members.withoutStock(), vitalTarget+"?refusals=true") })
 	asked.Go(func() { s.durability = a.fetchDurability(ctx, s.members, "") })
@@ -200,7 +200,9 @@ func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[sta
 		m := r.member
 		m.Rates = unknownRates
 		if r.err == nil {
-			s.stats[m] = a.lastKnown.store(m.Address, r.value)
+			stats := a.lastKnown.store(m.Address, r.value)
+			stats.trends = s.trends.byNode[m.Address]
+			s.stats[m] = stats
 		} else {
 			m.Why, m.SeenMs = r.err.Error(), -1
 			if last := a.lastSeen(ctx, s.members.answering(), m, topics); last != nil {

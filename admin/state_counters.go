@@ -79,6 +79,9 @@ type statsPair struct {
 	// a new leader counts those. Otherwise it is nil.
 	withReplicated *statsAnswer
 
+	// trends steadies the rates of the node's slow channels. It may be nil.
+	trends channelTrends
+
 	// restart describes the node's latest restart. It is zero if none was noticed.
 	restart restart
 }

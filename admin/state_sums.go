@@ -69,7 +69,7 @@ func (sums *aggregator) topic(name string) *TopicRow {
 	return row
 }
 
-// addChannel adds one node's numbers of a channel to its sums. Throttles and keys count only if the node still answers.
+// addChannel adds one node's numbers of a channel to its sums. Throttles, keys and running jobs count only if the node still answers.
 func (sums *aggregator) addChannel(m *member, topic string, c *api.Channel, counts Counts) {
 	name := channelName{topic, c.Name}
 	row := sums.channels[name]
@@ -90,6 +90,7 @@ func (sums *aggregator) addChannel(m *member, topic string, c *api.Channel, coun
 		row.Withheld = cmp.Or(row.Withheld, c.Withheld)
 		row.ThrottledOn += oneIf(c.Throttled != "")
 		row.addKeys(c.Keys)
+		row.OldestJobMs = max(row.OldestJobMs, AgeMs(c.OldestInFlight))
 	}
 	row.OldestMs = max(row.OldestMs, AgeMs(c.Oldest))
 	row.Zones.Zone += c.ZoneLocalCount
@@ -185,7 +186,12 @@ func (pair statsPair) countsOf(t *api.Topic) (all Counts, perChannel []Counts) {
 	if pair.before != nil {
 		before = cmp.Or(pair.before.topic(t.Name), &api.Topic{}) // it may be new
 		seconds = pair.now.at.Sub(pair.before.at).Seconds()
-		all.Rates = Rates{In: perSecond(t.MessageCount-before.MessageCount, seconds)}
+		var trend api.Trend // topics have none, but their channels get the same messages
+		if len(t.Channels) > 0 {
+			trend = pair.trends[channelName{t.Name, t.Channels[0].Name}]
+		}
+		in := tally{t.MessageCount - before.MessageCount, seconds}
+		all.Rates = Rates{In: steadyRate(in, trend.InLastMinute, trend.In, spanSeconds(trend))}
 	}
 	perChannel = make([]Counts, len(t.Channels))
 	for i := range t.Channels {
@@ -195,17 +201,27 @@ func (pair statsPair) countsOf(t *api.Topic) (all Counts, perChannel []Counts) {
 			Requeues: c.RequeueCount, Timeouts: c.TimeoutCount, Clients: c.ClientCount, Ready: c.ReadyCount, Lost: c.Lost, Rates: unknownRates,
 		}
 		if before != nil {
-			b := cmp.Or(channelOf(before, c.Name), &api.Channel{})
-			perChannel[i].Rates = Rates{
-				In: perSecond(c.MessageCount-b.MessageCount, seconds), Out: perSecond(c.Finished()-b.Finished(), seconds),
-				Requeues: perSecond(c.RequeueCount-b.RequeueCount, seconds), Timeouts: perSecond(c.TimeoutCount-b.TimeoutCount, seconds),
-			}
+			earlier := cmp.Or(channelOf(before, c.Name), &api.Channel{})
+			perChannel[i].Rates = channelRates(c, earlier, seconds, pair.trends[channelName{t.Name, c.Name}])
 		}
 		own := perChannel[i]
 		own.Messages, own.Rates.In = 0, UnknownRate // the topic has counted these, and channels only get copies
 		all.add(own)
 	}
 	return all, perChannel
+}
+
+// channelRates returns the rates of a channel on one node, from its counters now and some seconds
+// earlier. The rates of failures are never steadied, because an alert depends on them.
+func channelRates(now, earlier *api.Channel, seconds float64, t api.Trend) Rates {
+	in := tally{now.MessageCount - earlier.MessageCount, seconds}
+	out := tally{now.Finished() - earlier.Finished(), seconds}
+	return Rates{
+		In:       steadyRate(in, t.InLastMinute, t.In, spanSeconds(t)),
+		Out:      steadyRate(out, t.OutLastMinute, t.Out, spanSeconds(t)),
+		Requeues: perSecond(now.RequeueCount-earlier.RequeueCount, seconds),
+		Timeouts: perSecond(now.TimeoutCount-earlier.TimeoutCount, seconds),
+	}
 }
 
 // perSecond returns n/seconds, but never less than 0: a counter that fell belongs to a new topic or channel of the same name.

@@ -28,7 +28,7 @@ const (
 func (a *Admin) latestErrors(ctx context.Context, s *MeshState, c *ChannelRow) []api.Failure {
 	v, hasUser := ctx.Value(visitorKey{}).(visitor)
 	forbidden := hasUser && !v.user.May(access.Need{Rights: access.Consume, Topic: c.Topic, Channel: c.Name})
-	if forbidden || !c.hasFailed() {
+	if forbidden {
 		return []api.Failure{}
 	}
 	var all []api.Failure
@@ -39,6 +39,8 @@ func (a *Admin) latestErrors(ctx context.Context, s *MeshState, c *ChannelRow) [
 	return mergeFailures(all)
 }
 
+// hasFailed spares a listing the requests for most channels. It misses the jobs that a stop has cut off,
+// which raise no counter.
 func (c *ChannelRow) hasFailed() bool { return c.Requeues+c.Timeouts > 0 }
 
 // mergeFailures returns the newest failures, and sums up those that several nodes report about one worker.

@@ -347,7 +347,7 @@ func (p *Pages) actionBar(v *visit, topic, channel string, q *admin.Queue) (bar 
 		add(admin.PauseTopic, admin.PauseChannel, "Pause", false)
 	}
 	if q.InFlight > 0 {
-		add("", admin.Requeue, "Requeue in flight", false)
+		add("", admin.Requeue, "Release all in flight", false)
 	}
 	if q.Deferred > 0 && v.HasNode {
 		add("", admin.Retry, "Retry all now", false)

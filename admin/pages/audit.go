@@ -113,7 +113,12 @@ func eventRow(e admin.AuditEntry) event {
 }
 
 // kindLabel formats a kind of action for display: "Pause channel".
-func kindLabel(k admin.Kind) string { return capital(strings.ReplaceAll(string(k), "-", " ")) }
+func kindLabel(k admin.Kind) string {
+	if k == admin.Requeue { // pages keep the word requeue for what a worker does
+		return "Release in flight"
+	}
+	return capital(strings.ReplaceAll(string(k), "-", " "))
+}
 
 func capital(words string) string {
 	if words == "" {

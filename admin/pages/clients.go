@@ -1,7 +1,6 @@
 package pages
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 
@@ -13,12 +12,6 @@ type client struct {
 	*admin.ClientRow
 	Tags    []tag
 	Actions []link
-}
-
-// ShowID reports whether the client's id differs from its host name.
-func (c client) ShowID() bool {
-	short, _, _ := strings.Cut(c.Hostname, ".")
-	return c.Hostname != "" && c.ClientID != c.Hostname && c.ClientID != short
 }
 
 // clientTags says why a consumer gets less, and lists its negotiated features and its distance from the node.
@@ -52,7 +45,7 @@ func (p *Pages) clients(v *visit, all []*admin.ClientRow) []client {
 	for i, c := range all {
 		rows[i] = client{ClientRow: c, Tags: clientTags(c)}
 		if v.May(admin.Disconnect) {
-			rows[i].Actions = []link{{Label: "Disconnect", Of: cmp.Or(c.Hostname, c.ClientID, c.RemoteAddress),
+			rows[i].Actions = []link{{Label: "Disconnect", Of: c.Name(),
 				Path: p.actionLink(admin.Disconnect, "node", c.Node, "client", c.RemoteAddress, "topic", c.Topic, "channel", c.Channel)}}
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // withADeadNode returns a node whose mesh has a dead member n2. Both have the topic orders.
@@ -76,5 +77,22 @@ func TestReplayPreviewNamesMissingNodes(t *testing.T) {
 	site(t, refuses, admin.AdminRole).ServeHTTP(w, httptest.NewRequest(http.MethodGet, path, nil))
 	if text := plain(w.Body.String()); !strings.Contains(text, "Nothing to replay") || strings.Count(text, "set a policy with retain") != 1 {
 		t.Errorf("without a history it says %s", text)
+	}
+}
+
+func TestGraphsSayThatTheyLackADeadNodeThatHadTheQueue(t *testing.T) {
+	node := withADeadNode()
+	node["GET /history"] = api.History{StepMs: 10_000, Series: []api.Series{{Depth: []int64{1, 2}, In: []int64{3, 4}}}}
+	node["GET /channels"] = map[string]any{"channels": []string{"billing", "mail"}}
+	h := site(t, node, admin.AdminRole)
+	for path, lacks := range map[string]bool{"/topics/orders": true, "/topics/orders/billing": true, "/topics/orders/mail": false} {
+		text, page := read(t, h, path)
+		says := strings.Contains(text, "times in UTC without n2") && strings.Contains(text, "The graphs lack its past")
+		if says != lacks || strings.Contains(page, `class="gap"`) != lacks {
+			t.Errorf("%s should lack n2: %t\n%s", path, lacks, text)
+		}
+	}
+	if text, _ := read(t, h, "/channels"); !strings.Contains(text, "The graphs lack its past") {
+		t.Errorf("the list does not explain its sparklines:\n%s", text)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"html/template"
 	"slices"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/chart"
@@ -24,6 +25,9 @@ type graphs struct {
 
 	// Zone names the time zone of the labels.
 	Zone string
+
+	// Without names the nodes whose part the graphs lack.
+	Without []string
 }
 
 // sparkPoints is the number of values in a sparkline.
@@ -39,8 +43,14 @@ func (p *Pages) history(v *visit, span admin.Span, of ...admin.Of) []admin.Serie
 	if err != nil {
 		return make([]admin.Series, len(of))
 	}
+	for _, s := range h.Series {
+		v.withoutHistory = append(v.withoutHistory, s.Without...)
+	}
 	return h.Series
 }
+
+// GraphsLack reports whether some graph or sparkline of the page lacks the part of a node.
+func (v *visit) GraphsLack(node string) bool { return slices.Contains(v.withoutHistory, node) }
 
 // graphs fetches the history of one subject and returns its large graphs and the series.
 func (p *Pages) graphs(v *visit, of admin.Of) (graphs, admin.Series) {
@@ -52,6 +62,7 @@ func (p *Pages) graphs(v *visit, of admin.Of) (graphs, admin.Series) {
 	}
 	s := p.history(v, span, of)[0]
 	s.End = s.End.In(v.Zone)
+	g.Without = s.Without
 	g.All = drawGraphs(s, p.marks(v, of, s))
 	return g, s
 }
@@ -60,6 +71,10 @@ func (p *Pages) graphs(v *visit, of admin.Of) (graphs, admin.Series) {
 func (p *Pages) marks(v *visit, of admin.Of, s admin.Series) (marks []chart.Mark) {
 	for _, gap := range s.Gaps {
 		marks = append(marks, chart.Mark{At: gap.From, Until: gap.To, Text: "no data from " + gap.Node + ", using its last depth without replicated messages"})
+	}
+	if len(s.Without) > 0 {
+		begin := s.End.Add(-time.Duration(len(s.Depth)) * s.Step)
+		marks = append(marks, chart.Mark{At: begin, Until: s.End, Text: "without " + joinNames(s.Without)})
 	}
 	all, err := p.Admin.Audit(v.ctx())
 	if err != nil {

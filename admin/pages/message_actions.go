@@ -29,8 +29,8 @@ type messageAction struct {
 
 var messageActions = []messageAction{
 	{admin.SendBack, []string{api.Waiting, api.Deferred}, "Send back", "Send back", "Send back all"},
-	{admin.ReleaseMessage, []string{api.Deferred}, "Deliver now", "Deliver now", ""},
-	{admin.Requeue, []string{api.InFlight}, "Requeue", "Requeue in flight", "Requeue all in flight"},
+	{admin.ReleaseMessage, []string{api.Deferred}, "Release", "Release deferred", ""},
+	{admin.Requeue, []string{api.InFlight}, "Release", "Release in flight", "Release all in flight"},
 	{admin.MoveWaiting, []string{api.Waiting, api.Deferred}, "Move to topic", "Move to topic", "Move all to topic"},
 	{admin.Move, []string{api.InFlight}, "Move to topic", "Move in flight to topic", "Move all in flight to topic"},
 	{admin.DropWaiting, []string{api.Waiting, api.Deferred, api.InFlight}, "Drop", "Drop", ""},

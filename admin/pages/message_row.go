@@ -152,8 +152,13 @@ func (m foundMessage) Queue() string {
 
 func queueName(topic, channel string) string { return strings.TrimSuffix(topic+"/"+channel, "/") }
 
-// Attempts returns the highest number of deliveries in any channel.
-func (m foundMessage) Attempts() (most int) {
+// OutcomeUnknown reports whether the message has left all channels, and no attempt is on record.
+func (m foundMessage) OutcomeUnknown() bool {
+	return len(m.Attempts) == 0 && m.State().Label == api.Retained
+}
+
+// MostAttempts returns the highest number of deliveries in any channel.
+func (m foundMessage) MostAttempts() (most int) {
 	if m.Letter != nil {
 		most = m.Letter.Attempts
 	}

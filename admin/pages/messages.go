@@ -62,6 +62,12 @@ type messages struct {
 	Found   []foundMessage
 	Missing []api.Unsearched
 
+	// Attempts lists the recent deliveries of a message that was sought by its id and not found.
+	Attempts []api.Attempt
+
+	// Records says in words how complete the attempts on the page are. It may be empty.
+	Records string
+
 	// Progress says in words how far the search has come.
 	Progress string
 
@@ -132,6 +138,7 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 	q.Set("max", strconv.Itoa(messagesShown))
 	q.Set("timeout", searchTime)
 	q.Set("nested", "true") // a text must find the same dead letters on each tab
+	q.Set("attempts", "true")
 	found, err := p.Admin.Find(v.ctx(), q)
 	if why, bad := admin.BadSearch(err); bad {
 		body.Problem = capital(why) + "."
@@ -140,6 +147,8 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 		return err
 	}
 	body.Missing = found.Missing
+	body.Attempts = found.Attempts
+	body.Records = admin.DescribeRecords(found.Records, v.shortTime)
 	body.Progress = admin.DescribeProgressAs(found, v.FullTime)
 	if found.Withheld {
 		body.Progress += " " + capital(admin.LettersWithheld) + "."
@@ -217,6 +226,11 @@ func suggestFilters(v *visit) (lines []string) {
 
 // DescribeLetter says where a dead letter comes from, in the reader's zone.
 func (v *visit) DescribeLetter(l *api.Letter) string { return admin.DescribeLetterAs(l, v.FullTime) }
+
+// DescribeAttempts returns a line for each attempt, with times in the reader's zone.
+func (v *visit) DescribeAttempts(all []api.Attempt) []string {
+	return admin.DescribeAttempts(all, v.shortTime)
+}
 
 // choices builds the options of a select from value, name pairs.
 func choices(chosen string, pairs ...string) (all []choice) {

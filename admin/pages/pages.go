@@ -114,6 +114,9 @@ type visit struct {
 
 	req *http.Request
 
+	// withoutHistory names the nodes that the page's graphs lack. A name may repeat.
+	withoutHistory []string
+
 	// mesh is the state that the user may see. It is set only for a pageFunc.
 	mesh *admin.MeshState
 }

@@ -61,7 +61,7 @@ func TestEveryPageRenders(t *testing.T) {
 		"/messages?topic=orders&channel=billing": "Dead-lettered by orders / billing",
 		"/search?q=web-7":                        "Consumers",
 		"/search?q=old":                          "Delete topic old by anna",
-		"/search?q=0123456789abcdef":             "0123456789abcdef of orders: in flight in billing on n1",
+		"/search?q=0123456789abcdef":             "Dead letter 0123456789abcdef in orders, from orders/billing: in flight in billing on n1",
 		"/search?q=nothing-like-it":              "No topic, channel, node, consumer, message or event matches",
 		"/actions/publish?topic=orders":          "Publish a message to orders",
 		"/actions/create-topic":                  "Create it on",

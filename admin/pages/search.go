@@ -124,8 +124,9 @@ func (p *Pages) otherCandidates(v *visit, text string) ([]searchGroup, error) {
 	}
 	return []searchGroup{
 		{Title: "Consumers", More: "/consumers", candidates: mapSlice(clients.Clients, func(c admin.ClientRow) candidate {
-			return candidate{c.Hostname + " " + c.ClientID + " " + c.RemoteAddress,
-				link{Label: c.Hostname + " " + c.RemoteAddress + " on " + c.Topic + " / " + c.Channel,
+			worker := c.Name() + " (" + c.RemoteAddress + ")"
+			return candidate{c.Hostname + " " + c.ClientID + " " + worker,
+				link{Label: worker + " in " + c.Topic + " / " + c.Channel,
 					Path: p.BasePath + "/consumers" + admin.Query("q", c.RemoteAddress)}}
 		})},
 		{Title: "Events", More: "/events", candidates: mapSlice(log.Latest(), func(e admin.AuditEntry) candidate {
@@ -143,14 +144,20 @@ func (p *Pages) findMessages(v *visit, body *search) error {
 	}
 	body.AllMessages = p.BasePath + "/messages" + admin.Query("text", body.Query, "ignore_case", "true")
 	for _, by := range []string{"id", "text"} {
-		found, err := p.Admin.Find(v.ctx(), admin.Params(by, body.Query, "ignore_case", "true", "max", strconv.Itoa(maxMatches), "timeout", "1s"))
+		q := admin.Params(by, body.Query, "ignore_case", "true", "attempts", "true", "max", strconv.Itoa(maxMatches), "timeout", "1s")
+		found, err := p.Admin.Find(v.ctx(), q)
 		if _, bad := admin.BadSearch(err); bad {
 			continue
 		} else if err != nil {
 			return err
 		}
 		body.Partial = found.Next != "" || len(found.Missing) > 0
-		if body.Messages = mapSlice(found.Messages, p.messageMatch); len(body.Messages) > 0 {
+		body.Messages = mapSlice(found.Messages, p.messageMatch)
+		if len(found.Attempts) > 0 {
+			label := body.Query + " was not found in a queue, but has " + plural(len(found.Attempts), "attempt") + " on record"
+			body.Messages = []messageMatch{{link: link{Label: label, Path: p.BasePath + "/messages" + admin.Query("id", body.Query)}}}
+		}
+		if len(body.Messages) > 0 {
 			break
 		}
 	}
@@ -167,13 +174,16 @@ type messageMatch struct {
 }
 
 func (p *Pages) messageMatch(m api.FoundMessage) messageMatch {
-	name := m.ID
-	if m.JobID != "" {
-		name = "Job " + admin.OneLine(m.JobID)
+	name := m.ID + " of " + m.Topic
+	switch {
+	case m.Letter != nil:
+		name = "Dead letter " + m.ID + " in " + m.Topic + ", from " + queueName(m.Letter.Topic, m.Letter.Channel)
+	case m.JobID != "":
+		name = "Job " + admin.OneLine(m.JobID) + " of " + m.Topic
 	}
 	return messageMatch{
 		link: link{
-			Label: name + " of " + m.Topic + ": " + strings.Join(mapSlice(m.Places, admin.DescribePlace), "; "),
+			Label: name + ": " + strings.Join(mapSlice(m.Places, admin.DescribePlace), "; "),
 			Path:  p.BasePath + "/messages" + admin.Query("topic", m.Topic, "id", m.ID),
 		},
 		Preview: preview(m.Bytes()), Due: soonestDue(m, time.Now()),

@@ -189,8 +189,15 @@ func (p *Pages) channel(v *visit) error {
 	v.addCoverage(c.Coverage)
 	of := admin.Of{Topic: topic, Channel: name}
 	g, series := p.graphs(v, of)
-	body := channel{c, detail{Graphs: g, Tiles: trafficTiles(c.Counts, series).ofQueue(&c.Queue)}, p.keyRows(v, c)}
+	tiles := trafficTiles(c.Counts, series)
+	if c.ClearsInMs > 0 {
+		tiles.depth.Note = strings.TrimPrefix(tiles.depth.Note+", clears in about "+formatMs(c.ClearsInMs), ", ")
+	}
+	body := channel{c, detail{Graphs: g, Tiles: tiles.ofQueue(&c.Queue)}, p.keyRows(v, c)}
 	body.Minor = append(minorTiles(v, c.Counts), countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts))
+	if c.OldestJobMs > 0 {
+		body.Minor = append(body.Minor, tile{Name: "Oldest job", Value: formatMs(c.OldestJobMs), Note: "in flight"})
+	}
 	if c.Postponed > 0 {
 		body.Minor = append(body.Minor, countTile("Postponed", c.Postponed))
 	}

@@ -4,8 +4,10 @@ import (
 	"encoding/json"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 func TestPagesAgreeOnNumbersAndListPublishers(t *testing.T) {
@@ -29,5 +31,18 @@ func TestPagesAgreeOnNumbersAndListPublishers(t *testing.T) {
 				t.Errorf("%s lacks %q:\n%s", path, want, text)
 			}
 		}
+	}
+}
+
+func TestChannelPageSaysWhenTheBacklogClears(t *testing.T) {
+	channel := api.Channel{Name: "billing", Depth: 1500, ClientCount: 1, InFlight: 1, OldestInFlight: time.Now().Add(-13 * time.Minute).UnixNano()}
+	trend := api.Trend{Topic: "orders", Channel: "billing", SpanMs: 60_000, Out: 60, Depths: [16]int64{1500, 1520, 1540, 1560}}
+	node := singleNode(fakeNode{
+		"GET /stats":          api.Stats{Health: "OK", Topics: []api.Topic{{Name: "orders", Channels: []api.Channel{channel}}}},
+		"GET /history/trends": api.Trends{Channels: []api.Trend{trend}},
+	})
+	text, _ := read(t, site(t, node, admin.AdminRole), "/topics/orders/billing")
+	if !strings.Contains(text, "1,500 clears in about 25 min") || !strings.Contains(text, "Oldest job 13 min") {
+		t.Errorf("the page says %s", text)
 	}
 }

@@ -15,6 +15,21 @@ type object struct {
 	lines bool // each value is an item of a list
 	shown bool
 	done  string // the confirmation of a command that has no other result
+
+	// fields stand beside the items of a list of lines.
+	fields map[string]any
+}
+
+// ShowBesideItems adds a field to the object of -o json, for a command that shows a list item by item.
+// Other forms of output have no place for it.
+func (std Stdio) ShowBesideItems(name string, v any) {
+	if std.object == nil {
+		return
+	}
+	if std.object.fields == nil {
+		std.object.fields = map[string]any{}
+	}
+	std.object.fields[name] = v
 }
 
 // show prints a result for -o json, which promises one JSON object, so it wraps a list in {"items": [...]}. With
@@ -46,6 +61,8 @@ func (o *object) show(w io.Writer, v any) error {
 // an empty list or the confirmation. A command that fails before it has a result prints nothing.
 func (o *object) end(w io.Writer, succeeded bool) (err error) {
 	switch {
+	case len(o.fields) > 0:
+		err = o.endWithFields(w)
 	case o.shown && o.lines:
 		_, err = io.WriteString(w, "]}\n")
 	case o.shown || !succeeded:
@@ -54,6 +71,20 @@ func (o *object) end(w io.Writer, succeeded bool) (err error) {
 	case o.done != "":
 		err = PrintJSON(w, map[string]string{"done": o.done})
 	}
+	return err
+}
+
+// endWithFields closes a streamed list, which may not have begun, and adds the other fields.
+func (o *object) endWithFields(w io.Writer) error {
+	var rest bytes.Buffer
+	if err := PrintJSON(&rest, o.fields); err != nil {
+		return err
+	}
+	list := "],"
+	if !o.shown {
+		list = `{"items":[],`
+	}
+	_, err := io.WriteString(w, list+strings.TrimPrefix(rest.String(), "{"))
 	return err
 }
 

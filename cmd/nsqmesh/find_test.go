@@ -206,7 +206,7 @@ func TestMessagesAreFoundWhereverTheyAre(t *testing.T) {
 
 	mesh.nodes[2].Stop()
 	mesh.await(1, `(?s)early 00.*incomplete: node3 is down`, "find", "memory", "00")
-	mesh.await(0, `^(\S+ .*\nwaiting in the topic on node[12]\n    paused 00\n\n)$`, "find", "replicas", "paused 00")
+	mesh.await(0, `^(\S+ .*\nwaiting in the topic on node[12]\n    paused 00\n\n)note: .* node3 is down, so its records are missing.\n$`, "find", "replicas", "paused 00")
 }
 
 func TestRetainedMessagesAreFoundAndShownSafely(t *testing.T) {
@@ -217,7 +217,7 @@ func TestRetainedMessagesAreFoundAndShownSafely(t *testing.T) {
 	for _, body := range []string{`{"order":17}`, "order \x1b[2J", "order \xff"} {
 		o.post(1, "/pub?topic=orders", body)
 	}
-	o.await(0, `(?s)retained on node2, outcome unknown\n    {\n      "order": 17\n    }\n.*    order \\x1b\[2J\n.*6f 72 64 65 72 20 ff`, "find", "orders", "order", "--state=retained")
+	o.await(0, `(?s)retained on node2\nattempt 1 in billing .* finished after [^\n]*\n    {\n      "order": 17\n    }\n.*    order \\x1b\[2J\n.*6f 72 64 65 72 20 ff`, "find", "orders", "order", "--state=retained")
 	o.await(0, "^no messages\n$", "peek", "orders")
 }
 

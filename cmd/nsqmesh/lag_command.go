@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"math"
 	"net/url"
 	"slices"
 	"time"
@@ -19,7 +18,8 @@ import (
 const lagManual = `nsqmesh channel lag shows which channels are behind and why, on all nodes
 together, the worst first. Where messages wait behind others of their key, it
 names the longest keys, and where messages fail, the latest errors. Both need
-the right to consume the channel.
+the right to consume the channel. While a backlog shrinks steadily, CLEARS IN
+estimates when it will be gone.
 
 usage: nsqmesh channel lag [options] [TOPIC...]
 
@@ -63,6 +63,9 @@ type lagRow struct {
 	Why      string     `json:"why"`
 	Deferred int64      `json:"deferred"`
 
+	// ClearsInMs estimates the time until no message waits. It is 0 unless the backlog shrinks steadily.
+	ClearsInMs int64 `json:"clears_in_ms"`
+
 	LongestKeys []admin.Key   `json:"longest_keys,omitempty"`
 	Errors      []api.Failure `json:"errors,omitempty"` // the newest first
 }
@@ -99,7 +102,10 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, words []string, s
 
 // channelLag returns a row with the numbers of a channel.
 func channelLag(c *admin.ChannelRow) lagRow {
-	return lagRow{Topic: c.Topic, Channel: c.Name, Waiting: c.Depth, Growth: c.Growth, OldestMs: c.OldestMs, Clients: c.Clients, Deferred: c.Deferred}
+	return lagRow{
+		Topic: c.Topic, Channel: c.Name, Waiting: c.Depth, Growth: c.Growth, OldestMs: c.OldestMs, Clients: c.Clients,
+		Deferred: c.Deferred, ClearsInMs: c.ClearsInMs,
+	}
 }
 
 // lagRows returns the stuck topics and channels in alert order, followed by the others with waiting messages, deepest first.
@@ -144,20 +150,25 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 		return
 	}
 	p := cli.NewPaint(std.Out, std.Environ)
-	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " DEPTH", " GROWTH/S", " OLDEST", " CONSUMERS", "WHY", " DEFERRED"}}
+	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " DEPTH", " GROWTH/S", " OLDEST", " CONSUMERS", "WHY", " DEFERRED", "CLEARS IN"}}
 	left := 0
 	if t.top > 0 && len(rows) > t.top {
 		rows, left = rows[:t.top], len(rows)-t.top
 	}
 	for _, r := range rows {
-		growth, oldest := "", ""
-		if !math.IsNaN(float64(r.Growth)) {
-			growth = fmt.Sprintf("%+.1f", float64(r.Growth))
+		var growth, oldest, clearsIn string
+		if r.Growth >= 0 {
+			growth = "+" + r.Growth.Text()
+		} else if r.Growth < 0 { // an unknown rate is neither
+			growth = r.Growth.Text()
+		}
+		if r.ClearsInMs > 0 {
+			clearsIn = "about " + admin.FormatDuration(time.Duration(r.ClearsInMs)*time.Millisecond)
 		}
 		if r.OldestMs > 0 {
 			oldest = cli.Brief(time.Duration(r.OldestMs) * time.Millisecond)
 		}
-		table.Add(r.Topic, r.Channel, r.Waiting, growth, oldest, r.Clients, p.Warn(r.Why), r.Deferred)
+		table.Add(r.Topic, r.Channel, r.Waiting, growth, oldest, r.Clients, p.Warn(r.Why), r.Deferred, clearsIn)
 	}
 	table.Print(std.Out, p)
 	if left > 0 {

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
@@ -26,5 +28,15 @@ func TestLagListsAnEmptyChannelOnlyIfItHasGivenUpMessages(t *testing.T) {
 		if rows := withErrors(lagRows(list), list); len(rows) != want {
 			t.Errorf("with %+v there are %d rows, want %d", lost, len(rows), want)
 		}
+	}
+}
+
+func TestLagShowsASlowFallAndItsEnd(t *testing.T) {
+	channel := admin.ChannelRow{Topic: "t", Name: "c", Growth: -0.04, ClearsInMs: 25 * 60_000}
+	channel.Depth = 60
+	var out strings.Builder
+	new(lagTool).print(lagRows(&admin.Listing{Channels: []admin.ChannelRow{channel}}), cli.Stdio{Out: &out})
+	if got := strings.Join(strings.Fields(out.String()), " "); !strings.HasSuffix(got, "CLEARS IN t c 60 -0.04 0 0 about 25 min") {
+		t.Errorf("got %s", got)
 	}
 }

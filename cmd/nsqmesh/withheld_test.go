@@ -11,7 +11,7 @@ func TestConsumerListSaysWhyMessagesAreWithheld(t *testing.T) {
 	o.run("channel", "create", "t/c")
 	defer o.consume(0, "t", "c", func(*nsq.Message) {})()
 	o.run("channel", "pause", "t/c")
-	o.await(0, `WITHHELD\nt +c .* the channel is paused\n`, "consumer", "list", "t/c")
+	o.await(0, `WITHHELD .*\nt +c .* the channel is paused `, "consumer", "list", "t/c")
 	o.run("channel", "unpause", "t/c")
-	o.await(0, `WITHHELD\nt +c .* go-nsq/\S+[ -]*\n`, "consumer", "list", "t/c")
+	o.await(0, `WITHHELD .*\nt +c .* go-nsq/\S+ +- +- +\S+\n`, "consumer", "list", "t/c")
 }

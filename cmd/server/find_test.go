@@ -47,3 +47,32 @@ func TestASearchShowsOnlyTopicsThatItsUserMayConsume(t *testing.T) {
 		t.Errorf("dead letters in a topic of others: %d %s", status, text)
 	}
 }
+
+func TestAttemptsNeedTheRightToSearchTheirTopic(t *testing.T) {
+	t.Parallel()
+	m := newSharedMesh(t)
+	a, b := m.a.Addresses(), m.b.Addresses()
+	mustPost(t, m.admin, a.HTTP+"/pub?topic=wages", "job")
+	c := testkit.Dial(t, a.TCP)
+	var login strings.Builder
+	auth, _ := nsq.Auth(m.admin)
+	auth.WriteTo(&login)
+	c.Send(login.String(), "SUB wages c\nRDY 1\n")
+	c.Answer()
+	c.Answer()
+	id := c.Message().ID
+	c.Send("REQ " + id + " 0\n")
+	c.Send("FIN " + c.Message().ID + "\n")
+	for _, search := range []string{b.HTTP + "/messages/find?", b.LookupHTTP + "/messages/find?", b.AdminHTTP + "/api/v1/messages?", b.AdminHTTP + "/messages?"} {
+		target := search + "attempts=true&id=" + id
+		testkit.Wait(t, "an admin to see the attempts at "+search, func() bool {
+			_, text := call(t, m.admin, "GET", target, "")
+			return strings.Contains(text, "requeued") && strings.Contains(text, "finished")
+		})
+		for _, topic := range []string{"", "&topic=*", "&topic=w*", "&topic=wages"} {
+			if _, text := call(t, m.team, "GET", target+topic, ""); strings.Contains(text, "requeued") {
+				t.Errorf("%s%s shows another team %s", target, topic, text)
+			}
+		}
+	}
+}

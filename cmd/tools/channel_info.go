@@ -5,15 +5,17 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-const channelInfoManual = `nsqmesh channel info shows one channel: what waits and why, its consumers and
-its policy.
+const channelInfoManual = `nsqmesh channel info shows one channel: what waits and why, its consumers, its
+policy and its latest errors. The errors need the right to consume the channel.
 
 usage: nsqmesh channel info [options] TOPIC CHANNEL
 
@@ -57,8 +59,21 @@ func printChannel(d *admin.ChannelDetail, std cli.Stdio) {
 	}
 	p := cli.NewPaint(std.Out, std.Environ)
 	fmt.Fprintln(std.Out, p.Title("channel "+d.Topic+"/"+d.Name))
+	fmt.Fprintf(std.Out, "  %s requeued, %s timed out, %s postponed\n", cli.Grouped(d.Requeues), cli.Grouped(d.Timeouts), cli.Grouped(d.Postponed))
+	if d.ClearsInMs > 0 {
+		fmt.Fprintf(std.Out, "  the backlog clears in about %s\n", admin.FormatDuration(time.Duration(d.ClearsInMs)*time.Millisecond))
+	}
 	if d.Replaced+d.Cancelled > 0 {
 		fmt.Fprintf(std.Out, "  %s replaced, %s cancelled\n", cli.Plural(d.Replaced, "message"), cli.Grouped(d.Cancelled))
 	}
 	info.printTables(std, p, "no setting for channels applies (nsqmesh topic info "+d.Topic+" shows those of the topic)")
+	errorTable(d.Errors).PrintSection(std.Out, p, "")
+}
+
+func errorTable(latest []api.Failure) *cli.Table {
+	table := &cli.Table{Head: []string{" AGO", " TIMES", "WORKER", "MESSAGE", " ATTEMPT", "REASON", "LATEST ERRORS"}}
+	for _, f := range latest {
+		table.Add(cli.Brief(time.Duration(f.AgoMs)*time.Millisecond), f.Count, f.Worker, f.ID, f.Attempt, f.Reason, f.Error)
+	}
+	return table
 }

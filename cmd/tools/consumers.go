@@ -24,7 +24,12 @@ usage: nsqmesh consumer list [options] [TOPIC] [CHANNEL]
         those that take no messages
 
 READY is how many messages a connection may hold at once. With 0 it backs off
-after errors, or hangs.
+after errors, or hangs. WITHHELD says why the node sends it fewer than that.
+
+OLDEST JOB is for how long it has had its oldest message, and USUAL TIME how
+long it has lately taken for one. If the first is far above the second, the
+worker is probably stuck. Both include the wait of prefetched messages. WORKER
+is the name that errors and nsqmesh message find use.
 `
 
 // Consumers returns the command that lists consumers.
@@ -51,11 +56,23 @@ func (t consumersTool) run(ctx context.Context, c *cluster.Cluster, words []stri
 	rows := slices.DeleteFunc(append([]admin.ClientRow{}, list.Consumers...), func(r admin.ClientRow) bool {
 		return channel != "" && r.Channel != channel
 	})
-	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", "NODE", "HOST", "ADDRESS", " IN FLIGHT", " READY", " FINISHED", " REQUEUED", " CONNECTED", "USER AGENT", "WITHHELD"}}
+	table := &cli.Table{Head: []string{
+		"TOPIC", "CHANNEL", "NODE", "HOST", "ADDRESS", " IN FLIGHT", " READY", " FINISHED", " REQUEUED", " CONNECTED",
+		"USER AGENT", "WITHHELD", " OLDEST JOB", " USUAL TIME", "WORKER",
+	}}
 	for _, r := range rows {
 		table.Add(r.Topic, r.Channel, r.Node, admin.OneLine(r.Hostname), r.RemoteAddress, r.InFlight, r.ReadyCount, r.FinishCount, r.RequeueCount,
-			r.Connected.Round(time.Second), admin.OneLine(r.UserAgent), admin.OneLine(r.Withheld))
+			r.Connected.Round(time.Second), admin.OneLine(r.UserAgent), admin.OneLine(r.Withheld),
+			jobTimeCell(r.OldestJobMs), jobTimeCell(r.UsualJobMs), admin.OneLine(r.Name()))
 	}
 	err = table.Show(std, map[string]any{"consumers": rows, "missing": list.Missing}, "no consumers")
 	return cmp.Or(err, c.Uncovered(ctx, list.Coverage, std))
+}
+
+// jobTimeCell formats a time in milliseconds; 0 is none.
+func jobTimeCell(ms int64) string {
+	if ms <= 0 {
+		return "-"
+	}
+	return cli.Brief(time.Duration(ms) * time.Millisecond)
 }

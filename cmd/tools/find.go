@@ -21,7 +21,8 @@ import (
 )
 
 const findManual = `nsqmesh message find searches the messages of a topic on all nodes: those that
-wait, are deferred, in flight, dead or retained. It takes none.
+wait, are deferred, in flight, dead or retained. It takes none. It names the
+worker that has a job, and tells how the job's recent attempts have ended.
 
 usage: nsqmesh message find [options] TOPIC [TEXT]
 
@@ -29,21 +30,23 @@ usage: nsqmesh message find [options] TOPIC [TEXT]
         messages with this text in their body, the oldest first
 
     nsqmesh message find '*' --id=18cb93d71ce69000
-        where this message is, in any topic
+        where this message is, in any topic, or what has become of it
 
     nsqmesh message find reminders --id=cart-17
         the job with this id in a topic with replace, and when it is due
 
     nsqmesh message find orders --from=09:00 --until=09:05 --state=retained
-        those of these five minutes that have left all channels; whether they
-        succeeded, were given up or were dropped is not recorded
+        those of these five minutes that have left all channels
 
     nsqmesh message find images --id=18cb93d71ce69000 --raw > a.png
         a copy of its body
 
 TOPIC may be a pattern. TEXT matches with or without JSON's escapes and layout,
 and also finds the message with that id. The exit status is 1 if nothing
-matches, or if a node could not be searched.
+matches, even if attempts are shown, or if a node could not be searched.
+
+Nodes remember failures and retries until they restart or need the room, and
+first successes only on topics with retain. A note says how far back they know.
 ` + cli.PointHelp
 
 const peekManual = `nsqmesh message list shows the oldest messages that are not finished: those that
@@ -55,7 +58,7 @@ usage: nsqmesh message list [options] TOPIC [CHANNEL]
         ten messages of the topic, each with the channels that have it
 
     nsqmesh message list orders/billing --state=in_flight
-        those that the consumers of billing hold
+        which worker of billing has which job, and for how long
 
     nsqmesh message list orders/billing -n 0 -o json | jq -r '.items[].body'
         the bodies of all
@@ -97,6 +100,7 @@ type finder struct {
 	topic, channel, id, text string
 	ignoreCase               bool
 	nested                   bool // a field also matches JSON inside a string of a dead letter
+	withAttempts             bool // the nodes also report the workers and recent attempts
 	states                   []string
 	from, until              cli.Point
 	limit                    int       // the limit of messages; 0 is none
@@ -104,6 +108,7 @@ type finder struct {
 	withheld                 bool      // the note about withheld dead letters has been printed
 	answered                 time.Time // when the last page came
 	missing                  []api.Unsearched
+	records                  *api.AttemptRecords // of all pages so far; nil if none had any
 	last                     atomic.Pointer[api.Found]
 }
 
@@ -119,6 +124,9 @@ func (s *finder) query(most int) url.Values {
 	q["state"] = s.states
 	if s.nested {
 		q.Set("nested", "true")
+	}
+	if s.withAttempts {
+		q.Set("attempts", "true")
 	}
 	return q
 }
@@ -178,10 +186,12 @@ func (s *finder) page(ctx context.Context, c *cluster.Cluster, con *cli.Console,
 	} else if err != nil {
 		return nil, err
 	}
-	for _, m := range page.Missing {
-		if !slices.ContainsFunc(s.missing, func(known api.Unsearched) bool { return known.Node == m.Node }) {
-			s.missing = append(s.missing, m)
+	s.missing = withNodes(s.missing, page.Missing)
+	if r := page.Records; r != nil {
+		if s.records != nil { // the latest page knows best how far back the nodes remember
+			r.Missing = withNodes(s.records.Missing, r.Missing)
 		}
+		s.records = r
 	}
 	if page.Limited && s.last.Load() == nil {
 		con.Say("note: only the topics that you may consume are searched")
@@ -189,6 +199,16 @@ func (s *finder) page(ctx context.Context, c *cluster.Cluster, con *cli.Console,
 	s.next, s.answered = page.Next, time.Now()
 	s.last.Store(page)
 	return page, nil
+}
+
+// withNodes appends those of more whose nodes list does not have yet.
+func withNodes(list, more []api.Unsearched) []api.Unsearched {
+	for _, m := range more {
+		if !slices.ContainsFunc(list, func(known api.Unsearched) bool { return known.Node == m.Node }) {
+			list = append(list, m)
+		}
+	}
+	return list
 }
 
 // unsearched returns an error that names the nodes whose messages the result may lack, or nil if there are none.
@@ -204,6 +224,12 @@ func (s *finder) unsearched() error {
 type findTool struct {
 	finder
 	raw, hex bool
+
+	// printsAttempts is not set for a list, which only names the workers.
+	printsAttempts bool
+
+	// foundTried is set once a message was printed that a worker may have had.
+	foundTried bool
 }
 
 func newFindTool(f *cli.Flags, n int) *findTool {
@@ -225,12 +251,37 @@ func (t *findTool) find(ctx context.Context, c *cluster.Cluster, words []string,
 		return cli.WrongUsage("name a topic, or '*' for all, and then the text in quotes")
 	}
 	t.text = cmp.Or(text...)
+	t.withAttempts = !t.raw
+	t.printsAttempts = !t.raw
 	n, err := t.print(ctx, c, std)
+	t.printRecords(n, std)
 	if err == nil && n == 0 {
 		return cli.NotFound("no message matches. %s", admin.DescribeProgress(t.last.Load()))
 	}
 	return err
 }
+
+// printRecords follows the n messages that were found. It shows the attempts of one that was sought by
+// its id and is gone, and says how complete all attempts are.
+func (t *findTool) printRecords(n int, std cli.Stdio) {
+	if t.records == nil {
+		return
+	}
+	gone := t.last.Load().Attempts
+	if len(gone) > 0 {
+		std.ShowBesideItems("attempts", gone)
+	}
+	if n+len(gone) > 0 { // a command that fails without a result prints no object
+		std.ShowBesideItems("records", t.records)
+	}
+	onlyUntried := n > 0 && !t.foundTried && len(t.records.Missing) == 0
+	if !std.JSON && !onlyUntried {
+		cli.PrintLines(std.Out, "", admin.DescribeAttempts(gone, localTime))
+		fmt.Fprintln(std.Err, "note:", admin.DescribeRecords(t.records, localTime))
+	}
+}
+
+func localTime(t time.Time) string { return t.Local().Format(time.DateTime) }
 
 func (t *findTool) peek(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) (err error) {
 	if t.topic, t.channel, err = t.queues.Read(words).OneValid(); err != nil || t.topic == "" {
@@ -239,6 +290,7 @@ func (t *findTool) peek(ctx context.Context, c *cluster.Cluster, words []string,
 	if len(t.states) == 0 {
 		t.states = []string{api.Waiting, api.Deferred, api.InFlight}
 	}
+	t.withAttempts = !t.raw
 	n, err := t.print(ctx, c, std)
 	if err == nil && n == 0 {
 		cli.NewConsole(std).Say("no messages")
@@ -281,6 +333,12 @@ func (t *findTool) printOne(m *api.FoundMessage, std cli.Stdio) {
 	}
 	fmt.Fprintln(std.Out)
 	cli.PrintLines(std.Out, "", cli.Map(m.Places, t.describePlace))
+	if t.printsAttempts {
+		lines := describeAttempts(m)
+		cli.PrintLines(std.Out, "", lines)
+		hasAttempts := slices.ContainsFunc(m.Places, func(p api.Location) bool { return p.Attempts > 0 })
+		t.foundTried = t.foundTried || len(lines) > 0 || hasAttempts || m.Letter != nil
+	}
 	if m.Letter != nil {
 		fmt.Fprintln(std.Out, p.Warn(admin.DescribeLetter(m.Letter)))
 	}
@@ -289,6 +347,16 @@ func (t *findTool) printOne(m *api.FoundMessage, std cli.Stdio) {
 		as = admin.AsHex
 	}
 	fmt.Fprintf(std.Out, "    %s\n\n", strings.ReplaceAll(admin.FormatBody(body, as), "\n", "\n    "))
+}
+
+// describeAttempts returns the lines about a message's attempts. One that has left all channels may
+// have been dropped or given up, so it must not look like a success without any.
+func describeAttempts(m *api.FoundMessage) []string {
+	isUnfinished := slices.ContainsFunc(m.Places, func(p api.Location) bool { return p.State != api.Retained })
+	if len(m.Attempts) == 0 && !isUnfinished {
+		return []string{"outcome unknown: no attempt is on record"}
+	}
+	return admin.DescribeAttempts(m.Attempts, localTime)
 }
 
 func (t *findTool) describePlace(p api.Location) string {

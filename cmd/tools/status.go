@@ -87,8 +87,8 @@ func (t *statusTool) print(o *admin.Overview, std cli.Stdio) {
 	t.printNodes(o.NodeRows, std.Out, p)
 	fmt.Fprintf(std.Out, "\n%s, %s, %s\n", cli.Plural(int64(o.Topics), "topic"), cli.Plural(int64(o.Channels), "channel"), cli.Plural(o.Clients, "consumer"))
 	fmt.Fprintf(std.Out, "%s waiting, %s in flight, %s deferred", cli.Grouped(o.Depth), cli.Grouped(o.InFlight), cli.Grouped(o.Deferred))
-	if in, out := float64(o.Rates.In), float64(o.Rates.Out); !math.IsNaN(in + out) {
-		fmt.Fprintf(std.Out, "; %.1f/s in, %.1f/s out", in, out)
+	if in, out := o.Rates.In, o.Rates.Out; !math.IsNaN(float64(in + out)) {
+		fmt.Fprintf(std.Out, "; %s/s in, %s/s out", in.Text(), out.Text())
 	}
 	fmt.Fprintln(std.Out)
 	if o.Limited {

@@ -101,8 +101,8 @@ func (t topicInfo) printFacts(std cli.Stdio, p cli.Paint) {
 			add("", "without the bytes and retained messages on %s", admin.JoinNames(t.DiskWithout))
 		}
 	}
-	if in := float64(t.Rates.In); !math.IsNaN(in) {
-		add("traffic", "%.1f/s in, %.1f/s out", in, float64(t.Rates.Out))
+	if !math.IsNaN(float64(t.Rates.In)) {
+		add("traffic", "%s/s in, %s/s out", t.Rates.In.Text(), t.Rates.Out.Text())
 	}
 	if lost := t.LostForGood(); lost+t.Lost.DeadLettered > 0 {
 		add("unfinished", "%s lost, %s dead-lettered", cli.Grouped(lost), cli.Grouped(t.Lost.DeadLettered))
@@ -166,9 +166,17 @@ func (t topicInfo) keyTable() *cli.Table {
 }
 
 func (t topicInfo) consumerTable() *cli.Table {
-	table := &cli.Table{Head: []string{"CONSUMER", "ADDRESS", "CHANNEL", "NODE", " READY", " IN FLIGHT", " FINISHED", " CONNECTED"}}
-	for _, c := range t.Consumers[:min(len(t.Consumers), shownConsumers)] {
-		table.Add(admin.OneLine(cmp.Or(c.Hostname, c.ClientID)), c.RemoteAddress, c.Channel, c.Node, c.ReadyCount, c.InFlight, c.FinishCount, ageCell(c.Connected.Milliseconds()))
+	table := &cli.Table{Head: []string{
+		"WORKER", "ADDRESS", "CHANNEL", "NODE", " READY", " IN FLIGHT", " FINISHED", " CONNECTED", " OLDEST JOB", " USUAL TIME",
+	}}
+	shown := slices.Clone(t.Consumers)
+	if len(shown) > shownConsumers { // one that is stuck must not be left out
+		slices.SortStableFunc(shown, func(a, b admin.ClientRow) int { return cmp.Compare(b.OldestJobMs, a.OldestJobMs) })
+		shown = shown[:shownConsumers]
+	}
+	for _, c := range shown {
+		table.Add(admin.OneLine(c.Name()), c.RemoteAddress, c.Channel, c.Node, c.ReadyCount, c.InFlight, c.FinishCount,
+			ageCell(c.Connected.Milliseconds()), jobTimeCell(c.OldestJobMs), jobTimeCell(c.UsualJobMs))
 	}
 	return table
 }

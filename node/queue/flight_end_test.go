@@ -20,7 +20,7 @@ var runbookRows = map[cause]string{
 	byReturn:     "It was given back untried",
 	byTimeout:    "It timed out",
 	byDisconnect: "The consumer disconnected, under `requeue-on-disconnect`",
-	byOperator:   "An operator requeued it",
+	byOperator:   "An operator released it",
 	byFailover:   "No node claimed it after a failover",
 	byStop:       "The consumer's node stopped",
 
