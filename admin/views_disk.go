@@ -25,7 +25,7 @@ type Disk struct {
 	Nodes []NodeDisk `json:"nodes"`
 
 	// Untold names the stock nsqds, which do not report their disks.
-	Untold []string `json:"lacksRoute"`
+	Untold []string `json:"untold"`
 }
 
 // NodeDisk is the data directory of one node.

@@ -1,6 +1,8 @@
 package main
 
 import (
+	"encoding/json"
+	"fmt"
 	"os/exec"
 	"regexp"
 	"slices"
@@ -35,19 +37,39 @@ func namesOf(file, page string) (names []string) {
 	return names
 }
 
-// Other tests keep the reference equal to the code, so a name that has left it has left the program (docs/stability.md).
+// fieldsOf returns the JSON fields of an OpenAPI description, each with its document and type.
+func fieldsOf(t *testing.T, description string) (fields []string) {
+	t.Helper()
+	var parsed struct {
+		Components struct {
+			Schemas map[string]struct{ Properties map[string]struct{ Type any } }
+		}
+	}
+	if err := json.Unmarshal([]byte(description), &parsed); err != nil {
+		t.Fatal(err)
+	}
+	for document, schema := range parsed.Components.Schemas {
+		for name, field := range schema.Properties {
+			fields = append(fields, fmt.Sprint(document, ".", name, " ", field.Type))
+		}
+	}
+	return fields
+}
+
+// Other tests keep the reference and the OpenAPI description equal to the code, so a name that has left them has left the
+// program (docs/stability.md).
 func TestNoNameOfTheLastReleaseIsGone(t *testing.T) {
 	releases := strings.Fields(readPage(t, "../../.ci/releases"))
 	version, commit := releases[len(releases)-2], releases[len(releases)-1]
 	if exec.Command("git", "cat-file", "-e", commit).Run() != nil {
 		t.Skip("needs the git history, without which make upgrade fails")
 	}
-	for file := range namesInReference {
-		page, err := exec.Command("git", "show", commit+":docs/reference/"+file).Output()
+	compare := func(file string, namesIn func(text string) []string) {
+		text, err := exec.Command("git", "show", commit+":"+file).Output()
 		if err != nil {
 			t.Fatalf("%s of %s: %v", file, version, err)
 		}
-		released, now := namesOf(file, string(page)), namesOf(file, readPage(t, "../../docs/reference/"+file))
+		released, now := namesIn(string(text)), namesIn(readPage(t, "../../"+file))
 		if len(released) < 30 {
 			t.Errorf("found only %d names in %s of %s", len(released), file, version)
 		}
@@ -57,4 +79,8 @@ func TestNoNameOfTheLastReleaseIsGone(t *testing.T) {
 			}
 		}
 	}
+	for file := range namesInReference {
+		compare("docs/reference/"+file, func(page string) []string { return namesOf(file, page) })
+	}
+	compare("admin/openapi.json", func(description string) []string { return fieldsOf(t, description) })
 }
