@@ -44,7 +44,7 @@ func (c *conn) authenticate(parameter []byte) error {
 		return err
 	}
 	if c.auth.Count() == 0 {
-		return c.refuseStranger(fail(unauthorized, "AUTH no authorizations found"))
+		return c.refuseAnonymous(fail(unauthorized, "AUTH no authorizations found"))
 	}
 	answer, err := json.Marshal(struct {
 		Identity    string `json:"identity"`
@@ -81,7 +81,7 @@ func (c *conn) authorize() error {
 // principal returns the client with its permissions, and asks for them again if they have expired.
 func (c *conn) principal(verb string) (*access.Principal, error) {
 	if c.auth == nil {
-		return nil, c.refuseStranger(fail(authFirst, "AUTH required before %s", verb))
+		return nil, c.refuseAnonymous(fail(authFirst, "AUTH required before %s", verb))
 	}
 	if c.auth.Expired(time.Now()) {
 		if err := c.authorize(); err != nil {
@@ -91,8 +91,8 @@ func (c *conn) principal(verb string) (*access.Principal, error) {
 	return c.auth, nil
 }
 
-// refuseStranger reports a client without a valid login to the Authorizer, and returns f.
-func (c *conn) refuseStranger(f *failure) error {
+// refuseAnonymous reports a client without a valid login to the Authorizer, and returns f.
+func (c *conn) refuseAnonymous(f *failure) error {
 	c.server.o.Auth.RecordStranger(access.TCP, c.raw.RemoteAddr().String(), f)
 	return f
 }
