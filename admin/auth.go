@@ -233,6 +233,7 @@ type loginLimiter struct {
 	busy chan struct{}
 }
 
+// failedLogin is one wrong password: for which user name it was given, and from which IP address.
 type failedLogin struct {
 	at         time.Time
 	user, from string

@@ -80,6 +80,7 @@ type stockChannel struct {
 	Latency     stockLatency    `json:"e2e_processing_latency"`
 }
 
+// stockClient is a consumer as the API of a stock nsqadmin has it.
 type stockClient struct {
 	Client
 	Node       string        `json:"node"`
@@ -277,6 +278,7 @@ func (a *Admin) stockTopic(req *http.Request) (any, error) {
 	return nil, errInternal // a stock nsqadmin answers so for an unknown channel
 }
 
+// stockNode is a node as the API of a stock nsqadmin has it.
 type stockNode struct {
 	RemoteAddresses []string `json:"remote_addresses"`
 	api.Producer

@@ -91,6 +91,7 @@ func (m *member) unreachableError() error {
 	return fmt.Errorf("has been %s for %s", m.Status, since)
 }
 
+// memberList holds nodes and registered stock nsqds, sorted by name.
 type memberList []*member
 
 // self returns this node, or a placeholder if the list lacks it.

@@ -100,6 +100,7 @@ type Location struct {
 	// State is "waiting", "in_flight", "deferred" or "retained".
 	State string `json:"state"`
 
+	// Attempts counts the deliveries in this channel so far, including one in flight.
 	Attempts int `json:"attempts"`
 
 	// Client names the consumer of a message in flight, and is absent otherwise.

@@ -25,7 +25,8 @@ type Info struct {
 	// StartTime is when the node started, in Unix seconds.
 	StartTime int64 `json:"start_time"`
 
-	// These are the highest values that a client may ask for in IDENTIFY. The size is in bytes.
+	// These are the highest values that a client may ask for in IDENTIFY. The size is in bytes, and the
+	// durations are in nanoseconds.
 	MaxHeartbeatInterval   time.Duration `json:"max_heartbeat_interval"`
 	MaxOutputBufferSize    int64         `json:"max_output_buffer_size"`
 	MaxOutputBufferTimeout time.Duration `json:"max_output_buffer_timeout"`
@@ -775,6 +776,7 @@ type Message struct {
 	// Timestamp is when the message was published, in Unix nanoseconds.
 	Timestamp int64 `json:"timestamp"`
 
+	// Attempts counts the deliveries so far, including one in flight.
 	Attempts int `json:"attempts"`
 
 	// Size is the length of the whole body, in bytes.

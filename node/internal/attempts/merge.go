@@ -19,7 +19,7 @@ const MaxPerMessage = 20
 // while between them.
 const timeSlack = 2 * time.Second
 
-// answerCameLate is the error of a delivery that its worker has finished in vain.
+// answerCameLate is the error of a delivery that its worker has finished too late.
 const answerCameLate = "the worker finished it, but the node that stores it did not learn that in time"
 
 // Received is a Report at the node that has asked for it.

@@ -60,6 +60,7 @@ type Report struct {
 	// Published is the message's timestamp, which tells it from others with its id.
 	Published int64 `json:"published"`
 
+	// Attempt is the number of the delivery as its worker saw it, from 1.
 	Attempt uint16 `json:"attempt"`
 
 	// Age is the time since the delivery began.
@@ -77,6 +78,7 @@ type Reach struct {
 	// Failures also covers the retries.
 	Failures time.Duration `json:"failures"`
 
+	// FirstSuccesses is for messages that were finished at their first attempt.
 	FirstSuccesses time.Duration `json:"first_successes"`
 }
 

@@ -49,7 +49,9 @@ type block struct {
 
 // entry is the part of a record that differs from one delivery to the next.
 type entry struct {
-	id        message.ID
+	id message.ID
+
+	// published is the timestamp of the message, in Unix nanoseconds.
 	published int64
 
 	// began and ended are on the channel's clock.

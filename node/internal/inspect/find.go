@@ -18,9 +18,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// Search asks for a page of messages. A field with its zero value restricts nothing.
+// Search asks for a page of messages. Apart from Topics, a field with its zero value restricts nothing.
 type Search struct {
-	// Topics holds names and patterns of topics.
+	// Topics holds names and patterns of topics. Without any, nothing is found.
 	Topics []string
 
 	Channel string

@@ -50,6 +50,7 @@ type attemptsAnswer struct {
 	arrived time.Time
 }
 
+// channelReports holds one node's reports about the deliveries of one channel.
 type channelReports struct {
 	Topic   string            `json:"topic"`
 	Channel string            `json:"channel"`
