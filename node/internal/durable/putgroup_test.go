@@ -130,7 +130,9 @@ func TestSlowJournalDelaysNoOtherInAGroup(t *testing.T) {
 
 func TestFailedWriteFailsOnlyItsOwnPuts(t *testing.T) {
 	withGroup(t, func(t *testing.T, g *groupTest) {
+		g.raft.mu.Lock()
 		g.raft.leader = nil
+		g.raft.mu.Unlock()
 		g.mustStart("r1", "local", "r2")
 		g.puts.Wait()
 		for topic, want := range map[string]error{"r1": queue.ErrNoQuorum, "r2": queue.ErrNoQuorum, "local": nil} {
