@@ -6,6 +6,7 @@ SHELL := bash
 
 BIN      := bin/nsqmesh
 PKG      := ./...
+RACE_PKG := $(PKG)
 # Modules of their own, whose dependencies are not those of nsqmesh.
 MODULES  := admin/pages/browser cmd/bench/peers cmd/conformance cmd/torture
 FUZZTIME ?= 5s
@@ -85,17 +86,16 @@ build: ## build bin/nsqmesh
 test: ## run the quick tests of every package and of a mesh of real nodes (some minutes); needs nothing but Go
 	go test -short -vet=off -p=$$(($$(getconf _NPROCESSORS_ONLN) + 2)) -timeout $(PATIENCE) $(PKG)
 
-# Packages that share memory between goroutines all the time. Those that simulate meshes and raft groups take minutes with the race
-# detector, so make check leaves them to make race.
-MESSAGING  := ./httpapi/follow ./node/client/... ./node/internal/transfer ./node/journal ./node/nsqd ./node/queue ./node/relay
-CONCURRENT := $(MESSAGING) ./gossip ./node/registry ./node/replicas ./raftstore/...
+# Packages that share memory between goroutines all the time. make check runs the race detector only on these, and the nightly
+# workflow on all.
+MESSAGING := ./httpapi/follow ./node/client/... ./node/internal/transfer ./node/journal ./node/nsqd ./node/queue ./node/relay
 
 # Two parts run at a time, because tests with real nodes often wait, and the longest begins first. A part that fails stops no other.
 # Windows differs most from Linux; the nightly workflow builds the other platforms, and runs the fuzzers on new inputs.
 .PHONY: check
 check: needs build ## run the linter and all tests that make test leaves out
 	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync sim-fixed lint processes controls long upgrade browser race conformance platforms \
-		CONCURRENT='$(MESSAGING)' PLATFORMS=windows/amd64
+		RACE_PKG='$(MESSAGING)' PLATFORMS=windows/amd64
 
 .PHONY: fmt
 fmt: ## format the code
@@ -134,8 +134,8 @@ vet: ## vet and format check
 # One thread, because in Go 1.26 all timers of a synctest bubble share a context of the detector, which crashes if two fire at once.
 # It finds races by the order of events, so it needs no second thread. The comparison with plain NSQ would take a minute.
 .PHONY: race
-race: ## run the quick tests of concurrent packages with the race detector; needs a C compiler
-	GORACE="suppressions='$(CURDIR)/.ci/race-suppressions'" CGO_ENABLED=1 go test -race -cpu=1 -short -skip=NoWorkloadIsWorseOff -timeout $(PATIENCE) $(CONCURRENT)
+race: ## run the quick tests of every package with the race detector, or those of RACE_PKG; needs a C compiler
+	GORACE="suppressions='$(CURDIR)/.ci/race-suppressions'" CGO_ENABLED=1 go test -race -cpu=1 -short -skip=NoWorkloadIsWorseOff -timeout $(PATIENCE) $(RACE_PKG)
 
 LONG := ./gossip ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/spool ./raftstore/...
 
@@ -202,6 +202,14 @@ torture: build ## run a mesh under load while faults strike it, and check that n
 	go build -C cmd/torture -o $(CURDIR)/bin/torture
 	go build $(TEST_TAGS) -o bin/nsqmesh-seeded ./cmd/nsqmesh
 	bin/torture -bin=$(BIN) -seeded=bin/nsqmesh-seeded -nodes=$(NODES) -seconds=$(SECONDS_OF_FAULTS) -seed=$(SEED) -faults=$(FAULTS) -setting=$(SETTING) -other=$(OTHER) $(FLAGS)
+
+# These nodes have no build tags, because the locks of the invariants would order their goroutines and hide races. So they have no
+# clock that can be set. The detector slows them down, hence the low rate.
+.PHONY: torture-race
+torture-race: ## make torture with nodes that have the race detector; needs a C compiler
+	go build -C cmd/torture -o $(CURDIR)/bin/torture
+	CGO_ENABLED=1 go build -race -o bin/nsqmesh-race ./cmd/nsqmesh
+	bin/torture -bin=bin/nsqmesh-race -rate=300 -nodes=$(NODES) -seconds=$(SECONDS_OF_FAULTS) -seed=$(SEED) -faults=$(FAULTS) -setting=$(SETTING) $(FLAGS)
 
 .PHONY: torture-long
 torture-long: build ## run every setting with every fault, and add up all such runs (seven hours; MATRIX_SECONDS=60 for each)

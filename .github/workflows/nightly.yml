@@ -1,5 +1,5 @@
 # Finds what no single change should be blamed for: rare failures of the simulation, new finds of the fuzzers, and vulnerabilities
-# that were published since. It also builds the platforms that .ci/run leaves out.
+# that were published since. It also does what .ci/run leaves out: the other platforms, and the race detector on everything.
 name: nightly
 on:
   schedule: [{cron: "17 2 * * *"}]
@@ -27,10 +27,31 @@ jobs:
         with:
           name: traces-${{ matrix.target }}
           path: ${{ runner.temp }}/sim
+  torture:
+    strategy:
+      fail-fast: false
+      matrix: {setting: [mixed, raft, keys]} # memory and disk queues, the catalog group, and replicated topics with homes
+    runs-on: ubuntu-latest
+    timeout-minutes: 30
+    # The faults make network namespaces and mount file systems.
+    container: {image: "golang:1.26", options: --privileged}
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - run: |
+          git config --global --add safe.directory "$PWD"
+          apt-get update -q && apt-get install -qy --no-install-recommends iproute2
+      - run: make torture-race SETTING=${{ matrix.setting }} FLAGS=-dir=/tmp/torture
+      - name: Keep the logs of the nodes
+        if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: torture-${{ matrix.setting }}
+          path: /tmp/torture/*.log
   others:
     strategy:
       fail-fast: false
-      matrix: {target: [fuzz, platforms, govulncheck]}
+      matrix: {target: [race, fuzz, platforms, govulncheck]}
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:

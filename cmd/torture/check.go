@@ -1,7 +1,10 @@
 package main
 
 import (
+	"bytes"
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"time"
 
@@ -36,6 +39,7 @@ func (v *verdict) check() {
 	}
 	v.checkDiskQueues()
 	v.checkAvailability()
+	v.checkRaces()
 	var err error
 	if v.checked, err = v.run.catalog.check(); err != nil {
 		v.addViolation("%v", err)
@@ -88,5 +92,21 @@ func (v *verdict) checkAvailability() {
 	v.blackout = max(v.blackout, v.ended-last)
 	if v.firstOK == 0 {
 		v.addViolation("nothing was acknowledged within %v of the heal", v.ended-v.healed)
+	}
+}
+
+// checkRaces looks for reports of the race detector in the logs of the nodes. Their exit status would not do, because a node that
+// is killed takes its count of races with it.
+func (v *verdict) checkRaces() {
+	files, _ := filepath.Glob(filepath.Join(v.run.cfg.dir, "node*.log")) // also of nodes that were never members
+	for _, file := range files {
+		log, err := os.ReadFile(file)
+		if err != nil {
+			v.addViolation("%v", err)
+		}
+		if _, report, found := bytes.Cut(log, []byte("WARNING: DATA RACE")); found {
+			report, _, _ = bytes.Cut(report, []byte("=================="))
+			v.addViolation("%s reports a data race:%s", filepath.Base(file), report)
+		}
 	}
 }

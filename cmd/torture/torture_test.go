@@ -211,6 +211,24 @@ func TestKillsLoseOnlyWhatDiskQueuesHaveInMemory(t *testing.T) {
 	}
 }
 
+func TestARaceReportOfAnEarlierProcessFailsTheRun(t *testing.T) {
+	for log, want := range map[string]string{
+		"started\nstarted\n": "",
+		"started\n==================\nWARNING: DATA RACE\nWrite at 0x1\n==================\nstarted\n": "node0.log reports a data race:\nWrite at 0x1\n",
+	} {
+		n := &node{cfg: &config{dir: t.TempDir()}}
+		if err := os.WriteFile(n.logFile(), []byte(log), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		run := &torture{cfg: n.cfg, ledger: newLedger(2, settings["memory"])}
+		run.ledger.oks = []time.Duration{time.Second}
+		v := &verdict{run: run, equal: true}
+		if v.check(); strings.Join(v.violations, "\n") != want {
+			t.Errorf("got verdict %q, want %q", v.violations, want)
+		}
+	}
+}
+
 func TestBulkLoadIsCounted(t *testing.T) {
 	for name, c := range map[string]struct {
 		blow  model.Blow
