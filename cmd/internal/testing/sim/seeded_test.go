@@ -122,6 +122,7 @@ var controls = map[string][]control{
 		{"every node has deleted", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; consume node=2; wait for=1s"},
 		{"from any node that has it", seeded.ForgetDeletes, missing, "delete-outlives-a-restart-without-its-node"},
 		{"also if that node has restarted", seeded.ForgetDeletes, missing, "create-outlives-a-restart-without-its-node"},
+		{"also if that node has restarted", seeded.ForgetDeletes, missing + "|progress", "consumer-of-a-reused-topic-outlasts-a-missed-delete"},
 		{"forward or move messages", seeded.SendToDeleted, missing + "|key-order", "reset-channel-gets-the-next-forwarded-message"},
 		{"only when it has applied", seeded.SendToDeleted, missing + "|key-order", "channel-deleted-node-by-node-gets-the-next-message"},
 		{"brings no deleted queue back", seeded.RestampInMoves, "names|deleted", "drain-brings-no-deleted-channel-back"},
