@@ -8,7 +8,20 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
+
+// HideAttempts removes from an answer the attempts in channels that a user may not consume. The right
+// to one channel lets her search its whole topic, but not read the errors of other channels' workers.
+func HideAttempts(found *api.Found, may func(...access.Need) bool) {
+	isHidden := func(a api.Attempt) bool {
+		return !may(access.Need{Rights: access.Consume, Topic: a.Topic, Channel: a.Channel})
+	}
+	found.Attempts = slices.DeleteFunc(found.Attempts, isHidden)
+	for i := range found.Messages {
+		found.Messages[i].Attempts = slices.DeleteFunc(found.Messages[i].Attempts, isHidden)
+	}
+}
 
 // attemptOutcomes has the words for each outcome of an attempt. The runbook uses the same ones.
 var attemptOutcomes = map[string]string{

@@ -45,6 +45,7 @@ func (a *Admin) Find(ctx context.Context, q url.Values) (*api.Found, error) {
 	all := len(found.Messages)
 	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { return !user.mayRead(m.Letter) })
 	found.Withheld = found.Withheld || len(found.Messages) < all
+	HideAttempts(found, user.May)
 	return found, err
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -40,8 +41,9 @@ func addFind(r *router, n *node.Node) {
 		if q.err != nil {
 			return nil, q.err
 		}
+		var sender *access.Principal
 		if openToAnonymous := r.gate.Stranger(req).May(access.Need{Rights: access.Consume}); !openToAnonymous {
-			sender := r.gate.Sender(req)
+			sender = r.gate.Sender(req)
 			s.May = func(topic string) bool { return sender.May(access.Need{Rights: access.Consume, Topic: topic}) }
 		}
 		found, err := n.Find(ctx, s)
@@ -56,6 +58,7 @@ func addFind(r *router, n *node.Node) {
 			hasPattern := len(topics) == 0 || slices.ContainsFunc(topics, func(t string) bool { return !names.ValidTopic(t) })
 			mayConsumeAll := s.May("")
 			found.Limited = hasPattern && !mayConsumeAll
+			admin.HideAttempts(found, sender.May)
 		}
 		return found, nil
 	})

@@ -48,30 +48,37 @@ func TestASearchShowsOnlyTopicsThatItsUserMayConsume(t *testing.T) {
 	}
 }
 
-func TestAttemptsNeedTheRightToSearchTheirTopic(t *testing.T) {
+// Of the topic orders, the team may consume only the channel billing.
+func TestAttemptsNeedTheRightToConsumeTheirChannel(t *testing.T) {
 	t.Parallel()
 	m := newSharedMesh(t)
 	a, b := m.a.Addresses(), m.b.Addresses()
-	mustPost(t, m.admin, a.HTTP+"/pub?topic=wages", "job")
-	c := testkit.Dial(t, a.TCP)
-	var login strings.Builder
-	auth, _ := nsq.Auth(m.admin)
-	auth.WriteTo(&login)
-	c.Send(login.String(), "SUB wages c\nRDY 1\n")
-	c.Answer()
-	c.Answer()
-	id := c.Message().ID
-	c.Send("REQ " + id + " 0\n")
-	c.Send("FIN " + c.Message().ID + "\n")
-	for _, search := range []string{b.HTTP + "/messages/find?", b.LookupHTTP + "/messages/find?", b.AdminHTTP + "/api/v1/messages?", b.AdminHTTP + "/messages?"} {
-		target := search + "attempts=true&id=" + id
-		testkit.Wait(t, "an admin to see the attempts at "+search, func() bool {
-			_, text := call(t, m.admin, "GET", target, "")
-			return strings.Contains(text, "requeued") && strings.Contains(text, "finished")
-		})
-		for _, topic := range []string{"", "&topic=*", "&topic=w*", "&topic=wages"} {
-			if _, text := call(t, m.team, "GET", target+topic, ""); strings.Contains(text, "requeued") {
-				t.Errorf("%s%s shows another team %s", target, topic, text)
+	retryOnce := func(topic string) (id string) {
+		c := testkit.Dial(t, a.TCP)
+		var login strings.Builder
+		auth, _ := nsq.Auth(m.admin)
+		auth.WriteTo(&login)
+		c.Send(login.String(), "SUB "+topic+" mail\nRDY 1\n")
+		c.Answer()
+		c.Answer()
+		mustPost(t, m.admin, a.HTTP+"/pub?topic="+topic, "job")
+		id = c.Message().ID
+		c.Send("REQ " + id + " 0\n")
+		c.Send("FIN " + c.Message().ID + "\n")
+		return id
+	}
+	for _, topic := range []string{"wages", "orders"} {
+		id := retryOnce(topic)
+		for _, search := range []string{b.HTTP + "/messages/find?", b.LookupHTTP + "/messages/find?", b.AdminHTTP + "/api/v1/messages?", b.AdminHTTP + "/messages?"} {
+			target := search + "attempts=true&id=" + id
+			testkit.Wait(t, "an admin to see the attempts at "+target, func() bool {
+				_, text := call(t, m.admin, "GET", target, "")
+				return strings.Contains(text, "requeued") && strings.Contains(text, "finished")
+			})
+			for _, topics := range []string{"", "&topic=*", "&topic=" + topic} {
+				if _, text := call(t, m.team, "GET", target+topics, ""); strings.Contains(text, "requeued") {
+					t.Errorf("%s%s shows another team %s", target, topics, text)
+				}
 			}
 		}
 	}
