@@ -44,6 +44,9 @@ func TestSupportLearnsWhatBecameOfARelayedJob(t *testing.T) {
 			o.run("message", "release", topic+"/billing", job.ID)
 			hung.Close()
 			crashing, _ := o.takeJob(2, topic, "mailer-2", 600_000)
+			if listed := o.found("message", "list", topic); len(listed) != 1 || listed[0].Attempts != nil {
+				t.Errorf("a list has %+v, want one job without its attempts", listed)
+			}
 			crashing.Close()
 			healthy, _ := o.takeJob(0, topic, "mailer-3", 600_000)
 			healthy.Send("FIN " + job.ID + "\n")

@@ -101,6 +101,7 @@ type finder struct {
 	ignoreCase               bool
 	nested                   bool // a field also matches JSON inside a string of a dead letter
 	withAttempts             bool // the nodes also report the workers and recent attempts
+	withWorkers              bool // they report only the workers of messages in flight
 	states                   []string
 	from, until              cli.Point
 	limit                    int       // the limit of messages; 0 is none
@@ -127,6 +128,8 @@ func (s *finder) query(most int) url.Values {
 	}
 	if s.withAttempts {
 		q.Set("attempts", "true")
+	} else if s.withWorkers {
+		q.Set("workers", "true")
 	}
 	return q
 }
@@ -225,9 +228,6 @@ type findTool struct {
 	finder
 	raw, hex bool
 
-	// printsAttempts is not set for a list, which only names the workers.
-	printsAttempts bool
-
 	// foundTried is set once a message was printed that a worker may have had.
 	foundTried bool
 }
@@ -252,7 +252,6 @@ func (t *findTool) find(ctx context.Context, c *cluster.Cluster, words []string,
 	}
 	t.text = cmp.Or(text...)
 	t.withAttempts = !t.raw
-	t.printsAttempts = !t.raw
 	n, err := t.print(ctx, c, std)
 	t.printRecords(n, std)
 	if err == nil && n == 0 {
@@ -290,7 +289,7 @@ func (t *findTool) peek(ctx context.Context, c *cluster.Cluster, words []string,
 	if len(t.states) == 0 {
 		t.states = []string{api.Waiting, api.Deferred, api.InFlight}
 	}
-	t.withAttempts = !t.raw
+	t.withWorkers = !t.raw
 	n, err := t.print(ctx, c, std)
 	if err == nil && n == 0 {
 		cli.NewConsole(std).Say("no messages")
@@ -333,7 +332,7 @@ func (t *findTool) printOne(m *api.FoundMessage, std cli.Stdio) {
 	}
 	fmt.Fprintln(std.Out)
 	cli.PrintLines(std.Out, "", cli.Map(m.Places, t.describePlace))
-	if t.printsAttempts {
+	if t.withAttempts {
 		lines := describeAttempts(m)
 		cli.PrintLines(std.Out, "", lines)
 		hasAttempts := slices.ContainsFunc(m.Places, func(p api.Location) bool { return p.Attempts > 0 })

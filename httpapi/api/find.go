@@ -110,7 +110,8 @@ type Location struct {
 	LeftMs int64 `json:"left_ms,omitempty"`
 
 	// Worker gives the client id, host name and address of the worker of a message in flight, on
-	// whichever node. Like the following fields it needs attempts=true, and is absent if unknown.
+	// whichever node. Like the following fields it needs attempts=true or workers=true, and is
+	// absent if unknown.
 	Worker string `json:"worker,omitempty"`
 
 	// WorkerNode names the node to which that worker is connected.

@@ -29,6 +29,7 @@ var SearchArgs = []Arg{
 	Text("id", "of the message, of the original of a dead letter, or of a job in a topic with replace"),
 	Switch("no_jobs", "id is that of a message, so no body is read for it"),
 	Switch("attempts", "add the recent attempts of each message, and the worker of one in flight"),
+	Switch("workers", "add only the worker of each message in flight"),
 	Text("from", "published then or later"),
 	Text("until", "published before then"),
 	Text("state", "all by default", "waiting", "in_flight", "deferred", "dead", "retained").Repeated(),

@@ -62,6 +62,10 @@ type Search struct {
 
 	// WithAttempts adds the recent deliveries of each message, which costs a further call to all nodes.
 	WithAttempts bool
+
+	// WithWorkers only names the workers of messages in flight, as WithAttempts does too. A page without
+	// such messages costs no further call.
+	WithWorkers bool
 }
 
 // ErrUnknownNode means that no node has a name.
@@ -98,6 +102,8 @@ func (in *Inspector) Find(ctx context.Context, s Search, alone bool) (*api.Found
 	if s.WithAttempts {
 		matchedNothing := page.Next == nil && !rounds.hasMatched
 		in.addAttempts(ctx, &s, found, matchedNothing, alone)
+	} else if s.WithWorkers {
+		in.addWorkers(ctx, &s, found, alone)
 	}
 	return found, nil
 }

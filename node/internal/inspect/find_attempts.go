@@ -113,8 +113,26 @@ func (in *Inspector) addAttempts(ctx context.Context, s *Search, found *api.Foun
 			subjects = append(subjects, subject{topic: topic, channel: s.Channel, id: id, into: &found.Attempts})
 		}
 	}
+	found.Records = in.showAttempts(ctx, subjects, alone)
+}
+
+// addWorkers names the workers of a page's messages in flight, and leaves their attempts out.
+func (in *Inspector) addWorkers(ctx context.Context, s *Search, found *api.Found, alone bool) {
+	isInFlight := func(p api.Location) bool { return p.State == api.InFlight }
+	subjects := slices.DeleteFunc(subjectsOf(found.Messages, s.Channel), func(one subject) bool {
+		return !slices.ContainsFunc(one.places, isInFlight)
+	})
+	in.showAttempts(ctx, subjects, alone)
+	for i := range found.Messages {
+		found.Messages[i].Attempts = nil
+	}
+}
+
+// showAttempts asks the nodes about the subjects, and adds the answers to their page. It returns how
+// complete those are, or nil without any subject.
+func (in *Inspector) showAttempts(ctx context.Context, subjects []subject, alone bool) *api.AttemptRecords {
 	if len(subjects) == 0 {
-		return
+		return nil
 	}
 	members := in.o.Peers.WithLeavers() // a node that holds no messages may have had workers
 	asked := members.Where(func(m peers.Member) bool { return m.Self || !alone })
@@ -124,7 +142,7 @@ func (in *Inspector) addAttempts(ctx context.Context, s *Search, found *api.Foun
 		one.show(reports[messageName{one.topic, one.id}])
 	}
 	retains := slices.ContainsFunc(subjects, func(one subject) bool { return in.o.PolicyOf(one.topic).Retains() })
-	found.Records = describeRecords(answers, absent, retains)
+	return describeRecords(answers, absent, retains)
 }
 
 // parseID returns the message id that a text spells, or 0.
