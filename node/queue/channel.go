@@ -100,6 +100,10 @@ type Channel struct {
 	// retains caches whether the policy has retain, which each FIN needs to know.
 	retains bool
 
+	// hasPostponed is set once a consumer has postponed a message. A FIN of attempt 1 may then be that
+	// of a second delivery, which is recorded.
+	hasPostponed bool
+
 	// wanting is set while a store has been asked for messages, so that the request is withdrawn
 	// when the demand ends.
 	wanting bool

@@ -23,9 +23,9 @@ func (c *Channel) records() *attempts.Records {
 	return c.recorded
 }
 
-// firstRecordedSuccess returns the lowest attempt whose success is recorded. c.mu is held.
+// firstRecordedSuccess returns the lowest attempt whose success may be recorded. c.mu is held.
 func (c *Channel) firstRecordedSuccess() uint16 {
-	if c.retains {
+	if c.retains || c.hasPostponed {
 		return 1
 	}
 	return 2
@@ -34,16 +34,20 @@ func (c *Channel) firstRecordedSuccess() uint16 {
 // recordSuccesses records deliveries that the consumer has finished. c.mu is held.
 func (s *Subscription) recordSuccesses(finished *attempts.Successes) {
 	if c := s.channel; !c.ended {
-		c.records().AddSuccesses(finished, s.ending(api.AttemptFinished))
+		c.records().AddSuccesses(finished, s.ending(api.AttemptFinished), c.retains)
 	}
 }
 
 // recordEnd records a delivery that endDelivery ends. c.mu is held.
 func (c *Channel) recordEnd(f *flight, e *ending) {
-	isPlainSuccess := e.outcome == Finished && f.message.Attempts < c.firstRecordedSuccess()
-	if e.recordedAs == "" || isPlainSuccess || f.consumer.forDeadLetters || c.ended {
+	if e.recordedAs == "" || f.consumer.forDeadLetters || c.ended {
 		return
 	}
+	isFirstSuccess := e.outcome == Finished && f.message.Attempts <= 1 && !c.recorded.WasPostponed(f.message.ID)
+	if isFirstSuccess && !c.retains {
+		return
+	}
+	c.hasPostponed = c.hasPostponed || e.outcome == Postponed
 	now := c.contents.monotonic()
 	report := c.reportOf(f, e.recordedAs, now)
 	if e.isError && f.isOwn() {
@@ -77,7 +81,8 @@ func (c *Channel) reportOf(f *flight, outcome string, now int64) attempts.Report
 	why := c.contents.inFlight.failure(f, TimedOut)
 	r.IsStandIn = r.IsStandIn && why.Worker == r.Worker
 	r.Worker, r.Error = why.Worker, why.Error
-	if why.ID != r.ID {
+	isProxysOwn := r.Role == attempts.Adopted && why.ID == f.id // no worker has seen that alias
+	if why.ID != r.ID && !isProxysOwn {
 		r.Alias = why.ID
 	}
 	isUnanswered := outcome == api.AttemptRunning || outcome == api.AttemptTimedOut || outcome == api.AttemptCutOff

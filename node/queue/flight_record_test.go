@@ -86,3 +86,35 @@ func TestATouchDoesNotHideTheOldestJob(t *testing.T) {
 		}
 	})
 }
+
+func TestASuccessAfterAPostponementIsRecorded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testChannel(t, testOptions(t))
+		s, _ := subscribe(t, c, 2, Terms{Worker: "a"})
+		put(t, c, numbered(1, 1))
+		s.Explain(take(s)[0].ID, Failure{Outcome: Postponed})
+		s.Requeue([]message.ID{1}, []time.Duration{0}, noFailure(t))
+		put(t, c, numbered(2, 1))
+		s.Finish(message.IDs(take(s)), noFailure(t))
+		wantAttempts(t, c, 1, "1 a finished 0s", "1 a postponed 0s")
+		wantAttempts(t, c, 2)
+	})
+}
+
+func TestErrorsNameAnAdoptedJobByItsOwnID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testChannel(t, testOptions(t))
+		s, _ := subscribe(t, c, 1, Terms{Worker: "a"})
+		put(t, c, numbered(1, 1))
+		job := take(s)[0]
+		c.mu.Lock()
+		const alias = 1 | aliasBit
+		c.contents.inFlight.add(alias, &job, &Subscription{channel: c, zone: remote, closed: true, consumer: &proxy{}}, 0, 0)
+		_, slot := c.contents.inFlight.get(alias)
+		c.endDelivery(slot, byTimeout, 0, nil)
+		c.mu.Unlock()
+		if got := c.Errors(); len(got) != 1 || got[0].ID != job.ID.String() {
+			t.Errorf("got %+v", got)
+		}
+	})
+}

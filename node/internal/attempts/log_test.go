@@ -27,7 +27,7 @@ func fail(r *Records, id int, worker, text string) {
 func finish(r *Records, id int, attempt uint16) {
 	s := NewSuccesses()
 	s.Add(&message.Message{ID: message.ID(id), Attempts: attempt}, int64(id), int64(id))
-	r.AddSuccesses(s, Ending{Outcome: api.AttemptFinished})
+	r.AddSuccesses(s, Ending{Outcome: api.AttemptFinished}, true)
 }
 
 func recordsOf(r *Records, id int) int {
@@ -49,6 +49,22 @@ func TestSuccessesPushOutNoFailures(t *testing.T) {
 	}
 	if recordsOf(r, 1) != 1 {
 		t.Error("finished retries must push out each other, and no failure")
+	}
+}
+
+func TestPostponedIDsGoWithTheirRecords(t *testing.T) {
+	r := NewLog(smallNode).NewRecords()
+	for id := range 20_000 {
+		r.Add(&Report{Ending: Ending{Outcome: api.AttemptPostponed}, ID: message.ID(id), Attempt: 1}, int64(id))
+	}
+	if s := &r.series[repeats]; r.WasPostponed(0) || !r.WasPostponed(19_999) || len(s.postponed) != s.count {
+		t.Errorf("%d ids are kept for %d records", len(s.postponed), s.count)
+	}
+	for id := range 20_000 {
+		finish(r, id, 2)
+	}
+	if r.series[repeats].postponed != nil {
+		t.Error("ids have outlived their records")
 	}
 }
 

@@ -102,12 +102,16 @@ func (r *Records) Add(report *Report, now int64) {
 		id: report.ID, published: report.Published, attempt: report.Attempt, began: now - int64(report.Age), ended: now,
 		abandonedMs: uint32((report.Age - report.Took).Milliseconds()),
 	}
-	r.add(classOf(report), &l, []entry{e})
+	r.log.mu.Lock()
+	defer r.log.mu.Unlock()
+	r.add(r.classOf(report), &l, []entry{e})
 }
 
-func classOf(report *Report) class {
+// classOf returns the pool for a report. log.mu is held.
+func (r *Records) classOf(report *Report) class {
+	isFirst := report.Attempt <= 1 && r.series[repeats].postponed[report.ID] == 0
 	switch {
-	case report.Outcome == api.AttemptFinished && report.Attempt <= 1:
+	case report.Outcome == api.AttemptFinished && isFirst:
 		return firstSuccesses
 	case report.Outcome == api.AttemptFinished, report.Outcome == api.AttemptPostponed:
 		return repeats
@@ -115,12 +119,19 @@ func classOf(report *Report) class {
 	return failures
 }
 
+// add appends records to the series of a class. log.mu is held.
 func (r *Records) add(c class, l *label, entries []entry) {
-	if len(entries) > 0 {
-		r.log.mu.Lock()
-		r.series[c].add(&r.log.pools[c], l, entries)
-		r.log.mu.Unlock()
+	r.series[c].add(&r.log.pools[c], l, entries)
+}
+
+// WasPostponed reports whether a message's first attempt is on record as postponed. r may be nil.
+func (r *Records) WasPostponed(id message.ID) bool {
+	if r == nil {
+		return false
 	}
+	r.log.mu.Lock()
+	defer r.log.mu.Unlock()
+	return r.series[repeats].postponed[id] > 0
 }
 
 // Successes collects the deliveries that one worker finishes together, so that they take the Log's
@@ -144,11 +155,25 @@ func (s *Successes) Add(m *message.Message, began, ended int64) {
 	e.began, e.ended = began, ended
 }
 
-// AddSuccesses records deliveries that have one ending. The caller must not use s afterwards.
-func (r *Records) AddSuccesses(s *Successes, ending Ending) {
+// AddSuccesses records deliveries that have one ending. It leaves first successes out unless withFirst
+// is set; one after a postponement is no first. The caller must not use s afterwards.
+func (r *Records) AddSuccesses(s *Successes, ending Ending, withFirst bool) {
 	l := label{Ending: ending}
-	r.add(firstSuccesses, &l, s.first)
+	r.log.mu.Lock()
+	if postponed := r.series[repeats].postponed; postponed != nil {
+		s.first = slices.DeleteFunc(s.first, func(e entry) bool {
+			isRepeat := postponed[e.id] > 0
+			if isRepeat {
+				s.retries = append(s.retries, e)
+			}
+			return isRepeat
+		})
+	}
+	if withFirst {
+		r.add(firstSuccesses, &l, s.first)
+	}
 	r.add(repeats, &l, s.retries)
+	r.log.mu.Unlock()
 	s.first, s.retries = s.first[:0], s.retries[:0]
 	unusedSuccesses.Put(s)
 }

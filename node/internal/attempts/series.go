@@ -4,6 +4,7 @@ import (
 	"slices"
 	"unsafe"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -18,6 +19,10 @@ type series struct {
 	// forgottenErrors sums up the errors among the forgotten records. So a storm neither hides a rare
 	// error, nor caps the count of a frequent one.
 	forgottenErrors errorList
+
+	// postponed counts, by message, the records of first attempts that were postponed. The next
+	// delivery has the number 1 again, so only this tells it from a first one. It is nil if empty.
+	postponed map[message.ID]int
 
 	// completeFrom is the time after which no record has been forgotten. It is 0 if none has.
 	completeFrom int64
@@ -42,6 +47,9 @@ type block struct {
 
 	// textBytes is the length of all texts in labels.
 	textBytes int
+
+	// postponed is the number of entries that series.postponed counts.
+	postponed int
 
 	// next is the following, newer block, or nil.
 	next *block
@@ -84,13 +92,16 @@ const (
 
 	// maxLabels ends a block early. Each write searches its labels, and their texts may be long.
 	maxLabels = 64
+
+	// postponedBytes estimates the memory of an id in series.postponed.
+	postponedBytes = 40
 )
 
 func (b *block) isFull() bool { return len(b.entries) == cap(b.entries) || len(b.labels) == maxLabels }
 
 func (b *block) bytes() int {
 	const entryBytes, labelBytes = int(unsafe.Sizeof(entry{})), int(unsafe.Sizeof(label{}))
-	return int(unsafe.Sizeof(*b)) + cap(b.entries)*entryBytes + cap(b.labels)*labelBytes + b.textBytes
+	return int(unsafe.Sizeof(*b)) + cap(b.entries)*entryBytes + cap(b.labels)*labelBytes + b.textBytes + b.postponed*postponedBytes
 }
 
 // indexOf returns the position of a label, which it adds if necessary.
@@ -119,6 +130,9 @@ func (s *series) add(p *pool, l *label, entries []entry) {
 		fitting := entries[:min(len(entries), cap(b.entries)-len(b.entries))]
 		for i := range fitting {
 			fitting[i].label = index
+			if l.postponesFirst(&fitting[i]) {
+				s.notePostponed(b, fitting[i].id)
+			}
 		}
 		b.entries = append(b.entries, fitting...)
 		s.count += len(fitting)
@@ -126,6 +140,37 @@ func (s *series) add(p *pool, l *label, entries []entry) {
 		if grown := b.bytes() - bytesBefore; grown > 0 {
 			p.grow(s, grown)
 		}
+	}
+}
+
+func (l *label) postponesFirst(e *entry) bool {
+	return e.attempt <= 1 && l.Outcome == api.AttemptPostponed
+}
+
+// notePostponed counts a record that is being added to b.
+func (s *series) notePostponed(b *block, id message.ID) {
+	if s.postponed == nil {
+		s.postponed = map[message.ID]int{}
+	}
+	s.postponed[id]++
+	b.postponed++
+}
+
+// forgetPostponed undoes notePostponed for all records of b.
+func (s *series) forgetPostponed(b *block) {
+	if b.postponed == 0 {
+		return
+	}
+	for _, e := range b.entries {
+		if !b.labels[e.label].postponesFirst(&e) {
+			continue
+		}
+		if s.postponed[e.id]--; s.postponed[e.id] == 0 {
+			delete(s.postponed, e.id)
+		}
+	}
+	if len(s.postponed) == 0 {
+		s.postponed = nil // an empty map keeps its memory
 	}
 }
 
@@ -164,6 +209,7 @@ func (s *series) forgetOldest(p *pool) (freed int) {
 	s.count -= len(b.entries)
 	s.completeFrom = b.entries[len(b.entries)-1].ended + 1
 	s.forgottenErrors.addAll(b)
+	s.forgetPostponed(b)
 	if p.reusesBlocks && cap(b.entries) == maxBlock {
 		p.spare = b
 	}
