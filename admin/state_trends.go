@@ -102,8 +102,9 @@ func steadyRate(latest tally, lastMinute, inTrend int64, trendSeconds float64) R
 	}
 	minute := tally{lastMinute, min(time.Minute.Seconds(), trendSeconds)}
 	whole := tally{inTrend, trendSeconds}
+	hasEnded := minute.count == 0 && float64(whole.rate())*minute.seconds > 1 // a steady queue would have had one
 	switch {
-	case whole.count > 0 && whole.explains(minute) && whole.explains(latest):
+	case whole.count > 0 && !hasEnded && whole.explains(minute) && whole.explains(latest):
 		return whole.rate()
 	case minute.count > 0 && minute.explains(latest):
 		return minute.rate()
@@ -135,10 +136,18 @@ func clearsIn(c *ChannelRow, t api.Trend) time.Duration {
 		traffic := 2 * float64(t.Out) * period.Seconds() / spanSeconds(t)
 		if fall >= max(minFall, 2*math.Sqrt(traffic)) && fallsSteadily(t.Depths[:steps+1], c.Depth) {
 			seconds := math.Ceil(period.Seconds() * float64(c.Depth) / fall)
-			return time.Duration(min(seconds, longestEstimate.Seconds())) * time.Second
+			return roundEstimate(time.Duration(min(seconds, longestEstimate.Seconds())) * time.Second)
 		}
 	}
 	return 0
+}
+
+// roundEstimate rounds a long time to minutes, because FormatDuration would cut its seconds off.
+func roundEstimate(d time.Duration) time.Duration {
+	if d < time.Minute {
+		return d
+	}
+	return d.Round(time.Minute)
 }
 
 // fallsSteadily reports whether depths, the newest first, lie near a straight line, and the present
