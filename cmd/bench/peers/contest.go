@@ -24,13 +24,13 @@ type contest struct {
 // run prints the Markdown table of a level, each row as soon as it is known.
 func (c contest) run(w io.Writer, systems []system, l level) {
 	fmt.Fprintf(w, "\nConfirmed messages survive %s:\n\n", meaning[l])
-	fmt.Fprintln(w, "| shape | queue | rate | CPU (us) | median, 99 %, 99.9 % (ms) | remark |\n|---|---|---|---|---|---|")
+	fmt.Fprintln(w, "| shape | queue | rate | CPU (us) | clients' CPU (us) | clients' writes | median, 99 %, 99.9 % (ms) | remark |\n|---|---|---|---|---|---|---|---|")
 	var all []*entrant
 	for _, s := range systems {
 		if slices.Contains(s.levels, l) {
 			all = append(all, &entrant{system: s, level: l})
 		} else if !programHasLevel(s.program, l) {
-			fmt.Fprintf(w, "| all | %s | | | | cannot: no replication by quorum |\n", s.name)
+			fmt.Fprintf(w, "| all | %s | | | | | | cannot: no replication by quorum |\n", s.name)
 		}
 	}
 	for rest := c.shapes; len(rest) > 0; {
@@ -101,7 +101,7 @@ func (e *entrant) takeTurn(s shape, length time.Duration) (o outcome, err error)
 		err = e.start(s.setup)
 	}
 	if err == nil {
-		o, err = runWithinLimit(s.run, trial{e.server, e.broker, s.size, length})
+		o, err = runWithinLimit(s.run, trial{server: e.server, broker: e.broker, size: s.size, length: length})
 	}
 	if err != nil {
 		log.Printf("%s, %s: %v", s.name, e.system.name, err)
@@ -116,7 +116,7 @@ func (e *entrant) start(s setup) (err error) {
 	e.server = &server{setup: s}
 	e.broker, err = e.server.start(e.system, e.level)
 	if err == nil {
-		_, err = runWithinLimit(trial.fullSpeed, trial{e.server, e.broker, kB, warmUpTurn})
+		_, err = runWithinLimit(trial.fullSpeed, trial{server: e.server, broker: e.broker, size: kB, length: warmUpTurn})
 	}
 	return err
 }
@@ -156,11 +156,11 @@ func (r *result) add(o outcome, err error) { r.turns, r.err = append(r.turns, o)
 // cells returns the turn with the median rate, and the median of each percentile.
 func (r *result) cells() string {
 	if errors.Is(r.err, errCannot) {
-		return "| | | " + r.err.Error()
+		return "| | | | | " + r.err.Error()
 	}
 	if r.err != nil {
 		line, _, _ := strings.Cut(r.err.Error(), "\n")
-		return "| | | failed: " + line
+		return "| | | | | failed: " + line
 	}
 	slices.SortFunc(r.turns, func(a, b outcome) int { return cmp.Compare(a.rate, b.rate) })
 	middle := r.turns[len(r.turns)/2]
@@ -175,5 +175,6 @@ func (r *result) cells() string {
 		slices.Sort(all)
 		latency = append(latency, formatNumber(all[len(all)/2].Seconds()*1000))
 	}
-	return fmt.Sprintf("%s/s | %s | %s | %s", formatNumber(middle.rate), formatNumber(middle.cpu.Seconds()*1e6), strings.Join(latency, ", "), middle.remark)
+	return fmt.Sprintf("%s/s | %s | %s | %s | %s | %s", formatNumber(middle.rate), formatNumber(middle.cpu.Seconds()*1e6),
+		formatNumber(middle.clientCPU.Seconds()*1e6), formatNumber(middle.clientWrites), strings.Join(latency, ", "), middle.remark)
 }

@@ -211,8 +211,8 @@ func publishFast(js jetstream.JetStream, j *job, window int) error {
 
 func (n natsServer) consume(j *job, s subscription) (stop func(), err error) {
 	var options []jetstream.PullConsumeOpt
-	if !j.untuned {
-		options = append(options, jetstream.PullMaxMessages(prefetch))
+	if limit := j.prefetch(); limit > 0 {
+		options = append(options, jetstream.PullMaxMessages(limit))
 	}
 	return n.pull(s, func(m jetstream.Msg) { j.recordArrival(s, m.Data()); _ = m.Ack() }, options...)
 }

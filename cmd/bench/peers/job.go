@@ -31,6 +31,7 @@ type job struct {
 	groups int      // each of which gets every message
 
 	untuned bool // consumers keep the default settings of their library
+	serial  bool // each consumer takes one message at a time
 	crashed bool // the server has: consumers also ask for what others had in flight
 
 	mu    sync.Mutex // for those that take messages
@@ -74,6 +75,17 @@ func (j *job) percentiles() []time.Duration {
 	}
 	slices.Sort(took)
 	return []time.Duration{took[len(took)/2], took[len(took)*99/100], took[len(took)*999/1000]}
+}
+
+// prefetch returns how many messages a consumer may have unacknowledged, or 0 for the default of its library.
+func (j *job) prefetch() int {
+	switch {
+	case j.serial:
+		return 1
+	case j.untuned:
+		return 0
+	}
+	return prefetch
 }
 
 // topic returns the topic to which a message is published.

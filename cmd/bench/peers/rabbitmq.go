@@ -137,11 +137,7 @@ func (r rabbitServer) publish(j *job, window int, _ bool) error {
 }
 
 func (r rabbitServer) consume(j *job, s subscription) (stop func(), err error) {
-	limit := prefetch
-	if j.untuned {
-		limit = 0
-	}
-	return r.subscribe(s, limit, func(messages <-chan amqp.Delivery) {
+	return r.subscribe(s, j.prefetch(), func(messages <-chan amqp.Delivery) {
 		open := 0
 		for m := range messages {
 			j.recordArrival(s, m.Body)

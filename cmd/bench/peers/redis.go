@@ -92,10 +92,7 @@ func (r redisServer) consume(j *job, s subscription) (stop func(), err error) {
 			c.XAckDel(context.Background(), s.topic, s.channel(), "ACKED", ids...) // deletes messages that all groups have acknowledged
 		}
 	}
-	count := int64(prefetch)
-	if j.untuned {
-		count = 0
-	}
+	count := int64(j.prefetch())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)

@@ -184,12 +184,14 @@ func otherCPU() time.Duration {
 	var user, nice, system, idle, wait, irq, soft, steal time.Duration
 	_, _ = fmt.Sscanf(string(b), "cpu %d %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &wait, &irq, &soft, &steal)
 	sum := (user + nice + system + irq + soft + steal) * clockTick
-	for _, who := range []int{syscall.RUSAGE_SELF, syscall.RUSAGE_CHILDREN} {
-		var u syscall.Rusage
-		_ = syscall.Getrusage(who, &u)
-		sum -= time.Duration(u.Utime.Nano() + u.Stime.Nano())
-	}
-	return sum
+	return sum - usedCPU(syscall.RUSAGE_SELF) - usedCPU(syscall.RUSAGE_CHILDREN)
+}
+
+// usedCPU returns the user and system time of this process or its children, as getrusage(2) names them.
+func usedCPU(who int) time.Duration {
+	var u syscall.Rusage
+	_ = syscall.Getrusage(who, &u)
+	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
 func cpuShare(cpu, took time.Duration) float64 {

@@ -4,8 +4,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"regexp"
 	"slices"
+	"syscall"
 	"time"
 )
 
@@ -27,9 +29,11 @@ const (
 var shapes = []shape{
 	{"200B", 200, setup{}, trial.fullSpeed, shortTurn},
 	{"1kB", kB, setup{}, trial.fullSpeed, shortTurn},
+	{"batches", kB, setup{}, trial.batches, shortTurn},
 	{"16kB", 16 * kB, setup{}, trial.fullSpeed, shortTurn},
 	{"steady", kB, setup{}, trial.steady, 2 * time.Minute},
 	{"defaults", kB, setup{}, trial.defaults, shortTurn},
+	{"serial", kB, setup{}, trial.serial, shortTurn},
 	{"overload", kB, setup{}, trial.overload, 2 * shortTurn},
 	{"100-topics", kB, setup{topics: 100}, trial.fullSpeed, shortTurn},
 	{"100-topics-steady", kB, setup{topics: 100}, trial.steady, 2 * shortTurn},
@@ -69,6 +73,7 @@ type trial struct {
 	broker broker
 	size   int
 	length time.Duration
+	batch  bool // publishers send batches
 }
 
 // An outcome holds the figures of a trial.
@@ -78,6 +83,23 @@ type outcome struct {
 	memory  int64           // bytes that the servers had when publishing ended
 	latency []time.Duration // median, 99 % and 99.9 %, if messages were sent by the clock
 	remark  string
+
+	// clientCPU and clientWrites are the time and the system calls for writing that publishers and
+	// consumers needed for each message. Few writes show that a library batches.
+	clientCPU    time.Duration
+	clientWrites float64
+}
+
+// A reading holds the counters from which the cost of a trial is computed.
+type reading struct {
+	at                   time.Time
+	serverCPU, clientCPU time.Duration
+	clientWrites         float64
+}
+
+func (t trial) read() reading {
+	counters, _ := os.ReadFile("/proc/self/io")
+	return reading{serverCPU: t.server.cpu(), clientCPU: usedCPU(syscall.RUSAGE_SELF), clientWrites: numberAfter(counters, "\nsyscw: "), at: time.Now()}
 }
 
 func (t trial) newJob() *job {
@@ -106,6 +128,20 @@ func (t trial) defaults() (outcome, error) {
 	j := t.newJob()
 	j.ahead, j.untuned = prefetch, true
 	return t.pass(j, 1)
+}
+
+// serial is like defaults, but each consumer takes one message at a time, as that of go-nsq does by default. Other libraries take
+// hundreds.
+func (t trial) serial() (outcome, error) {
+	j := t.newJob()
+	j.ahead, j.untuned, j.serial = prefetch, true, true
+	return t.pass(j, 1)
+}
+
+// batches is like fullSpeed, but a publisher sends its window as one batch where the system has batches.
+func (t trial) batches() (outcome, error) {
+	t.batch = true
+	return t.fullSpeed()
 }
 
 // overload offers twice the best rate, however far consumers fall behind.
@@ -137,10 +173,10 @@ func (t trial) backlog() (o outcome, err error) {
 		for live.arrived.Load() < warmUp && len(published) == 0 {
 			time.Sleep(pace)
 		}
-		used, start := t.server.cpu(), time.Now()
+		start := t.read()
 		err := consume(t.broker, old, consumers, func() error {
 			defer live.end()
-			return t.finish(old, start, used, &o)
+			return t.finish(old, start, &o)
 		})
 		live.end()
 		return errors.Join(err, <-published)
@@ -153,20 +189,20 @@ func (t trial) backlog() (o outcome, err error) {
 func (t trial) pass(j *job, window int) (o outcome, err error) {
 	each := max(1, consumers/(len(j.topics)*j.groups))
 	err = consume(t.broker, j, each, func() error {
-		used, start := t.server.cpu(), time.Now()
-		j.until = start.Add(t.length)
-		if err := publish(t.broker, j, window, false); err != nil {
+		start := t.read()
+		j.until = start.at.Add(t.length)
+		if err := publish(t.broker, j, window, t.batch); err != nil {
 			return err
 		}
 		o.memory = t.server.memory()
-		return t.finish(j, start, used, &o)
+		return t.finish(j, start, &o)
 	})
 	o.latency = j.percentiles()
 	return o, err
 }
 
-// finish waits for every confirmed message, and sets the rate and the CPU time. The server had used some CPU before the start.
-func (t trial) finish(j *job, start time.Time, used time.Duration, o *outcome) error {
+// finish waits for every confirmed message, and sets the rate and the cost since start.
+func (t trial) finish(j *job, start reading, o *outcome) error {
 	if err := j.awaitArrivals(forever); err != nil {
 		return err
 	}
@@ -174,8 +210,11 @@ func (t trial) finish(j *job, start time.Time, used time.Duration, o *outcome) e
 	if n == 0 {
 		return errors.New("no publish was confirmed")
 	}
-	o.rate = float64(n) / time.Unix(0, j.last.Load()).Sub(start).Seconds()
-	o.cpu = (t.server.cpu() - used) / time.Duration(n)
+	o.rate = float64(n) / time.Unix(0, j.last.Load()).Sub(start.at).Seconds()
+	end := t.read()
+	o.cpu = (end.serverCPU - start.serverCPU) / time.Duration(n)
+	o.clientCPU = (end.clientCPU - start.clientCPU) / time.Duration(n)
+	o.clientWrites = (end.clientWrites - start.clientWrites) / float64(n)
 	return nil
 }
 
