@@ -80,37 +80,44 @@ func (r redisServer) consume(j *job, s subscription) (stop func(), err error) {
 	c := r.dial()
 	name, _ := freeAddress()
 	ctx, cancel := context.WithCancel(context.Background())
-	take := func(messages []redis.XMessage) {
-		ids := make([]string, len(messages))
-		for i, m := range messages {
-			ids[i] = m.ID
-			j.recordArrival(s, []byte(m.Values["b"].(string)))
-		}
-		if r.retain {
-			c.XAck(context.Background(), s.topic, s.channel(), ids...)
-		} else {
-			c.XAckDel(context.Background(), s.topic, s.channel(), "ACKED", ids...) // deletes messages that all groups have acknowledged
-		}
-	}
-	count := int64(j.prefetch())
 	ended := make(chan struct{})
 	go func() {
 		defer close(ended)
+		// An acknowledgement is sent with the next read, which saves a round trip and an fsync.
+		pending := c.Pipeline()
 		for next := "0"; j.crashed && next != "0-0" && ctx.Err() == nil; {
 			var messages []redis.XMessage
 			messages, next, _ = c.XAutoClaim(ctx, &redis.XAutoClaimArgs{Stream: s.topic, Group: s.channel(), Consumer: name, Start: next, Count: prefetch}).Result()
-			if len(messages) > 0 {
-				take(messages)
-			}
+			r.handle(j, s, messages, pending)
 		}
 		for ctx.Err() == nil {
-			got, err := c.XReadGroup(ctx, &redis.XReadGroupArgs{Group: s.channel(), Consumer: name, Streams: []string{s.topic, ">"}, Count: count, Block: 100 * time.Millisecond}).Result()
-			if err == nil {
-				take(got[0].Messages)
+			read := pending.XReadGroup(ctx, &redis.XReadGroupArgs{Group: s.channel(), Consumer: name, Streams: []string{s.topic, ">"},
+				Count: int64(j.prefetch()), Block: 100 * time.Millisecond})
+			_, _ = pending.Exec(context.Background()) // read has the error that matters
+			if got, err := read.Result(); err == nil {
+				r.handle(j, s, got[0].Messages, pending)
 			} else if !errors.Is(err, redis.Nil) {
 				time.Sleep(100 * time.Millisecond)
 			}
 		}
+		_, _ = pending.Exec(context.Background())
 	}()
 	return func() { cancel(); <-ended; c.Close() }, nil
+}
+
+// handle passes messages to j, and adds one acknowledgement for all of them to the pipeline.
+func (r redisServer) handle(j *job, s subscription, messages []redis.XMessage, pending redis.Pipeliner) {
+	if len(messages) == 0 {
+		return
+	}
+	ids := make([]string, len(messages))
+	for i, m := range messages {
+		ids[i] = m.ID
+		j.recordArrival(s, []byte(m.Values["b"].(string)))
+	}
+	if r.retain {
+		pending.XAck(context.Background(), s.topic, s.channel(), ids...)
+	} else {
+		pending.XAckDel(context.Background(), s.topic, s.channel(), "ACKED", ids...) // deletes messages that all groups have acknowledged
+	}
 }
