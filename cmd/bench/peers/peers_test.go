@@ -4,7 +4,10 @@ import (
 	"os/exec"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	amqp "github.com/rabbitmq/amqp091-go"
 )
 
 func TestEveryGroupMustGetAMessage(t *testing.T) {
@@ -69,4 +72,34 @@ func TestSlowDiskDelaysBothKindsOfSync(t *testing.T) {
 	if took := time.Since(start); err != nil || took < 2*delay {
 		t.Fatalf("two syncs took %v: %v", took, err)
 	}
+}
+
+// ackLog records the delivery tags that a RabbitMQ consumer acknowledges.
+type ackLog struct {
+	amqp.Acknowledger
+	tags []uint64
+}
+
+func (l *ackLog) Ack(tag uint64, _ bool) error {
+	l.tags = append(l.tags, tag)
+	return nil
+}
+
+func TestRabbitConsumerAcknowledgesFullBatchesAndTheRest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		acks, messages := &ackLog{}, make(chan amqp.Delivery) // without a buffer, as in the library
+		go func() {
+			defer close(messages)
+			for tag := uint64(1); tag <= 6; tag++ {
+				messages <- amqp.Delivery{Acknowledger: acks, DeliveryTag: tag}
+				if tag == 4 {
+					time.Sleep(2 * ackDelay)
+				}
+			}
+		}()
+		ackInBatches(messages, 3, func([]byte) {})
+		if want := []uint64{3, 4, 6}; !slices.Equal(acks.tags, want) {
+			t.Fatalf("acknowledged up to %v, want %v", acks.tags, want)
+		}
+	})
 }

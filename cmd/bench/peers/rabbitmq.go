@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"sync"
+	"time"
 
 	amqp "github.com/rabbitmq/amqp091-go"
 )
@@ -137,16 +138,48 @@ func (r rabbitServer) publish(j *job, window int, _ bool) error {
 }
 
 func (r rabbitServer) consume(j *job, s subscription) (stop func(), err error) {
+	batch := prefetch / 10
+	if j.serial {
+		batch = 1
+	}
 	return r.subscribe(s, j.prefetch(), func(messages <-chan amqp.Delivery) {
-		open := 0
-		for m := range messages {
-			j.recordArrival(s, m.Body)
-			if open++; open == prefetch/10 || len(messages) == 0 {
-				_ = m.Ack(true) // with all before it
-				open = 0
+		ackInBatches(messages, batch, func(body []byte) { j.recordArrival(s, body) })
+	})
+}
+
+// ackDelay is the longest time for which an acknowledgement waits for its batch to fill.
+const ackDelay = 10 * time.Millisecond
+
+// ackInBatches handles messages until their channel closes, and acknowledges up to batch of them at
+// once. It needs a timer to end a batch, because the library's channel has no buffer that would show
+// whether more messages wait.
+func ackInBatches(messages <-chan amqp.Delivery, batch int, handle func([]byte)) {
+	var last amqp.Delivery
+	var due <-chan time.Time
+	open := 0
+	ack := func() {
+		if open > 0 {
+			_ = last.Ack(true) // with all before it
+		}
+		open, due = 0, nil
+	}
+	defer ack()
+	for {
+		select {
+		case <-due:
+			ack()
+		case m, ok := <-messages:
+			if !ok {
+				return
+			}
+			handle(m.Body)
+			if last, open = m, open+1; open == batch {
+				ack()
+			} else if due == nil {
+				due = time.After(ackDelay)
 			}
 		}
-	})
+	}
 }
 
 // subscribe runs read in a goroutine, with up to limit messages unacknowledged. 0 is no limit.
