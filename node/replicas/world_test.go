@@ -178,14 +178,16 @@ func (w *testMesh) Call(ctx context.Context, node, kind string, body []byte) ([]
 		return nil, errCannotAccept
 	}
 	w.mu.Lock()
-	h := w.nodes[node]
-	alive := h != nil && h.node.Alive
+	var callee *Replicas // a restart replaces it
+	if h := w.nodes[node]; h != nil && h.node.Alive {
+		callee = h.replicas
+	}
 	w.mu.Unlock()
-	if !alive || kind != CallKind {
+	if callee == nil || kind != CallKind {
 		return nil, errors.New("unreachable")
 	}
 	time.Sleep(time.Millisecond)
-	return h.replicas.Answer(ctx, "", body)
+	return callee.Answer(ctx, "", body)
 }
 
 // leaders returns the node that delivers each journal.
