@@ -72,6 +72,9 @@ func routesWithBodies(t *testing.T, n testNode, token string) []string {
 
 // It measures what the whole process allocates, so it must not run in parallel with other tests.
 func TestNoRouteSpendsMuchMemoryOnACallerWithoutTheRight(t *testing.T) {
+	if raceEnabled {
+		t.Skip("the race detector makes pools drop their buffers, so requests allocate more")
+	}
 	const mostAllocated = 128 << 20 // in all, of which only a part is in use at one time; the most is about 60 MB
 	users, tokens := filepath.Join(t.TempDir(), "users"), map[string]string{"a stranger": ""}
 	keep := func(who string) func(string) error {
