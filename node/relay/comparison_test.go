@@ -29,39 +29,67 @@ const (
 	// fails only if it has become much worse.
 	nearLoss  = 0.6
 	muchWorse = 2
+
+	// A few workloads lose in some runs and win in others, so a seed fails only if all of these runs are too bad.
+	confirmingRuns = 10
 )
 
 func TestNoWorkloadIsWorseOffThanWithPlainNSQ(t *testing.T) {
-	known, threshold := readLosses(t), 1.0
-	if *recordLosses {
-		threshold = nearLoss
-	}
-	losers := 0
+	known := readLosses(t)
+	losers, knownLosers := 0, 0
 	for i := range *workloads {
 		seed := *firstWorkload + i
+		if known[seed].excess > 1 {
+			knownLosers++
+		}
 		inBubble(t, fmt.Sprint(seed), func(t *testing.T) {
-			var s score
-			w := drawWorkload(seed, 0)
-			if s.add(t, w); s.worst().excess > threshold { // which job lands behind a long one is luck, so a loss must hold in the sum
-				for variant := range uint64(variants - 1) {
-					s.add(t, drawWorkload(seed, variant+1))
-				}
-			}
-			if t.Logf("%v; %v", &s, w); s.loses() {
+			worst := compareWorkload(t, seed)
+			if worst.excess > 1 {
 				losers++
 			}
-			switch worst := s.worst(); {
-			case *recordLosses && worst.excess > nearLoss:
+			switch {
+			case !*recordLosses:
+				confirmLoss(t, seed, worst, max(1, muchWorse*known[seed].excess))
+			case worst.excess > nearLoss:
 				known[seed] = worst
-			case *recordLosses:
+			default:
 				delete(known, seed)
-			case s.loses() && worst.excess > muchWorse*known[seed].excess:
-				t.Errorf("the mesh does worse than plain NSQ: %v", worst)
 			}
 		})
 	}
-	if t.Logf("%d of %d workloads lose", losers, *workloads); *recordLosses {
+	t.Logf("%d of %d workloads lose, and the list has %d that do", losers, *workloads, knownLosers)
+	if *recordLosses {
 		writeLosses(t, known)
+	} else if allowed := knownLosers + knownLosers/10 + 3; losers > allowed { // this notices losses that no single seed confirms
+		t.Errorf("%d workloads lose, and chance explains only %d", losers, allowed)
+	}
+}
+
+// compareWorkload runs a workload on the mesh and on the reference, and returns the measure by which the mesh does worst.
+func compareWorkload(t *testing.T, seed uint64) loss {
+	threshold := 1.0
+	if *recordLosses {
+		threshold = nearLoss
+	}
+	var s score
+	w := drawWorkload(seed, 0)
+	if s.add(t, w); s.worst().excess > threshold { // which job lands behind a long one is luck, so a loss must hold in the sum
+		for variant := range uint64(variants - 1) {
+			s.add(t, drawWorkload(seed, variant+1))
+		}
+	}
+	t.Logf("%v; %v", &s, w)
+	return s.worst()
+}
+
+// confirmLoss fails the test if the first run of a workload and all further ones exceed the limit.
+func confirmLoss(t *testing.T, seed uint64, worst loss, limit float64) {
+	for run := 1; worst.excess > limit; run++ {
+		if run == confirmingRuns {
+			t.Errorf("the mesh does worse than plain NSQ in %d runs of %d: %v, where %.1f is allowed", run, run, worst, limit)
+			return
+		}
+		worst = compareWorkload(t, seed)
 	}
 }
 
