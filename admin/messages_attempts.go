@@ -100,6 +100,9 @@ func formatJobTime(ms int64) string {
 	}
 }
 
+// namedMissingNodes keeps the note short in a mesh whose sidecars come and go.
+const namedMissingNodes = 3
+
 // DescribeRecords says in sentences how far back the attempts of an answer go, and which nodes they
 // lack. It returns "" for nil. format writes the times.
 func DescribeRecords(r *api.AttemptRecords, format func(time.Time) string) string {
@@ -116,8 +119,11 @@ func DescribeRecords(r *api.AttemptRecords, format func(time.Time) string) strin
 		}
 		sentences = append(sentences, text+".", describeFirstSuccesses(r.Nodes, format))
 	}
-	for _, m := range r.Missing {
+	for _, m := range r.Missing[:min(len(r.Missing), namedMissingNodes)] {
 		sentences = append(sentences, m.Node+" "+m.Reason+", so its records are missing.")
+	}
+	if more := len(r.Missing) - namedMissingNodes; more > 0 {
+		sentences = append(sentences, "So are those of "+Plural(int64(more), "other node")+".")
 	}
 	return OneLine(strings.Join(sentences, " "))
 }

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -38,6 +39,14 @@ func TestRecordsReachOnlyAsFarAsThoseOfEveryNode(t *testing.T) {
 	want := "Failures and retries are on record since 11:00:00, and on other nodes than n2 some older ones. " +
 		"First successes on topics with retain are on record since 13:00:00. n3 is down, so its records are missing."
 	if got != want {
+		t.Errorf("got %s", got)
+	}
+}
+
+func TestRecordsNameOnlyAFewOfManyMissingNodes(t *testing.T) {
+	gone := slices.Repeat([]api.Unsearched{{Node: "sidecar", Reason: "is down"}}, 100)
+	got := DescribeRecords(&api.AttemptRecords{Missing: gone}, clockTime)
+	if strings.Count(got, "sidecar") != 3 || !strings.HasSuffix(got, "So are those of 97 other nodes.") {
 		t.Errorf("got %s", got)
 	}
 }
