@@ -127,7 +127,7 @@ func describeHolder(p api.Location) string {
 	switch {
 	case p.Worker != "" || p.WorkerNode != "":
 		text = " to " + describeWorker(p.Worker, p.WorkerNode)
-	case p.Client != "": // the search has not asked for attempts, or the node runs 0.9.0
+	case p.Client != "": // the search has not asked for attempts
 		text = " to " + p.Client
 	}
 	switch {

@@ -25,7 +25,7 @@ func (r *Rate) UnmarshalJSON(text []byte) error {
 func (r Rate) Text() string {
 	switch size := math.Abs(float64(r)); {
 	case size == 0:
-		return "0.0" // a node of 0.9.0 may send -0
+		return "0.0" // also for -0
 	case size < 0.1:
 		return strconv.FormatFloat(float64(r), 'g', 2, 64)
 	}

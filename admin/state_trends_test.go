@@ -15,18 +15,18 @@ func TestSlowRatesAreOfALongerTime(t *testing.T) {
 		inFourSeconds, inAMinute, inFiveMinutes int64
 		want                                    float64
 	}{
-		"jobs of 20 s, none just now":  {0, 3, 15, 0.05},
-		"jobs of 20 s, one just now":   {1, 3, 15, 0.05},
-		"jobs of 100 s":                {0, 0, 3, 0.01},
-		"half a job a second":          {4, 30, 150, 0.5},
-		"it began a minute ago":        {1, 30, 30, 0.5},
-		"it has hung for a minute":     {0, 0, 120, 0},
-		"a fast one has just stopped":  {0, 6000, 30_000, 0},
-		"a slow one has a burst":       {32, 3, 15, 8},
-		"a fast one is never averaged": {44, 600, 3000, 11},
-		"its first job":                {1, 0, 0, 0.25},
-		"0.9.0 reports no last minute": {2, 0, 150, 0.5},
-		"a small batch some time ago":  {0, 0, 20, 0},
+		"jobs of 20 s, none just now":   {0, 3, 15, 0.05},
+		"jobs of 20 s, one just now":    {1, 3, 15, 0.05},
+		"jobs of 100 s":                 {0, 0, 3, 0.01},
+		"half a job a second":           {4, 30, 150, 0.5},
+		"it began a minute ago":         {1, 30, 30, 0.5},
+		"it has hung for a minute":      {0, 0, 120, 0},
+		"a fast one has just stopped":   {0, 6000, 30_000, 0},
+		"a slow one has a burst":        {32, 3, 15, 8},
+		"a fast one is never averaged":  {44, 600, 3000, 11},
+		"its first job":                 {1, 0, 0, 0.25},
+		"it goes on after a long pause": {2, 0, 150, 0.5},
+		"a small batch some time ago":   {0, 0, 20, 0},
 	} {
 		if got := steadyRate(tally{c.inFourSeconds, 4}, c.inAMinute, c.inFiveMinutes, 300); math.Abs(float64(got)-c.want) > 1e-9 {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)

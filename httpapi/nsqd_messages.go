@@ -133,16 +133,10 @@ func reclaimArg(q *params) queue.Reclaim {
 	return r
 }
 
-// takesRelayed reports whether a request also takes back messages that other nodes store. Beside an older node it always
-// does, because that node would leave the consumer's slot taken.
-func (a *Nsqd) takesRelayed(q *params) bool {
-	return q.onOff("relayed", true) || (a.Node != nil && !a.Node.RelaysReclaims())
-}
-
 // requeueInFlight takes the selected messages away from their consumers, and queues them again.
 func (a *Nsqd) requeueInFlight(_ *http.Request, q *params, _ admin.Action) (any, error) {
 	channel, which := a.findChannel(q), reclaimArg(q)
-	which.OnlyOwn = !a.takesRelayed(q)
+	which.OnlyOwn = !q.onOff("relayed", true)
 	if q.err != nil {
 		return nil, q.err
 	}
@@ -151,7 +145,7 @@ func (a *Nsqd) requeueInFlight(_ *http.Request, q *params, _ admin.Action) (any,
 
 // releaseMessages makes the messages given by id= wait for a consumer, if they are deferred or in flight.
 func (a *Nsqd) releaseMessages(_ *http.Request, q *params, _ admin.Action) (any, error) {
-	channel, ids, withRelayed := a.findChannel(q), reclaimArg(q).IDs, a.takesRelayed(q)
+	channel, ids, withRelayed := a.findChannel(q), reclaimArg(q).IDs, q.onOff("relayed", true)
 	if len(ids) == 0 {
 		q.fail(missingArg("id"))
 	}

@@ -71,23 +71,5 @@ func (n *Node) answerClaims(_ context.Context, asked claimQuestion) ([]queue.Cla
 	if c == nil {
 		return nil, nil
 	}
-	claims := c.Claims(asked.Deliveries)
-	if n.peers.Protocol() < protocolWithCutOff && !c.Keyed() {
-		shortenCutOff(claims)
-	}
-	return claims, nil
-}
-
-// protocolWithCutOff is the first protocol whose leaders repeat a job as soon as its consumer's node
-// has stopped.
-const protocolWithCutOff = 10
-
-// shortenCutOff keeps an older leader from waiting for the whole timeout of the jobs that a stop cuts
-// off. Each of its polls renews the short claims while this node runs.
-func shortenCutOff(claims []queue.Claim) {
-	for i := range claims {
-		if c := &claims[i]; c.Verdict == queue.CutOff {
-			c.Left = min(c.Left, time.Second)
-		}
-	}
+	return c.Claims(asked.Deliveries), nil
 }

@@ -139,3 +139,8 @@ func (n *Node) Quiesce(ctx context.Context) {
 		sleep.For(ctx, drain.Poll)
 	}
 }
+
+// RelaysReclaims returns true.
+//
+// Deprecated: all releases that can share a mesh pass on what an operator takes back.
+func (n *Node) RelaysReclaims() bool { return true }

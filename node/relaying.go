@@ -62,13 +62,6 @@ func (n *Node) RunRelay(ctx context.Context) error {
 	return n.relaying.relay.Run(ctx)
 }
 
-// protocolWithReclaimed is the first protocol whose relays pass on what an operator takes back.
-const protocolWithReclaimed = 10
-
-// RelaysReclaims reports whether a message that is taken back at the node that stores it also frees
-// its consumer's slot at any other node.
-func (n *Node) RelaysReclaims() bool { return n.peers.Protocol() >= protocolWithReclaimed }
-
 // signalChanges wakes the relay after each change of the registry or the policies, until ctx is done.
 func (rl *relaying) signalChanges(ctx context.Context) {
 	for {

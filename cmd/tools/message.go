@@ -98,9 +98,8 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 		failed = cmp.Or(failed, err)
 		result.Messages += countMessages(&r)
 	}
-	result.Messages = min(result.Messages, wanted) // a node of 0.9.0 also counts a message that it only relays
 	shown := std.Show(result, func(std cli.Stdio) { fmt.Fprintln(std.Out, result.Done, cli.Plural(result.Messages, "message")) })
-	if result.Messages == wanted {
+	if result.Messages >= wanted {
 		return shown
 	}
 	if failed == nil {

@@ -21,17 +21,17 @@ func TestSettingsOfALaterReleaseAreNamedAndCanBeUnset(t *testing.T) {
 }
 
 func TestNewSettingIsRefusedUntilAllNodesKnowIt(t *testing.T) {
-	const ofProtocol9 = 36
-	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 9 }); len(old) != ofProtocol9 {
-		t.Errorf("%d settings lack the mark of a later protocol, but 0.9.0 knows %d", len(old), ofProtocol9)
+	const ofProtocol10 = 36
+	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 10 }); len(old) != ofProtocol10 {
+		t.Errorf("%d settings lack the mark of a later protocol, but 0.10.0 knows %d", len(old), ofProtocol10)
 	}
 	defer func(before []Setting) { settings = before }(settings)
-	settings = append(Settings(), Setting{Name: "new", marks: protocol10})
+	settings = append(Settings(), Setting{Name: "new", marks: protocol11})
 	for _, c := range []struct {
 		setting  string
 		protocol int
 		want     error
-	}{{"new", 9, ErrInvalid}, {"new", 10, nil}, {ReplaceSetting, 9, nil}} {
+	}{{"new", 10, ErrInvalid}, {"new", 11, nil}, {ReplaceSetting, 10, nil}} {
 		if err := CheckProtocol(Policy{c.setting: "/id"}, c.protocol); !errors.Is(err, c.want) {
 			t.Errorf("%s with protocol %d: got %v, want %v", c.setting, c.protocol, err, c.want)
 		}

@@ -17,7 +17,6 @@ import (
 
 // Once a page of a search is complete, all nodes are asked about the deliveries of its messages,
 // because a worker may be connected to any of them. The question travels as a round without scopes.
-// A node of 0.9.0 answers that too, and so does not count as silent.
 
 const (
 	// attemptsTimeout is how long a page waits for the records of a node.
@@ -171,7 +170,7 @@ func subjectsOf(page []api.FoundMessage, channel string) (all []subject) {
 	return all
 }
 
-// askForAttempts asks members for their reports about the subjects. The answer of a node of 0.9.0 is nil.
+// askForAttempts asks members for their reports about the subjects.
 func (in *Inspector) askForAttempts(ctx context.Context, members peers.Members, subjects []subject) ([]peers.Answer[*attemptsAnswer], peers.Missing) {
 	type queueName struct{ topic, channel string }
 	ids := map[queueName][]message.ID{}

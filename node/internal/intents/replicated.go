@@ -20,9 +20,6 @@ var replicaChannelCall = peers.Call[api.QueueName, []string]{
 	CallOptions: peers.ChangeOptions,
 }
 
-// replicaChannelProtocol is the first protocol that has replicaChannelCall.
-const replicaChannelProtocol = 10
-
 // spreadToReplicas returns when a channel of this node is on all nodes to which replicas would bring
 // it, or when the time for a change is up. A node that does not answer holds up no other.
 func (in *Intents) spreadToReplicas(name api.QueueName) {
@@ -30,7 +27,7 @@ func (in *Intents) spreadToReplicas(name api.QueueName) {
 	lacks := func(m peers.Member) bool {
 		return in.peers.HasReplicas(m) && in.registry.Lacks(m.ID, name.Topic, []string{name.Channel}) != nil
 	}
-	if in.peers.Protocol() < replicaChannelProtocol || !slices.ContainsFunc(others, lacks) {
+	if !slices.ContainsFunc(others, lacks) {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), replicaChannelCall.Timeout)
