@@ -39,6 +39,11 @@ func (n *Node) Find(ctx context.Context, s Search) (*api.Found, error) {
 
 // Replay moves a channel's position in the retained messages on all nodes. Errors of single nodes are in the result.
 func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
+	release, err := n.twins.Reserve(r.Topic, r.Channel)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	return n.inspector.Replay(ctx, r, intents.IsAlone(ctx))
 }
 

@@ -35,6 +35,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/receiver"
 	"github.com/nsqmesh/nsqmesh/node/internal/schedule"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/internal/twins"
 	"github.com/nsqmesh/nsqmesh/node/internal/users"
 	"github.com/nsqmesh/nsqmesh/node/internal/witnesses"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -157,6 +158,9 @@ type Node struct {
 	// intents spreads creates, deletes and pauses, and applies them to the local queues.
 	intents *intents.Intents
 
+	// twins refuses new names that differ from others only in case. It is nil unless the disk ignores case.
+	twins *twins.Guard
+
 	// changes collects the local queues that have changed, for Run to update in the registry.
 	changes *queue.Watch
 
@@ -202,6 +206,7 @@ func New(o Options) *Node {
 	}
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
 	n.LastBackup = lastbackup.Load(o.Queues.volume, o.Queues.dir, n.broker.Clock().Time, o.Log)
+	n.twins = twins.New(files.On(o.Queues.volume), o.Queues.dir, n.broker, o.Registry, o.Log)
 	n.peers = peers.New(o.Mesh, o.Registry)
 	n.limits = n.newLimits()
 	n.Witnesses = witnesses.New(n.peers, o.Registry.ID())
@@ -240,7 +245,7 @@ func New(o Options) *Node {
 	n.clocks = clocks.New(n.broker.Clock(), n.peers, clockFile, o.Log)
 	n.intents = intents.New(intents.Options{
 		Broker: n.broker, Registry: o.Registry, Peers: n.peers, Catalog: o.Catalog, Policies: n.policies,
-		Homes: n.homes, Sender: n.sender, KnownChannels: n.KnownChannels, Tombstoned: o.Tombstoned,
+		Homes: n.homes, Sender: n.sender, KnownChannels: n.KnownChannels, Tombstoned: o.Tombstoned, Twins: n.twins,
 		JournalUsage: n.journalUsage, Followers: n.followers, DataPath: o.Queues.dir, Log: o.Log,
 	})
 	n.IdleChannels = n.intents.IdleChannels

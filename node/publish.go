@@ -33,6 +33,16 @@ var ErrDeleted = errors.New("topic was deleted a moment ago")
 // Topic returns a topic for a publisher, and creates it if it is missing. It waits for the first sync: until then the topic's policy may
 // be outdated, or the topic deleted. A new node also waits for Options.Arrived.
 func (n *Node) Topic(name string) (*queue.Topic, error) {
+	release, err := n.twins.Reserve(name, "")
+	if err != nil {
+		return nil, err
+	}
+	defer release()
+	return n.openTopic(name)
+}
+
+// openTopic is Topic for a name that this node or another has accepted from its client.
+func (n *Node) openTopic(name string) (*queue.Topic, error) {
 	n.broker.AwaitSync()
 	if isPending(n.o.Arrived) {
 		<-n.o.Arrived
@@ -70,6 +80,11 @@ func (n *Node) Channel(topic, channel string) (*queue.Channel, error) {
 	if n.wasJustDeleted(topic) && n.o.LiveNodes() > 0 {
 		return nil, ErrDeleted
 	}
+	release, err := n.twins.Reserve(topic, channel)
+	if err != nil {
+		return nil, err
+	}
+	defer release()
 	t, err := n.findOrCreate(topic)
 	if err != nil {
 		return nil, err
@@ -221,6 +236,13 @@ func (n *Node) republish(a queue.Again) error {
 // Withdraw moves or drops selected waiting messages, and returns how many. To send dead letters back, or to spare those
 // from some channels, it must know where each came from, so it first asks other nodes for the origins that it lacks.
 func (n *Node) Withdraw(ctx context.Context, t *queue.Topic, c *queue.Channel, w queue.Withdrawal) (int, error) {
+	if w.To != "" {
+		release, err := n.twins.Reserve(w.To, "")
+		if err != nil {
+			return 0, err
+		}
+		defer release()
+	}
 	byOrigin := w.Back || (w.Spares != nil && slices.Contains(n.Policies().DeadLetterTopics(), t.Name()))
 	if byOrigin && len(w.IDs) > 0 {
 		n.sender.Origins.Learn(ctx, w.IDs)
@@ -245,7 +267,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 	if safetyErr != nil && !b.Safety.Replicated() {
 		return transfer.Decline(safetyErr)
 	}
-	t, err := n.Topic(b.Topic)
+	t, err := n.openTopic(b.Topic)
 	if err == nil {
 		err = n.homes.Await(t)
 	}

@@ -106,7 +106,11 @@ func (h *queueHooks) paused(topic, channel string) bool {
 // topic.
 func (h *queueHooks) creating(topic, channel string) error {
 	n := h.node.Load()
-	if n == nil || names.Ephemeral(topic) {
+	if n == nil {
+		return nil
+	}
+	n.twins.Creating(topic, channel)
+	if names.Ephemeral(topic) {
 		return nil
 	}
 	if err := n.registry.PersistDeletes(topic, channel); err != nil && n.policies.For(topic).Durable() {

@@ -103,7 +103,8 @@ func (c *conn) cancelJob(topic, id string) (message.Cancellation, error) {
 // cancelFailure returns the client's error for a failed CANCEL: E_INVALID if a retry cannot help,
 // and otherwise E_CANCEL_FAILED.
 func cancelFailure(err error) *failure {
-	if errors.Is(err, queue.ErrNoReplace) || errors.Is(err, queue.ErrNoField) || errors.Is(err, queue.ErrNoAutoCreate) {
+	topicRefused := errors.Is(err, queue.ErrNoAutoCreate) || errors.Is(err, queue.ErrNameConflict)
+	if topicRefused || errors.Is(err, queue.ErrNoReplace) || errors.Is(err, queue.ErrNoField) {
 		return fail(invalid, "CANCEL %v", err)
 	}
 	return fail(cancelFailed, "CANCEL failed %v", err)

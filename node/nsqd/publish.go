@@ -145,7 +145,7 @@ func (c *conn) openTopic(k kind) error {
 		}
 	}
 	topic, err := c.server.broker.Topic(c.to.name)
-	if errors.Is(err, queue.ErrNoAutoCreate) {
+	if errors.Is(err, queue.ErrNoAutoCreate) || errors.Is(err, queue.ErrNameConflict) {
 		return fail(badTopic, "%s %v", kinds[k].verb, err).because(err).ofPublish(c.to.name, "")
 	}
 	if err != nil {

@@ -1,9 +1,11 @@
 package queue
 
 import (
+	"maps"
 	"path/filepath"
 	"regexp"
 	"runtime"
+	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -26,6 +28,34 @@ func SplitQueueName(name string) (topic, channel string) {
 		return name[:i], name[i+1:]
 	}
 	return name, ""
+}
+
+// Spellings returns the topics that have a name in any case of its letters, each with its channels.
+// It includes the queues whose files are being opened or removed, and takes a pass over all topics.
+func (b *Broker) Spellings(topic string) map[string][]string {
+	all := map[string][]string{}
+	var open []*Topic
+	b.mu.RLock()
+	for name := range b.busy {
+		if strings.EqualFold(name, topic) {
+			all[name] = nil
+		}
+	}
+	for name, t := range b.topics {
+		if strings.EqualFold(name, topic) {
+			open = append(open, t)
+		}
+	}
+	b.mu.RUnlock()
+	for _, t := range open {
+		t.mu.Lock()
+		all[t.name] = slices.Collect(maps.Keys(t.busy))
+		for _, c := range t.route.Load().channels {
+			all[t.name] = append(all[t.name], c.name)
+		}
+		t.mu.Unlock()
+	}
+	return all
 }
 
 // leftover matches temporary files of interrupted or failed writes: ours, or those of a stock nsqd

@@ -189,6 +189,9 @@ var (
 	ErrTooLate   = errors.New("deferred too long")
 	ErrTooLarge  = message.ErrTooLarge
 	ErrHasSource = errors.New("channel has a source already")
+
+	// ErrNameConflict refuses a new name that differs from another only in case, on a disk that ignores case.
+	ErrNameConflict = errors.New("name conflict")
 )
 
 // Refused reports whether a publish failed because of a limit. Nothing of it was stored, and another

@@ -25,6 +25,7 @@ var reasons = []struct {
 	{queue.ErrNoField, api.RefusedMissingField},
 	{queue.ErrTooLate, api.RefusedInvalid},
 	{queue.ErrTooLarge, api.RefusedInvalid},
+	{queue.ErrNameConflict, api.RefusedInvalid},
 	{queue.ErrNoAutoCreate, api.RefusedUnknownTopic},
 	{queue.ErrTooMany, api.RefusedTooManyTopics},
 	{journal.ErrFull, api.RefusedDiskFull},

@@ -13,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/internal/twins"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -28,6 +29,7 @@ type Options struct {
 	Policies *policies.Store
 	Homes    *homes.Homes
 	Sender   *transfer.Sender
+	Twins    *twins.Guard
 	Log      *slog.Logger
 
 	// Catalog commits changes by Raft while it is active. If it is nil, they always spread by gossip.
@@ -105,8 +107,13 @@ func (in *Intents) CreateTopic(topic string) error {
 	if err := in.policies.CheckTopicLimit(topic); err != nil {
 		return err
 	}
+	release, err := in.o.Twins.Reserve(topic, "")
+	if err != nil {
+		return err
+	}
+	defer release()
 	in.EndOldPause(topic, "")
-	_, err := in.broker.Topic(topic)
+	_, err = in.broker.Topic(topic)
 	if err == nil {
 		in.Local.Register(topic)
 	}
@@ -119,8 +126,13 @@ func (in *Intents) CreateChannel(topic, channel string) error {
 	if t == nil {
 		return queue.ErrTopicNotFound
 	}
+	release, err := in.o.Twins.Reserve(topic, channel)
+	if err != nil {
+		return err
+	}
+	defer release()
 	in.EndOldPause(topic, channel)
-	_, err := t.Channel(channel)
+	_, err = t.Channel(channel)
 	if err == nil {
 		in.Local.Register(topic)
 		in.spread(topic, channel)

@@ -26,6 +26,11 @@ func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error 
 	if err := l.intents.policies.CheckNewName(topic, channel); err != nil {
 		return err
 	}
+	release, err := l.intents.o.Twins.Reserve(topic, channel)
+	if err != nil {
+		return err
+	}
+	defer release()
 	if err := l.intents.change(ctx, registry.Intent{Kind: registry.Create, Topic: topic, Channel: channel}); err != nil || channel == "" {
 		return err
 	}

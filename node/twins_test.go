@@ -1,0 +1,96 @@
+package node
+
+import (
+	"errors"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
+)
+
+// caseBlindDisk finds a file in lower case by any spelling, as on Windows.
+type caseBlindDisk struct{ files.OS }
+
+func (d caseBlindDisk) Stat(path string) (files.Entry, error) {
+	return d.OS.Stat(filepath.Join(filepath.Dir(path), strings.ToLower(filepath.Base(path))))
+}
+
+// exactDisk finds a file only as it is listed, on any system, because it hides the method Stat.
+type exactDisk struct{ files.System }
+
+func TestNewNamesThatWouldShareFilesAreRefused(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, n, other := t.Context(), newNodeOn(t, caseBlindDisk{}, 1, t.TempDir(), nil), newNode(t, 2)
+		subscribe := func(topic, channel string) error {
+			_, err := n.Channel(topic, channel)
+			return err
+		}
+		must(t, errors.Join(subscribe("t", "c"), subscribe("t", "e#ephemeral"), subscribe("e#ephemeral", "c"), other.CreateTopic(ctx, "far")))
+		syncRegistries(t, n, other)
+		_, publish := n.Topic("T")
+		_, replay := n.Replay(ctx, Replay{Topic: "t", Channel: "C"})
+		_, move := n.Withdraw(ctx, n.broker.FindTopic("t"), nil, queue.Withdrawal{To: "T"})
+		for name, err := range map[string]error{
+			"a publish": publish, "a replay": replay, "a move": move,
+			"a consumer's topic":              subscribe("T", "d"),
+			"a consumer's channel":            subscribe("t", "C"),
+			"a channel of an ephemeral topic": subscribe("E#ephemeral", "c"),
+			"a created topic":                 n.CreateTopic(ctx, "T"),
+			"a created channel":               n.CreateChannel(ctx, "t", "C"),
+			"a topic at the lookup port":      n.Lookup().CreateTopic(ctx, "T"),
+			"a channel at the lookup port":    n.Lookup().CreateChannel(ctx, "t", "C"),
+			"a twin of another node's topic":  n.CreateTopic(ctx, "Far"),
+		} {
+			if !errors.Is(err, queue.ErrNameConflict) {
+				t.Errorf("%s: %v", name, err)
+			}
+		}
+		must(t, errors.Join(subscribe("t", "c"), subscribe("u", "C"), subscribe("t", "E#ephemeral"), subscribe("E#ephemeral", "d")))
+		must(t, errors.Join(n.DeleteChannel(ctx, "t", "c"), subscribe("t", "C"), n.DeleteTopic(ctx, "t"), n.CreateTopic(ctx, "T")))
+	})
+}
+
+func TestOnlyOneOfTwoSimultaneousTwinsIsCreated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		arrived := make(chan struct{}) // holds a publisher between the check of its name and the create
+		n := newNodeOn(t, caseBlindDisk{}, 1, t.TempDir(), nil, func(o *Options) { o.Arrived = arrived })
+		go n.Topic("t")
+		go n.Topic("T")
+		synctest.Wait()
+		close(arrived)
+		synctest.Wait()
+		if got := len(n.broker.Topics()); got != 1 {
+			t.Errorf("%d topics", got)
+		}
+	})
+}
+
+func TestTwinsFromDiskOrOtherNodesAreUsedWithAWarning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log testkit.Log
+		logged := func(o *Options) { o.Log = slog.New(slog.NewTextHandler(&log, nil)) }
+		dir := t.TempDir()
+		must(t, os.WriteFile(filepath.Join(dir, "nsqd.dat"), []byte(`{"topics":[{"name":"old","channels":[{"name":"c"},{"name":"C"}]}]}`), 0o600))
+		n := newNodeOn(t, caseBlindDisk{}, 1, dir, nil, logged)
+		linux := newNodeOn(t, exactDisk{files.OS{}}, 2, t.TempDir(), nil, logged)
+		for _, at := range []*testNode{linux, n} {
+			must(t, errors.Join(at.CreateTopic(t.Context(), "far"), at.CreateTopic(t.Context(), "Far")))
+			syncRegistries(t, n, linux)
+		}
+		must(t, errors.Join(n.CreateChannel(t.Context(), "old", "c"), n.CreateChannel(t.Context(), "old", "C")))
+		n.receiveForwarded(transfer.Batch{Topic: "Old", Messages: []message.Message{{Body: "ahead of gossip"}}})
+		for _, want := range []string{"channel old/C", "topic Far", "topic Old"} {
+			if strings.Count(log.String(), want) != 1 {
+				t.Errorf("want one warning of %s:\n%s", want, &log)
+			}
+		}
+	})
+}
