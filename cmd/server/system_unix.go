@@ -48,8 +48,17 @@ func diskSpace(dir string) (free, total int64) {
 	if syscall.Statfs(dir, &s) != nil {
 		return -1, -1
 	}
-	size := int64(s.Bsize) //nolint:unconvert // not an int64 on every system
-	return int64(s.Bavail) * size, int64(s.Blocks) * size
+	return spaceOf(&s)
+}
+
+// spaceOf is diskSpace for an answer of statfs. A file system without a size reports no blocks, or
+// the largest number.
+func spaceOf(s *syscall.Statfs_t) (free, total int64) {
+	size, blocks := blockSize(s), int64(s.Blocks)
+	if size <= 0 || blocks <= 0 || blocks > math.MaxInt64/size {
+		return -1, -1
+	}
+	return int64(s.Bavail) * size, blocks * size
 }
 
 // checkWritable returns an error unless this process may list a directory and create files in it.
