@@ -28,9 +28,6 @@ func NewConsent(f *Flags) *Consent {
 	return c
 }
 
-// controllingTerminal is where a person answers while standard input holds data.
-var controllingTerminal = "/dev/tty"
-
 // Asks reports whether Ask would wait for an answer. If standard input is no terminal, as in "echo y |", nobody is
 // asked, unless it holds the command's data. The answer then comes from the controlling terminal.
 func (c *Consent) Asks(std Stdio) bool {

@@ -27,7 +27,7 @@ type Console struct {
 }
 
 func NewConsole(std Stdio) *Console {
-	return &Console{w: std.Err, Live: IsTerminal(std.Err) && LookupVariable(std.Environ, "TERM") != "dumb"}
+	return &Console{w: std.Err, Live: obeysEscapes(std.Err, std.Environ)}
 }
 
 // Say prints a permanent line.
@@ -103,13 +103,13 @@ func PrintJSON(w io.Writer, v any) error {
 // Paint colours words if the output is a terminal.
 type Paint bool
 
-// NewPaint enables colours if w is a terminal, NO_COLOR is empty and TERM is not dumb. It also tells the writer that
+// NewPaint enables colours if w is a terminal that has them, and NO_COLOR is empty. It also tells the writer that
 // escapes control characters to let colour codes through.
 func NewPaint(w io.Writer, environ []string) Paint {
 	if t := terminalOf(w); t != nil {
 		t.painted.Store(true)
 	}
-	return Paint(IsTerminal(w) && LookupVariable(environ, "NO_COLOR") == "" && LookupVariable(environ, "TERM") != "dumb")
+	return Paint(LookupVariable(environ, "NO_COLOR") == "" && obeysEscapes(w, environ))
 }
 
 func (p Paint) Good(s string) string  { return p.colour("32", s) }

@@ -51,6 +51,18 @@ func IsTerminal(stream any) bool {
 	return terminalOf(stream) != nil
 }
 
+// obeysEscapes reports whether w is a terminal that can show colours and redraw lines.
+func obeysEscapes(w io.Writer, environ []string) bool {
+	if !IsTerminal(w) || LookupVariable(environ, "TERM") == "dumb" {
+		return false
+	}
+	if t := terminalOf(w); t != nil {
+		w = t.screen
+	}
+	screen, isFile := unwrapChecked(w).(*os.File)
+	return !isFile || enableEscapes(screen)
+}
+
 // Steer writes an escape sequence to a terminal, bypassing the escaping of control characters.
 func Steer(w io.Writer, sequence string) {
 	if t := terminalOf(w); t != nil {

@@ -76,7 +76,9 @@ func (r Repair) Run(ctx context.Context, review *cli.Review, std cli.Stdio, chan
 		Through: "a command", Action: admin.Action{Kind: r.Kind, Name: r.Name},
 		Result: admin.Result{OK: true, Summary: "done while the node was stopped", Plan: plan},
 	}
-	e.Who = cmp.Or(cli.LookupVariable(std.Environ, "SUDO_USER"), cli.LookupVariable(std.Environ, "USER"))
+	for _, variable := range []string{"SUDO_USER", "USER", "USERNAME"} { // Windows has only the last
+		e.Who = cmp.Or(e.Who, cli.LookupVariable(std.Environ, variable))
+	}
 	if err := admin.RecordStopped(nil, filepath.Join(r.DataPath, admin.EventFileName), e); err != nil {
 		fmt.Fprintln(std.Err, "note: this is missing from the events:", err)
 	}

@@ -7,8 +7,6 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"os/exec"
-	"runtime"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
@@ -35,20 +33,6 @@ func pipeTo(ctx context.Context, command string, std cli.Stdio, write func(io.Wr
 		return errors.Join(fmt.Errorf("the command of --pipe has failed: %w", err), writeErr)
 	}
 	return writeErr
-}
-
-// shellCommand prefers a shell with pipefail. In any other, "zstd | store" succeeds if zstd fails and nothing is stored.
-func shellCommand(ctx context.Context, command string) *exec.Cmd {
-	if runtime.GOOS == "windows" {
-		return exec.CommandContext(ctx, "cmd", "/C", command)
-	}
-	for _, shell := range []string{"sh", "bash"} {
-		err := exec.CommandContext(ctx, shell, "-o", "pipefail", "-c", ":").Run()
-		if err == nil {
-			return exec.CommandContext(ctx, shell, "-o", "pipefail", "-c", command)
-		}
-	}
-	return exec.CommandContext(ctx, "sh", "-c", command)
 }
 
 // openBackup opens a backup so that it can be read several times. Input from a pipe is copied to a temporary file.

@@ -70,7 +70,8 @@ func (t *statTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	if t.channel != "" && t.topic == "" {
 		return cli.WrongUsage("--channel needs --topic")
 	}
-	table := &statTable{out: std.Out, live: cli.IsTerminal(std.Out), top: t.top, paint: cli.NewPaint(std.Out, std.Environ)}
+	screen := cli.NewConsole(cli.Stdio{Err: std.Out, Environ: std.Environ})
+	table := &statTable{out: std.Out, live: screen.Live, top: t.top, paint: cli.NewPaint(std.Out, std.Environ)}
 	show, firstPause := table.show, t.interval
 	switch {
 	case std.JSON:
