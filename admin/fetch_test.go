@@ -28,7 +28,8 @@ func TestDialFallsBackToGossipHost(t *testing.T) {
 			t.Errorf("at %s: %v", outside, err)
 		}
 	}
-	c := caller{port: nodehttp.Port{Client: nodehttp.NewClient(time.Minute, nil), URL: "http://" + net.JoinHostPort("127.9.9.9", port)}}
+	hasty := nodehttp.NewClient(time.Second, nil) // macOS lets this dial time out
+	c := caller{port: nodehttp.Port{Client: hasty, URL: "http://" + net.JoinHostPort("127.9.9.9", port)}}
 	if err := c.get(t.Context(), "/", nil); err == nil {
 		t.Error("a node without a gossip address was reached at another one")
 	}

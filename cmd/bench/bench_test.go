@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"os"
+	"runtime"
 	"strconv"
 	"strings"
 	"sync"
@@ -177,6 +178,9 @@ func TestBenchFanout(t *testing.T) {
 
 // The server is this process, so its CPU and memory include the client's. Only the presence of the figures is checked.
 func TestBenchMeasuresCPUAndMemory(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("--pid needs Linux")
+	}
 	s := startBenchServer(t, unchanged)
 	pid := "--pid=" + strconv.Itoa(os.Getpid())
 	pub := figuresOf(t, "pub", "--address="+s.address, "--count=200000", "--seconds=60", pid)
@@ -206,7 +210,11 @@ func TestBenchLookup(t *testing.T) {
 	})}
 	go server.Serve(l)
 	defer server.Close()
-	f := figuresOf(t, "lookup", "--http-address="+l.Addr().String(), "--topic=a b", "--seconds=0.05", "--pid="+strconv.Itoa(os.Getpid()))
+	args := []string{"lookup", "--http-address=" + l.Addr().String(), "--topic=a b", "--seconds=0.05"}
+	if runtime.GOOS == "linux" {
+		args = append(args, "--pid="+strconv.Itoa(os.Getpid()))
+	}
+	f := figuresOf(t, args...)
 	for _, request := range []string{"lookup", "topics", "nodes"} {
 		if f[request+"_requests"] < 2 || f[request+"_requests_per_second"] <= 0 {
 			t.Errorf("%s: got %v, want at least 2 requests and a rate", request, f)

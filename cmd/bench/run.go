@@ -47,7 +47,7 @@ func newBench(name string) cli.Tool {
 		s := scenarios[name]
 		b := &bench{scenario: s, load: s.load, seconds: secondsFlag(5 * time.Second), result: newBenchResult(name)}
 		f.Add(&b.seconds, "seconds", "measure for `N` seconds", cli.Positive)
-		f.Add(&b.pid, "pid", "process `id` of the server, when it runs on this machine: its CPU and memory are measured, too")
+		f.Add(&b.pid, "pid", "process `id` of the server, when it runs on this Linux machine: its CPU and memory are measured, too")
 		f.Add(&b.progress, "progress", "show progress even if standard error is not a terminal")
 		b.login.Add(f, "token", "to log in with, sent without TLS")
 		s.flags(b, f)

@@ -6,6 +6,7 @@ import (
 	"io"
 	"os/exec"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -131,6 +132,9 @@ func TestChartTakesAServiceTypeAndSecurityContexts(t *testing.T) {
 }
 
 func TestAReleasedChartUsesTheImageThatIsPublished(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("the scripts of a release need GNU's tools and bash 4")
+	}
 	helm(t, "version")
 	scripts, _ := filepath.Abs(deployFolder)
 	steps := exec.Command("bash", "-ec", `

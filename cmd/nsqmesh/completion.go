@@ -22,11 +22,14 @@ options, topics, channels, nodes and the settings of policies.
 
 usage: nsqmesh completion bash|zsh|fish
 
-    source <(nsqmesh completion bash)
-        in ~/.bashrc
+    eval "$(nsqmesh completion bash)"
+        in ~/.bashrc, or ~/.bash_profile on macOS
+
+    eval "$(nsqmesh completion zsh)"
+        in ~/.zshrc, after "autoload -U compinit; compinit"
 
     nsqmesh completion zsh > "${fpath[1]}/_nsqmesh"
-        once
+        or once, if you may write there
 
     nsqmesh completion fish > ~/.config/fish/completions/nsqmesh.fish
         once
@@ -36,8 +39,9 @@ usage: nsqmesh completion bash|zsh|fish
 // tab, or nothing if the shell should complete file names.
 var completionScripts = map[string]string{
 	"bash": `_nsqmesh() {
+    local typed=( "${COMP_WORDS[@]:1:COMP_CWORD}" ) # before IFS changes, or bash 3.2 joins them
     local IFS=$'\n'
-    COMPREPLY=( $(nsqmesh completion words -- "${COMP_WORDS[@]:1:COMP_CWORD}" 2>/dev/null) )
+    COMPREPLY=( $(nsqmesh completion words -- "${typed[@]}" 2>/dev/null) )
     COMPREPLY=( "${COMPREPLY[@]%%$'\t'*}" )
     [[ ${COMPREPLY[0]} == *= ]] && compopt -o nospace 2>/dev/null
     return 0

@@ -3,6 +3,7 @@ package nsqd
 import (
 	"encoding/json"
 	"fmt"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -183,7 +184,11 @@ func TestRemoteAddress(t *testing.T) {
 	u.Send("PUB t\n", sized("x"))
 	u.expect("response OK")
 	clients := h.server.Clients()
-	if s := clients[len(clients)-1]; s.RemoteAddress != "@" || s.ClientID != "" {
+	unnamed := ""
+	if runtime.GOOS == "linux" {
+		unnamed = "@"
+	}
+	if s := clients[len(clients)-1]; s.RemoteAddress != unnamed || s.ClientID != "" {
 		t.Errorf("got %+v over a Unix socket", s)
 	}
 }

@@ -127,12 +127,12 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 // Shells complete commands, flags, topics, channels and nodes, with a command of our name in the path.
 func checkShellCompletion(t *testing.T, node *process) {
 	scripts := map[string]string{
-		"bash": `source <(nsqmesh completion bash)
+		"bash": `eval "$(nsqmesh completion bash)"
 try() { COMP_WORDS=("$@"); COMP_CWORD=$(($#-1)); _nsqmesh; echo "${COMPREPLY[@]}"; }
 try nsqmesh pub --topic =
 try nsqmesh pub --topic = ot
 `,
-		"zsh": `autoload -U compinit; compinit -D; source <(nsqmesh completion zsh)
+		"zsh": `autoload -U compinit; compinit -D; eval "$(nsqmesh completion zsh)"
 compadd() { print -r -- $all; }
 _files() { print files; }
 try() { words=("$@"); CURRENT=$#; _nsqmesh; }

@@ -111,7 +111,11 @@ func TestStopDuringStartupExitsCleanly(t *testing.T) {
 // A killed node leaves its Unix sockets behind, and its supervisor starts it again.
 func TestKilledNodeReusesItsUnixSocket(t *testing.T) {
 	t.Parallel()
-	dir := t.TempDir()
+	dir, err := os.MkdirTemp("", "") // t.TempDir is too long for a socket on macOS
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { os.RemoveAll(dir) })
 	socket := filepath.Join(dir, "nsqd.sock")
 	p := startNode(t, dir, "--tcp-address="+socket)
 	p.Kill()
