@@ -141,7 +141,7 @@ func (g *Guard) Creating(topic, channel string) {
 }
 
 func (g *Guard) warn(n, twin name) {
-	g.log.Warn("two queues share their files and can lose messages, because the disk ignores case: let consumers empty both, then delete one",
+	g.log.Warn("two queues share their files and can lose messages, because the disk ignores case: let consumers empty both, delete one, and restart",
 		"queue", n.String(), "other", twin.String())
 }
 
