@@ -94,3 +94,18 @@ func TestTwinsFromDiskOrOtherNodesAreUsedWithAWarning(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyATwinWaitsForTheFirstSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir, synced, result := t.TempDir(), make(chan struct{}), make(chan error)
+		must(t, os.WriteFile(filepath.Join(dir, "nsqd.dat"), []byte(`{"topics":[{"name":"t"}]}`), 0o600))
+		n, other := newNodeOn(t, caseBlindDisk{}, 1, dir, synced), newNode(t, 2)
+		_, err := n.Channel("t", "c")
+		must(t, errors.Join(err, other.CreateTopic(t.Context(), "T")))
+		go func() { result <- n.CreateTopic(t.Context(), "T") }()
+		synctest.Wait()
+		syncRegistries(t, n, other)
+		close(synced)
+		must(t, <-result)
+	})
+}

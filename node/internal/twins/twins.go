@@ -91,17 +91,24 @@ func ignoresCase(disk files.Volume, dir string) bool {
 }
 
 // Reserve returns queue.ErrNameConflict if a client's topic or channel is new to the mesh and has a
-// twin. channel may be empty. Unless it fails, the caller creates them and then calls release. For
-// a name that this node lacks, it waits for the first sync.
+// twin. channel may be empty. Unless it fails, the caller creates them and then calls release. Only
+// a refusal waits for the first sync.
 func (g *Guard) Reserve(topic, channel string) (release func(), err error) {
 	wanted := name{topic, channel}
 	if g == nil || g.isHere(wanted) {
 		return func() {}, nil
 	}
-	g.broker.AwaitSync()
+	if release, err = g.reserve(wanted); err == nil {
+		return release, nil
+	}
+	g.broker.AwaitSync() // other nodes may have the name already
+	return g.reserve(wanted)
+}
+
+func (g *Guard) reserve(wanted name) (release func(), err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	for _, n := range slices.Compact([]name{{topic, ""}, wanted}) {
+	for _, n := range slices.Compact([]name{{wanted.topic, ""}, wanted}) {
 		if err := g.check(n); err != nil {
 			return nil, err
 		}
