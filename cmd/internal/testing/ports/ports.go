@@ -6,7 +6,7 @@ import (
 	"net"
 )
 
-// Reserve returns a port of 127.0.0.1 that is free for TCP and UDP. On Linux, no TCP socket that asks for any free port gets it before
+// Reserve returns a port of 127.0.0.1 that is free for TCP and UDP. No TCP socket that asks for any free port gets it before
 // release is called.
 func Reserve() (port int, release func(), err error) {
 	const tries = 100
