@@ -72,6 +72,7 @@ type Model struct {
 	smallMemory bool          // see SmallMemory
 	noMemory    bool          // see NoMemoryQueues
 	skew        time.Duration // see Skew
+	nonVoters   int           // see NonVoters
 
 	up       map[int]bool // has all members
 	faults   map[string]bool
@@ -119,6 +120,9 @@ func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model
 
 // NoMemoryQueues says that all nodes have --mem-queue-size=0.
 func (m *Model) NoMemoryQueues() { m.noMemory = true }
+
+// NonVoters says that the mesh has a catalog group of three, in which the first n nodes have no vote.
+func (m *Model) NonVoters(n int) { m.nonVoters = n }
 
 // Members returns the numbers of all nodes, sorted.
 func (m *Model) Members() []int { return slices.Sorted(maps.Keys(m.up)) }
@@ -195,12 +199,18 @@ func (m *Model) Up(node int) {
 		m.spendDeletes()
 	}
 	var missed []*change
-	if m.steadyFor(Settle) && slices.Contains(slices.Collect(maps.Values(m.up)), true) {
+	if m.steadyFor(Settle) && slices.ContainsFunc(m.Members(), m.passesChangesOn) {
 		missed = slices.DeleteFunc(slices.Clone(m.changes), func(c *change) bool { return !m.everywhere(c) })
 	}
 	m.trouble()
 	m.starter, m.missed = node, missed
 	m.up[node], m.ailed[node] = true, m.now()
+}
+
+// Drained says that a node has left empty, and will return with its data directory.
+func (m *Model) Drained(node int) {
+	m.Down(node, Stop)
+	m.fewest = min(m.fewest, len(m.up)-1)
 }
 
 // Gone says that a node is no member any more: it was drained, or forgotten. That excuses nothing.
@@ -386,13 +396,23 @@ func (m *Model) spread(c *change) {
 	c.spent = c.spent || (c.answered && m.recovered())
 	source := false
 	for node := range c.knownTo {
-		source = source || m.up[node]
+		source = source || m.passesChangesOn(node)
 	}
 	for node, up := range m.up {
 		if source && up && !c.isKnownTo(node) {
 			c.knownTo[node] = m.now() - Settle // it has had the time to reach the disk, too
 		}
 	}
+}
+
+// passesChangesOn reports whether the nodes that have missed a change can get it because a node has it.
+// Only voters pass on the changes of a catalog group.
+func (m *Model) passesChangesOn(node int) bool {
+	if !m.up[node] || node > m.nonVoters {
+		return m.up[node]
+	}
+	voters := slices.DeleteFunc(m.Members(), func(other int) bool { return other <= m.nonVoters || !m.up[other] })
+	return len(voters) >= 2
 }
 
 // everywhere reports whether all nodes that are up surely have a change.

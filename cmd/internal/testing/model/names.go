@@ -116,12 +116,11 @@ func (m *Model) sure(c *channel) bool {
 	return len(c.on) > 0
 }
 
-// sureFor reports whether a channel is on every node that may store a message. A home gets the
-// channels of the node that forwards to it.
+// sureFor reports whether the node that takes a message has a channel. The message is then owed to
+// that channel, wherever it is stored.
 func (m *Model) sureFor(c *channel, msg *message) bool {
 	_, has := c.on[msg.node]
-	homed := !slices.ContainsFunc(m.policiesOn(msg.topic, msg.node), func(p policy) bool { return !p.homed() })
-	return (has && (!msg.roaming || homed)) || m.sure(c)
+	return has || m.sure(c)
 }
 
 // forgetNewNames records that a crash may lose the channels that a node has not written down yet.

@@ -176,15 +176,17 @@ func (w *world) join(Step) {
 	}
 }
 
-// drain empties a node. It leaves if that succeeds and then=leave; otherwise the drain is cancelled. With then=go-on that
-// is left to "await-drain", so that other steps meet the drain. It does not leave with crash=N either (withCrash).
+// drain empties a node. If that succeeds, the node leaves for good or, with then=return, until a step starts it.
+// With then=cancel or crash=N (withCrash) the drain is cancelled instead. With then=go-on that is left to
+// "await-drain", so that other steps meet the drain.
 func (w *world) drain(s Step) {
 	w.awaitDrain(s)
 	n := w.nodes[s.node()]
 	if n == nil || n.process == nil || len(w.running()) < 2 {
 		return
 	}
-	leave := s.text("then", "leave") == "leave" && s.text("crash", "") == ""
+	then := s.text("then", "leave")
+	leave := (then == "leave" || then == "return") && s.text("crash", "") == ""
 	var over func()
 	w.tell(func(m *model.Model) { over = m.Drain(n.number) })
 	if leave {
@@ -201,12 +203,17 @@ func (w *world) drain(s Step) {
 	}
 	w.draining = n.number
 	w.endDrain = func() {
-		if n.process == draining {
-			w.followDrain(n, a, leave)
+		switch hasLeft := n.process == draining && w.followDrain(n, a, leave); {
+		case hasLeft && then == "return":
+			invariants.Sometimes("fault: a drained node returns")
+			w.hasCatalog = false
+			w.tell(func(m *model.Model) { m.Drained(n.number) })
+		case hasLeft:
+			w.remove(n)
 		}
 		w.tell(func(*model.Model) { over() })
 	}
-	if s.text("then", "") != "go-on" {
+	if then != "go-on" {
 		w.awaitDrain(s)
 	}
 }
@@ -220,7 +227,7 @@ func (w *world) awaitDrain(Step) {
 }
 
 // followDrain waits for the end of a drain, and cancels it unless the node has left.
-func (w *world) followDrain(n *node, first answer, leave bool) {
+func (w *world) followDrain(n *node, first answer, leave bool) (hasLeft bool) {
 	var drain api.Drain
 	answered := first.into(&drain)
 	isOver := func() bool {
@@ -229,21 +236,22 @@ func (w *world) followDrain(n *node, first answer, leave bool) {
 	for end := time.Now().Add(patience); answered && !isOver(); {
 		if time.Now().After(end) {
 			w.broken("progress", "the drain of node %d neither ends nor fails: %+v", n.number, drain)
-			return
+			return false
 		}
 		time.Sleep(time.Second)
 		answered = w.call(n.number, nsqdPort, "GET /drain", "").into(&drain)
 	}
 	if a := w.call(n.number, nsqdPort, "POST /drain/cancel", ""); a.outcome == model.OK || strings.Contains(a.text, "NOT_DRAINING") {
-		return
+		return false
 	}
 	select {
 	case <-n.process.ended:
 		invariants.Sometimes("fault: a node is drained and leaves")
 		w.halt(n)
-		w.remove(n)
+		return true
 	case <-time.After(patience):
 		w.broken("progress", "node %d neither leaves nor lets its drain be cancelled", n.number)
+		return false
 	}
 }
 

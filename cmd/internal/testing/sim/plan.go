@@ -13,6 +13,9 @@ import (
 func Plan(seed uint64) Script {
 	p := &planner{Rand: rand.New(rand.NewPCG(seed, 0))}
 	p.nodes = pick(p, 1, 1, 1, 1, 1, 1, 1, 2, 2, 2, 2, 3, 3, 3, 3, 3, 3, 3, 3, pick(p, 4, 4, 4, 5, 5, 7, maxNodes, maxNodes))
+	if seed%40 == 39 {
+		p.nodes, p.nonVoters = 5, 2
+	}
 	p.topics = []string{"orders", "refunds"}[:pick(p, 1, 1, 1, 1, 2)]
 	p.channels = []string{"billing", "audit"}[:pick(p, 1, 1, 2)]
 	p.storage = p.drawStorage()
@@ -26,6 +29,10 @@ func Plan(seed uint64) Script {
 	}
 	p.otherSettings = pick(p, slices.Concat(features, lossyFeatures)...).settings
 	p.setUp(seed%3 == 0, seed%9 == 1, seed%12 <= 1)
+	if p.nonVoters > 0 { // five nodes are slow, and only the order of their starts tells these from others
+		p.reuseAndRestart()
+		return p.script
+	}
 	if seed%7 == 0 {
 		p.addSchedule()
 	}
@@ -61,7 +68,7 @@ func Plan(seed uint64) Script {
 	if p.IntN(2) == 0 {
 		p.add(consumeLine + "ready={1,5,5} work={10ms,100ms}")
 	}
-	if p.nodes <= 5 && p.IntN(3) == 0 {
+	if p.nodes <= 5 && p.IntN(2) == 0 {
 		p.take(pick(p, p.plannedChanges()...))
 	}
 	p.add("{look,wait for=2s,wait for=2s,wait for=7s}")
@@ -160,7 +167,7 @@ var (
 	following = one("follow id={1,2,3} TOPIC CHANNEL ready={1,2,50} work={10ms,300ms,12s} {,fail-every=3}")
 	closing   = one("close id={1,2,3} how={politely,abruptly,by-operator}")
 	replaying = one("replay node=NODE TOPIC {CHANNEL,CHANNEL,channel=late} from={start,start,start,end,5s,1h,1h}")
-	creating  = one("create node=NODE TOPIC {CHANNEL,channel=late} {,port=lookupd}")
+	creating  = one("create node=NODE TOPIC {CHANNEL,channel=late} {,port=lookupd,scope=local}")
 	deleting  = one("delete node=NODE TOPIC {,CHANNEL} {,port=lookupd,scope=local}")
 	looking   = one("{look node=NODE,probe}")
 )
@@ -202,6 +209,7 @@ type planner struct {
 	*rand.Rand
 	script           Script
 	nodes            int // that have ever been members
+	nonVoters        int // the first nodes, which stay outside the catalog group
 	gone             []int
 	topics, channels []string
 	storage          string // the settings of its policies that say how safe messages are
@@ -276,6 +284,9 @@ func (p *planner) setUp(keys, replace, channelPolicies bool) {
 	if p.nodes >= 3 && !upgraded {
 		group = "{,,,raft-bootstrap-expect=3} {,,zones=2,zones=3} {,replica-grace=20s} {,stop-grace=20s}"
 	}
+	if p.nonVoters > 0 {
+		group += fmt.Sprint(" raft-bootstrap-expect=3 non-voters=", p.nonVoters)
+	}
 	verbs := []string{"configure", "policy", "policy", "policy", "policy"}
 	if keys {
 		group += " " + p.addKeys()
@@ -306,7 +317,7 @@ func (p *planner) setUp(keys, replace, channelPolicies bool) {
 		}
 		for _, channel := range p.channels {
 			if p.IntN(15) > 0 {
-				p.add("create node=NODE topic=%s channel=%s {,,port=lookupd}", topic, channel)
+				p.add("create node=NODE topic=%s channel=%s {,,,port=lookupd,port=lookupd,scope=local}", topic, channel)
 			}
 			if channelPolicies {
 				p.add("channel-policy node=NODE topic=%s channel=%s %s %s %s", topic, channel,

@@ -1,5 +1,10 @@
 package sim
 
+import (
+	"fmt"
+	"slices"
+)
+
 // These moves make planned changes as operators and test suites do: in quick succession, at the same
 // time, and while a node is away. Each has a topic of its own, whose name LIKE can ask for, so that its
 // deletes excuse no other messages of the plan.
@@ -9,7 +14,11 @@ func (p *planner) plannedChanges() []move {
 	all := []move{(*planner).resetQueues, (*planner).overlapCalls}
 	if p.nodes > 1 {
 		all = append(all, (*planner).resetQueues, (*planner).resetWhileAway, (*planner).resetWhileCutOff,
-			(*planner).changeDuringDrain, (*planner).deleteNodeByNode, (*planner).reconnectQuickly)
+			(*planner).changeDuringDrain, (*planner).deleteNodeByNode, (*planner).reconnectQuickly,
+			(*planner).passOnUnevenly, (*planner).passOnUnevenly)
+	}
+	if p.nodes > 2 {
+		all = append(all, (*planner).reuseAndRestart, (*planner).reuseAndRestart)
 	}
 	return all
 }
@@ -74,6 +83,73 @@ func (p *planner) resetWhileAway() {
 	p.add("start node=%d", deleter)
 	p.add("wait for=6s")
 	publish(p)
+}
+
+// reuseAndRestart deletes a queue while all nodes are up, or one is stopped or drained. The name is
+// used again before the mesh restarts, or while only some nodes are back.
+func (p *planner) reuseAndRestart() {
+	nodes := p.startOrder()
+	absent, deleter := nodes[0], nodes[len(nodes)-1]
+	topic := p.beginTopic("reused", fmt.Sprintf("%s {,key=topic home=node%d}", p.storage, absent))
+	publish := onEveryNode("publish node=%d count=2 " + topic)
+	publish(p)
+	p.add("wait for=2s")
+	p.add("{look,stop,drain then=return} node=%d", absent)
+	p.add("wait for=6s")
+	if p.IntN(2) == 0 {
+		p.reset(deleter, topic)
+	} else {
+		p.add("delete node=%d %s {,channel=billing,channel=billing}", deleter, topic)
+	}
+	p.add("wait for=6s")
+	for range pick(p, 1, 1, 2) {
+		early := pick(p, 1, 2, 2, len(nodes)-1)
+		for _, node := range some(p, nodes, len(nodes)) {
+			p.add("stop node=%d", node)
+		}
+		for _, node := range some(p, nodes[:early], early) {
+			p.add("start node=%d", node)
+		}
+		p.add("wait for={7s,20s}")
+		p.add("{create,create port=lookupd,consume id=9,consume id=9,publish} node=%d %s", pick(p, nodes[:early]...), topic)
+		p.add("wait for=6s")
+		p.add("close id=9")
+		publish(p)
+		nodes = p.startOrder()
+	}
+	for _, node := range nodes {
+		p.add("start node=%d", node)
+	}
+	p.add("wait for=6s")
+	publish(p)
+}
+
+// startOrder returns the members in any order, and mostly those without a vote first.
+func (p *planner) startOrder() []int {
+	nodes := some(p, p.members(), len(p.members()))
+	if p.nonVoters > 0 && p.IntN(4) > 0 {
+		slices.Sort(nodes)
+	}
+	return nodes
+}
+
+// passOnUnevenly makes a node pass messages on, while it has a channel that others lack. Those may lack the topic too.
+func (p *planner) passOnUnevenly() {
+	const topic = "topic=uneven"
+	node := p.node()
+	p.add("policy node=NODE %s %s {,,relay=false}", topic, pick(p, "", "durability=disk", p.storage))
+	p.add("create node=NODE %s channel=audit {,,scope=local}", topic)
+	for _, holder := range []int{node, pick(p, node, p.node())} {
+		p.add("create node=%d %s channel=billing scope=local", holder, topic)
+	}
+	p.add("{pause,unpause,unpause} node=NODE %s", topic)
+	p.add("wait for=6s")
+	p.add("publish node=%d %s count={0,5}", node, topic)
+	p.add("traffic node=%d %s count=12 every={100ms,700ms} by={tcp,http} {,,defer=8s} {,size=5000}", node, topic)
+	p.add("{drain then=go-on,drain then=go-on,disk fault=full,disk fault=DISK} node=%d", node)
+	p.add("wait for=8s")
+	p.add("heal")
+	p.add("await-drain")
 }
 
 // resetWhileCutOff lets a node, which may be the topic's home, return just when publishes wait for it.

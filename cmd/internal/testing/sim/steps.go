@@ -22,7 +22,7 @@ type verb struct {
 
 const (
 	meshArgs = "nodes=N zones=N mem-queue-size=N memory-limit=N raft-bootstrap-expect=N replica-grace=D stop-grace=D users=yes keys=N retries=N " +
-		"jobs=N seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed reconnect=at-once"
+		"jobs=N seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed reconnect=at-once non-voters=N"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	crashArgs   = "crash=N how=kill|power-cut skip=N down=D"
 	consumeArgs = "id=N ready=N work=D answer=finish|requeue|ignore|touch|reject|postpone|late every=N delay=D until=subscribed"
@@ -46,7 +46,7 @@ var verbs = map[string]verb{
 	"follow":  {(*world).follow, "topic=S channel=S id=N ready=N work=D fail-every=N"},
 	"close":   {(*world).closeConsumer, "id=N how=politely|abruptly|by-operator"},
 
-	"create":    {(*world).create, queueArgs + "port=nsqd|lookupd" + overlapArg},
+	"create":    {(*world).create, queueArgs + "port=nsqd|lookupd scope=local" + overlapArg},
 	"delete":    {(*world).delete, queueArgs + "port=nsqd|lookupd scope=mesh|local" + overlapArg},
 	"pause":     {(*world).pause, queueArgs + overlapArg},
 	"unpause":   {(*world).pause, queueArgs + overlapArg},
@@ -70,7 +70,7 @@ var verbs = map[string]verb{
 	"rot":    {(*world).rot, "node=N damage=bit|zeros|unreadable"},
 	"forget": {(*world).forget, ""},
 	"join":   {(*world).join, ""},
-	"drain":  {(*world).drain, "node=N wait=D then=leave|cancel|go-on " + crashArgs},
+	"drain":  {(*world).drain, "node=N wait=D then=leave|return|cancel|go-on " + crashArgs},
 	"leader": {(*world).moveLeader, "node=N"},
 	"cut":    {(*world).cut, "node=N also=N from=N way=both|out"},
 	"links":  {(*world).degradeLinks, "delay=D loss=N bytes-per-second=N"},
@@ -184,7 +184,8 @@ func (w *world) judged(begin func(*model.Model) func(model.Outcome), call func()
 	w.tell(func(*model.Model) { end(outcome) })
 }
 
-// create creates a channel on every node that is up or, on the port of lookupd, through one.
+// create creates a channel on every node that is up, or with scope=local on one. On the port of
+// lookupd it does so through one node.
 func (w *world) create(s Step) {
 	s.Args = append(s.Args[:len(s.Args):len(s.Args)], "channel=billing") // unless it names one
 	on := func(node int, begin func(*model.Model, int, string, string) func(model.Outcome)) {
@@ -198,7 +199,9 @@ func (w *world) create(s Step) {
 		return
 	}
 	for _, n := range w.running() {
-		on(n.number, (*model.Model).Create)
+		if s.text("scope", "") == "" || n.number == s.node() {
+			on(n.number, (*model.Model).Create)
+		}
 	}
 }
 

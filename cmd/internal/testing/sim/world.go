@@ -164,6 +164,7 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 	w.model = model.New(first, msgTimeout, func() time.Duration { return time.Since(w.began) })
 	w.model.ExpectReports()
 	w.layOut()
+	w.model.NonVoters(script[0].number("non-voters", 0))
 	w.model.Skew(script.skew())
 	if script[0].number("memory-limit", 0) > 0 {
 		w.model.SmallMemory()
@@ -267,7 +268,7 @@ func (w *world) options(n *node) server.Options {
 	o.ReplicaGrace = mesh.duration("replica-grace", o.ReplicaGrace)
 	o.RaftExpect = mesh.number("raft-bootstrap-expect", 0)
 	o.Sidecar = n.sidecar
-	if n.sidecar || seeded.Sometimes(noCatalog, 1) {
+	if n.sidecar || n.number <= mesh.number("non-voters", 0) || seeded.Sometimes(noCatalog, 1) {
 		o.RaftExpect = 0
 	}
 	if seeded.Sometimes(noRelay, 1) {
