@@ -26,6 +26,7 @@ import (
 //	a backup                  Restore           never                            the command tries the next one
 //
 // "Forwarded" means to any node that can take it, or to the topic's home if it has one; package transfer finds them.
+// It also gives that node the channels of this one.
 
 // ErrDeleted refuses to create a topic again that was just deleted, for somebody who may not have learnt of that yet.
 var ErrDeleted = errors.New("topic was deleted a moment ago")
@@ -277,13 +278,13 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 	n.intents.Channels.BringBack(b.Topic)
 	restamp(t, b.Messages)
 	switch {
+	case b.Channel != "": // an empty batch, which creates a channel before the messages come
+		err = n.intents.Channels.Need(t, b.Channel)
 	case safetyErr != nil:
 		err = t.PutReplicated(b.Messages, int(b.Safety))
 		if errors.Is(err, queue.ErrNotLeader) {
 			return transfer.Decline(safetyErr)
 		}
-	case b.Channel != "": // an empty batch, which makes a home create a channel before the messages come
-		err = n.intents.Channels.Need(t, b.Channel)
 	default:
 		err = n.fences.Put(b.Epoch, t, b.Messages)
 	}
@@ -338,6 +339,9 @@ func (n *Node) receiveMoved(b transfer.Batch) transfer.Result {
 		c, err := n.channelForMoved(t, b)
 		if err != nil {
 			return transfer.Decline(err)
+		}
+		if len(b.Messages) == 0 { // it only creates the channel before the messages come
+			return transfer.ResultOf(nil)
 		}
 		accept = c.Accept
 	} else if b.HasLetters && !homeOf(t.Policy()).IsZero() { // a home applies max-depth to dead letters

@@ -139,6 +139,14 @@ func (c *Channel) loadForRelay() Load {
 	return l
 }
 
+// RefusesRelay reports whether a consumer with Terms.NoRelay keeps the messages of other nodes out of
+// the channel.
+func (c *Channel) RefusesRelay() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.noRelay > 0
+}
+
 // takesRelayed reports whether the channel delivers messages of other nodes. With a forwarder such
 // as nsq_to_nsq it does not, because that could get back what it has published to another node. c.mu
 // is held.

@@ -30,12 +30,13 @@ const (
 
 	BackupUnheld     Fault = "backup-unheld"     // a backup reads the places of channels again for each page
 	ForgetDeliveries Fault = "forget-deliveries" // a new leader does not ask which messages consumers still have
+	LeaveChannels    Fault = "leave-channels"    // a node forwards or drains messages to one that lacks their channels
 )
 
 // Faults returns all faults.
 func Faults() []Fault {
 	return append([]Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained,
-		DeliverUnwritten, StoreLocally, ReplaceHome, RememberUnstored, BackupUnheld, ForgetDeliveries}, slices.Concat(ofQueues, ofJoins, ofDeletes, ofStorage)...)
+		DeliverUnwritten, StoreLocally, ReplaceHome, RememberUnstored, BackupUnheld, ForgetDeliveries, LeaveChannels}, slices.Concat(ofQueues, ofJoins, ofDeletes, ofStorage)...)
 }
 
 // ClockVariable is the environment variable that names a file with an offset for the wall clock of a seeded binary: seconds, as an

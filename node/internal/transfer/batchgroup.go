@@ -31,7 +31,7 @@ func (s *Sender) StartAtHome(g *queue.PutGroup, t *queue.Topic, p *policy.Limits
 		return false
 	}
 	to := leader.(Target)
-	if len(s.lackedChannels(to.ID, t)) > 0 || s.o.MayLackDelete(to.ID, t.Name(), nil) {
+	if len(s.lackedChannels(to.ID, t.Name())) > 0 || s.o.MayLackDelete(to.ID, t.Name(), nil) {
 		return false
 	}
 	sh := shipmentForHome(t, p, batch)

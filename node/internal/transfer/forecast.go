@@ -101,9 +101,13 @@ func (s *Sender) declinedByAll(ctx context.Context, d Destination, topics []stri
 		if err != nil {
 			return nil
 		}
-		maps.DeleteFunc(declined, func(topic string, _ Result) bool { return answers[topic] == nil })
 		for topic, earlier := range declined {
-			declined[topic] = earlier.then(decodeResult(answers[topic]))
+			sh := &shipment{Batch: Batch{Topic: topic, Safety: d.Safety}, kind: Forwarded, home: d.Home}
+			if answers[topic] != nil {
+				declined[topic] = earlier.then(decodeResult(answers[topic]))
+			} else if s.checkTarget(sh, m, s.lackedChannels(m.ID, topic)) == nil {
+				delete(declined, topic)
+			}
 		}
 	}
 	return declined

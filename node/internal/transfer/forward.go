@@ -157,10 +157,15 @@ func (s *Sender) Targets(topic string) peers.Members {
 	return s.targets(Batch{Topic: topic, Safety: s.safetyOf(topic)})
 }
 
-// targets returns the nodes that may take a batch. A sidecar keeps no messages for others, but one that still has
-// replicas may lead the journal of a replicated topic.
+// targets returns the nodes that may take a batch, the best first. A sidecar keeps no messages for others, but
+// one that still has replicas may lead the journal of a replicated topic.
 func (s *Sender) targets(b Batch) peers.Members {
-	return s.available(b).Where(func(m peers.Member) bool { return !m.Sidecar || (b.Safety.Replicated() && !m.NoReplicas) })
+	all := s.available(b).Where(func(m peers.Member) bool { return !m.Sidecar || (b.Safety.Replicated() && !m.NoReplicas) })
+	if !s.usesUplink(b) { // a fleet must not flock to the first node that has a new channel
+		all = s.withChannelsFirst(all, b)
+		s.o.Peers.AnsweringFirst(all)
+	}
+	return all
 }
 
 // available returns the nodes that are up and not draining. Those that have the topic come

@@ -173,30 +173,3 @@ func (s *Sender) HomeError(home policy.Home, last error) error {
 	}
 	return fmt.Errorf("%w: its home, %s, is not available (%w)%s", queue.ErrNoQuorum, what, last, advice)
 }
-
-// sendChannels makes another node create the non-ephemeral channels of a topic that it lacks, by sending an empty batch
-// for each. A publisher's OK promises that the message reaches every channel that this node has.
-func (s *Sender) sendChannels(ctx context.Context, to, topic string) error {
-	t := s.o.Broker.FindTopic(topic)
-	if t == nil {
-		return nil
-	}
-	for _, channel := range s.lackedChannels(to, t) {
-		empty := &shipment{Batch: Batch{Topic: topic, Channel: channel}, kind: Forwarded, timeout: targetTimeout, repeatable: true}
-		if err := s.offer(ctx, empty, to).Err; err != nil {
-			return fmt.Errorf("create channel %s: %w", channel, err)
-		}
-	}
-	return nil
-}
-
-// lackedChannels returns the channels of a topic that are not ephemeral, and that another node has not registered.
-func (s *Sender) lackedChannels(node string, t *queue.Topic) []string {
-	var channels []string
-	for _, c := range t.Channels() {
-		if !c.Ephemeral() {
-			channels = append(channels, c.Name())
-		}
-	}
-	return s.o.Registry.Lacks(node, t.Name(), channels)
-}

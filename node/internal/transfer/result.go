@@ -6,7 +6,8 @@
 //	streams.go     the connections that all topics share; frames.go has what travels on them
 //	receive.go     the other end
 //	forward.go     chooses the nodes for forwarded publishes and drains
-//	uplink.go      chooses them for a sidecar
+//	channels.go    gives them the channels that a batch needs
+//	uplink.go      chooses the nodes for a sidecar
 //	home.go        finds the one node that takes a topic with a home
 //	batchgroup.go  sends the batches of many topics there together
 //	cancel.go      sends a cancel there

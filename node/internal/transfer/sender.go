@@ -54,6 +54,9 @@ type Options struct {
 	ShareDeletes  func(ctx context.Context, node, topic string, channels []string) error
 	MayLackDelete func(node, topic string, channels []string) bool
 
+	// Relays is set if the relay is on at this node.
+	Relays bool
+
 	// Sidecar is set if this node forwards all publishes to replicated topics. OwnJournal makes another node create a journal.
 	Sidecar    bool
 	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
@@ -145,7 +148,7 @@ func (s *Sender) send(ctx context.Context, sh *shipment, nodes iter.Seq[peers.Me
 		if ctx.Err() != nil {
 			break
 		}
-		r := s.offer(ctx, sh, to.ID)
+		r := s.offer(ctx, sh, to)
 		r.Node, r.Tried = Target{to.ID, to.Name}, 1
 		sum = sum.then(r)
 		if sh.endsSearch(sum) {
@@ -157,30 +160,27 @@ func (s *Sender) send(ctx context.Context, sh *shipment, nodes iter.Seq[peers.Me
 
 // offer asks one node to store a batch. If the answer is lost, the result is Unknown, and sh remembers for later
 // attempts that the batch may be stored.
-func (s *Sender) offer(ctx context.Context, sh *shipment, to string) Result {
-	if sh.kind == Forwarded && slices.Contains(sh.overdue, to) { // an earlier try timed out there, and this copy would only queue behind it
+func (s *Sender) offer(ctx context.Context, sh *shipment, to peers.Member) Result {
+	if sh.kind == Forwarded && slices.Contains(sh.overdue, to.ID) { // an earlier try timed out there, and this copy would only queue behind it
 		return Result{Outcome: Unknown, Err: fmt.Errorf("wait for messages to be stored: %w", context.DeadlineExceeded)}
 	}
-	ctx, stop := s.limitOffer(ctx, sh, to)
+	ctx, stop := s.limitOffer(ctx, sh, to.ID)
 	defer stop()
 	if err := s.prepare(ctx, sh, to); err != nil {
 		return Decline(err)
 	}
-	return s.sendTogether(ctx, to, sh)[0]
+	return s.sendTogether(ctx, to.ID, sh)[0]
 }
 
 // prepare gives a node the deletes and the channels that must be there before a shipment.
-func (s *Sender) prepare(ctx context.Context, sh *shipment, to string) error {
-	if err := s.o.ShareDeletes(ctx, to, sh.Topic, []string{sh.Channel}); err != nil {
+func (s *Sender) prepare(ctx context.Context, sh *shipment, to peers.Member) error {
+	if err := s.o.ShareDeletes(ctx, to.ID, sh.Topic, []string{sh.Channel}); err != nil {
 		return err
 	}
 	if sh.isDeleted != nil && sh.isDeleted() { // its messages must not reach a new queue of that name
 		return queue.ErrExiting
 	}
-	if sh.home.IsZero() && !s.usesUplink(sh.Batch) {
-		return nil
-	}
-	return s.sendChannels(ctx, to, sh.Topic)
+	return s.sendChannels(ctx, sh, to)
 }
 
 // limitOffer returns a context that ends when a node has had its time to store a shipment.
