@@ -28,6 +28,7 @@ const (
 	kindHome        = 'o' // o/topic                  where its home is; repeated by every node
 	kindDeclined    = 'z' // z/topic/channel          the owner has deleted it for itself alone, and takes no copy
 	kindDeparture   = 'f' // f                        a node was forgotten, and may return until this expires
+	kindRetirement  = 'b' // b                        the same for a permanent node
 	kindJoined      = 'y' // y                        the stamp under which the owner joined its mesh
 )
 
@@ -90,7 +91,7 @@ func key(kind byte, parts ...string) string {
 // release does not know.
 func parseKey(k string) (subject, bool) {
 	if len(k) < 2 || k[1] != '/' {
-		if k == key(kindNode) || k == key(kindDeparture) || k == key(kindJoined) {
+		if k == key(kindNode) || k == key(kindDeparture) || k == key(kindRetirement) || k == key(kindJoined) {
 			return subject{kind: k[0]}, true
 		}
 		return subject{}, false

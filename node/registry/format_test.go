@@ -47,7 +47,7 @@ func TestDocumentsKeepTheirFormat(t *testing.T) {
 func TestEntriesKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[byte]byte{
 		'n': kindNode, 't': kindTopic, 'c': kindChannel, 'g': kindNsqd, 'r': kindNsqdTopic, 'h': kindNsqdChannel, 'k': kindName,
-		'x': kindTombstone, 'm': kindCreate, 'd': kindDelete, 'p': kindPause, 'q': kindPolicy, 'z': kindDeclined, 'f': kindDeparture,
+		'x': kindTombstone, 'm': kindCreate, 'd': kindDelete, 'p': kindPause, 'q': kindPolicy, 'z': kindDeclined, 'f': kindDeparture, 'b': kindRetirement,
 	})
 	wiretest.Constants(t, map[byte]byte{1: flagSet, 2: flagForeign, 4: flagShared})
 	wiretest.Constants(t, map[NoteKind]NoteKind{"v": CatalogNote, "j": JournalNote, "a": AbilityNote, "g": GuardNote, "e": ReplicatedNote})

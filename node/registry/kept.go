@@ -81,7 +81,7 @@ func (r *Registry) recheck(intent subject) {
 	if intent.mayBeKept() && r.opts.DataPath != "" && !seeded.Sometimes(seeded.ForgetDeletes, 1) {
 		r.kept.unchecked[intent] = struct{}{}
 		r.saveWithin(saveDelay)
-		if r.away {
+		if r.away || r.clock.now() < r.retiredUntil {
 			r.saveWithin(saveSoon)
 		}
 	}
@@ -113,14 +113,15 @@ func (r *Registry) checkKeptIntents() {
 	r.kept.unchecked = map[subject]struct{}{}
 }
 
-// isPermanentNodeAway leaves out sidecars, because in a fleet some are always away.
+// isPermanentNodeAway also counts a node that was drained or forgotten, while it may return. It leaves
+// out sidecars, because in a fleet some are always away.
 func (r *Registry) isPermanentNodeAway() bool {
 	for id := range r.missing() {
 		if d := r.docs.all[id]; d == nil || !d.node.Sidecar {
 			return true
 		}
 	}
-	return false
+	return r.clock.now() < r.retiredUntil
 }
 
 // foreignIntent returns the intent with the key k that is in force, if only the documents of other nodes have it.

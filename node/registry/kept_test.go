@@ -138,3 +138,56 @@ func TestMissedDeleteHoldsUpOnlyTheMessagesThatItWouldLose(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletesAreKeptForAForgottenNodeUnlessItIsASidecar(t *testing.T) {
+	for _, sidecar := range []bool{false, true} {
+		dir := t.TempDir()
+		synctest.Test(t, func(t *testing.T) {
+			r, author, gone := New(Options{ID: id(1), Generation: 1, DataPath: dir}, &fakeMembership{}), newTest(2), newTest(3)
+			runUntilCleanup(t, r)
+			gone.SetNode(Node{Name: "gone", Sidecar: sidecar})
+			pull(t, author, gone)
+			forgetNode(gone, author) // r joins only afterwards
+			isKept := func(topic string) bool {
+				author.SetTopic(topic, with())
+				deleteTopic(author, topic)
+				author.RemoveTopic(topic)
+				pull(t, r, author)
+				time.Sleep(2 * saveDelay)
+				_, kept := reopened(t, dir).Deleted(topic, "")
+				return kept
+			}
+			if kept := isKept("soon"); kept == sidecar {
+				t.Errorf("sidecar: %t; the delete is kept: %t", sidecar, kept)
+			}
+			time.Sleep(intentLife)
+			if isKept("late") {
+				t.Error("a delete is kept although the node is no longer expected")
+			}
+		})
+	}
+}
+
+func TestGuessedStampIsNewerThanADeleteFromBeforeTheRestart(t *testing.T) {
+	dir := t.TempDir()
+	r, author := New(Options{ID: id(1), Generation: 1, DataPath: dir}, &fakeMembership{}), newTest(2)
+	r.SetTopic("t", with("c"))
+	pull(t, author, r)
+	author.Intend(Intent{Kind: Delete, Topic: "t", Channel: "c"})
+	pull(t, r, author)
+	r.SetTopic("t", with())
+	if err := r.closeStore(); err != nil {
+		t.Fatal(err)
+	}
+
+	r = reopened(t, dir)
+	r.SetTopic("t", with())
+	end := r.Inherit("t")
+	inJournal := r.CreationCounter("t", "c")
+	r.SetTopic("t", with("c"))
+	end()
+	del, _ := author.Deleted("t", "c")
+	if created, _ := r.Created("t", "c"); del.Covers(created) || inJournal != created.Counter {
+		t.Errorf("the copy has the stamp %v, and %d in its journal; want one stamp, after the delete's %v", created, inJournal, del.Stamp)
+	}
+}

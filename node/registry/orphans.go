@@ -5,6 +5,8 @@ import (
 	"math/bits"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // Names and intents outlive the node that knew them. When it is forgotten, the live nodes line up by a hash. Each in its turn copies into
@@ -33,6 +35,7 @@ type orphanedDocument struct {
 // until this node's turn to republish them. Turns are staggered, so that only a few nodes do. r.mu is held.
 func (r *Registry) forget(d *document) {
 	now, rank := r.clock.now(), r.successorRank(d.owner)
+	isPermanent := !d.node.Sidecar
 	d.alive = false
 	turnsToWait := bits.Len(rank / wantedCopies) // wantedCopies nodes go first, and each turn doubles the total
 	orphan := orphanedDocument{newDocument(d.owner), now + time.Duration(turnsToWait)*turnDelay}
@@ -46,9 +49,15 @@ func (r *Registry) forget(d *document) {
 	r.orphans = append(r.orphans, orphan)
 	r.clock.schedule(orphan.turn)
 
-	r.departedUntil = now + intentLife
-	if rank < wantedCopies { // tells nodes that join or restart to keep their deletes, in case that node returns
-		r.putStamped(key(kindDeparture), stamped{stamp: r.nextStamp()}, intentLife)
+	expectReturn := func(kind byte) (until instant) {
+		if rank < wantedCopies { // tells nodes that join or restart to keep deletes for that node
+			r.putStamped(key(kind), stamped{stamp: r.nextStamp()}, intentLife)
+		}
+		return now + intentLife
+	}
+	r.departedUntil = expectReturn(kindDeparture)
+	if isPermanent && !seeded.Sometimes(seeded.ForgetDrained, 1) {
+		r.retiredUntil = expectReturn(kindRetirement)
 	}
 }
 

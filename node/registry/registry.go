@@ -117,6 +117,10 @@ type Registry struct {
 	// counter is the Lamport clock: the highest counter of any stamp that was made or seen here.
 	counter uint64
 
+	// lastDelete is at least the counter of each delete that this node has seen in a document, also of
+	// those that it has forgotten since. A node that returns may still bring one of them.
+	lastDelete uint64
+
 	// copying holds the creation stamps to reuse for each topic that this node is copying from
 	// others. See Inherit.
 	copying map[string]*originals
@@ -161,6 +165,10 @@ type Registry struct {
 	// departedUntil is the time until which a forgotten node may return, and deletes are kept for
 	// it.
 	departedUntil instant
+
+	// retiredUntil is like departedUntil, but leaves out sidecars. Until then this node also saves the
+	// deletes of others.
+	retiredUntil instant
 
 	// orphans keeps the queue names, creates, deletes and pauses of nodes that are gone for good in
 	// force, until this node's turn to copy them into its own document.
@@ -341,6 +349,8 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 		}
 	case s.kind == kindDeparture:
 		r.departedUntil = max(r.departedUntil, e.expires)
+	case s.kind == kindRetirement:
+		r.retiredUntil = max(r.retiredUntil, e.expires)
 	case s.kind == kindJoined:
 		r.observeStamp(decodeStamped(e.value, d.owner).stamp)
 	case s.kind == kindHome:
@@ -361,6 +371,7 @@ func (r *Registry) entryChanged(d *document, k string, e entry) {
 		}
 		if !e.deleted && s.kind == kindDelete && !s.ephemeral() {
 			r.noteUnsavedDelete()
+			r.lastDelete = max(r.lastDelete, decodeStamped(e.value, d.owner).stamp.Counter)
 		}
 		if !e.deleted && s.mayBeKept() {
 			r.yieldToAuthor(d, k, e)

@@ -1,5 +1,7 @@
 package registry
 
+import "github.com/nsqmesh/nsqmesh/node/seeded"
+
 // Replicated journals keep the counters of creation stamps, because they outlive the nodes whose documents have the stamps.
 
 // CreationCounter returns the logical time at which this node created a topic or channel, to compare with deletes. For
@@ -11,8 +13,8 @@ func (r *Registry) CreationCounter(topic, channel string) uint64 {
 	if v, registered := r.registered(registrationKey(topic, channel)); registered {
 		return v.stamp.Counter
 	}
-	if o := r.copying[topic]; o != nil && !o.had[channel] && !o.stamps[channel].IsZero() {
-		return o.stamps[channel].Counter
+	if o := r.copying[topic]; o != nil && !o.had[channel] {
+		return r.stampOfCopy(o, topic, channel).Counter
 	}
 	return r.nextStamp().Counter
 }
@@ -40,7 +42,7 @@ func (r *Registry) PolicyCounters() map[string]uint64 {
 func (r *Registry) Inherit(topic string) (end func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.copying[topic] = originalsOf(r.index.state(topic), r.own)
+	r.copying[topic] = r.originalsOf(r.index.state(topic))
 	return func() {
 		r.mu.Lock()
 		defer r.mu.Unlock()
@@ -54,6 +56,9 @@ type originals struct {
 	// known stamp is dated just after them.
 	deletes deletes
 
+	// lastDelete is Registry.lastDelete at that time, which stands for the forgotten deletes.
+	lastDelete uint64
+
 	// stamps holds the stamp of each channel's latest registration or create. "" is the topic.
 	stamps map[string]Stamp
 
@@ -64,10 +69,10 @@ type originals struct {
 
 // originalsOf collects the logical creation times of a topic and its channels in the mesh, for this node's copies to
 // reuse. It also notes which of them this node already has.
-func originalsOf(s topicState, own *document) *originals {
-	o := &originals{s.deletes, map[string]Stamp{}, map[string]bool{}}
+func (r *Registry) originalsOf(s topicState) *originals {
+	o := &originals{s.deletes, r.lastDelete, map[string]Stamp{}, map[string]bool{}}
 	for _, n := range s.names {
-		o.had[n.channel] = own.has(registrationKey(s.topic, n.channel))
+		o.had[n.channel] = r.own.has(registrationKey(s.topic, n.channel))
 		for stmt := range s.listing(n) { // the entries of all nodes that list this name since its last delete
 			o.stamps[n.channel] = later(o.stamps[n.channel], stmt.stamp)
 		}
@@ -91,13 +96,25 @@ func (r *Registry) newStamp(name subject) Stamp {
 		return r.nextStamp()
 	}
 	original.had[name.channel] = true
-	stamp, known := original.stamps[name.channel]
-	if !known { // the original's stamp has not arrived, so take the oldest that no known delete covers
-		stamp = Stamp{original.deletes.latest(name.channel).Counter + 1, r.own.owner}
-		// If it were older than its topic, an unknown delete could hide it from lookups without removing it.
-		topic, _ := r.registered(registrationKey(name.topic, ""))
-		stamp = later(stamp, topic.stamp)
-	}
+	stamp := r.stampOfCopy(original, name.topic, name.channel)
 	r.observeStamp(stamp)
 	return stamp
+}
+
+// stampOfCopy returns the stamp of a queue's original. If that has not arrived, it guesses the oldest
+// stamp that is newer than all deletes which this node has seen. r.mu is held.
+func (r *Registry) stampOfCopy(o *originals, topic, channel string) Stamp {
+	if stamp, known := o.stamps[channel]; known {
+		return stamp
+	}
+	deleted := o.deletes.latest(channel).Counter
+	if !seeded.Sometimes(seeded.GuessOldStamp, 1) {
+		deleted = max(deleted, o.lastDelete)
+	}
+	// If it were older than its topic, an unknown delete could hide it from lookups without removing it.
+	ofTopic, registered := r.registered(registrationKey(topic, ""))
+	if !registered { // it is being copied too
+		ofTopic.stamp = o.stamps[""]
+	}
+	return later(Stamp{deleted + 1, r.own.owner}, ofTopic.stamp)
 }

@@ -177,6 +177,7 @@ func (s *savedState) addLater(entries []savedEntry) {
 // because their queues may be gone. r.mu is held.
 func (r *Registry) restore(s savedState) {
 	r.counter = max(r.counter, min(s.Counter, maxNumber))
+	r.lastDelete = r.counter // most deletes of other nodes are not saved, but none is newer than this
 	for k, stamp := range s.Created {
 		if _, ok := parseKey(k); ok {
 			r.unpublished[k] = stamped{stamp: stamp}
@@ -279,7 +280,7 @@ func persistent(k string, e entry) bool {
 		return false
 	}
 	switch s.kind {
-	case kindTopic, kindChannel, kindDeclined, kindDeparture, kindHome, kindJoined:
+	case kindTopic, kindChannel, kindDeclined, kindDeparture, kindRetirement, kindHome, kindJoined:
 		return true
 	case kindName:
 		return decodeStamped(e.value, "").flag // set if it is kept for a departed node, so nobody would register it again

@@ -15,6 +15,9 @@ type cursor struct {
 	stream  *stream
 	channel *queue.Channel
 
+	// isNew is set if the journal did not know the channel before this cursor was opened.
+	isNew bool
+
 	// paused is set from PauseJournal to ResumeJournal, while the journal's leadership is about to
 	// move. It makes InDoubt true.
 	paused atomic.Bool

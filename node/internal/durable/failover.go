@@ -72,42 +72,6 @@ func (t *Topic) leaveJournal(j *openJournal) {
 	t.countLeaving()
 }
 
-// LeaveTakenOver disconnects the topic from the journals that this node leads for other nodes, so that a delete on this
-// node alone spares their messages. reopen ends that, and creates the topic and its channels again if they have
-// messages there.
-func (t *Topic) LeaveTakenOver() (reopen func() error) {
-	t.opening.Lock()
-	defer t.opening.Unlock()
-	t.takenOverLeft++
-	t.leave(func(s *stream) bool { return !s.journal.own })
-	t.js.forget(t, slices.DeleteFunc(t.js.usedBy(t), func(j *openJournal) bool { return j.own }))
-	return func() error {
-		t.opening.Lock()
-		t.takenOverLeft--
-		t.opening.Unlock()
-		return t.js.reopenTakenOver(t.name)
-	}
-}
-
-// reopenTakenOver makes sure that a topic and its channels exist, if a journal of another node that this one leads has
-// messages or history of it.
-func (js *Journals) reopenTakenOver(topic string) (failed error) {
-	for _, j := range js.opened() {
-		if j.own {
-			continue
-		}
-		for _, stored := range j.TopicsOf(topic) {
-			if !isEmpty(stored) {
-				failed = errors.Join(failed, js.broker.Ensure(queue.Names{Topic: topic, Channels: stored.Channels()}))
-			}
-		}
-	}
-	if t := js.broker.FindTopic(topic); t != nil {
-		t.Enforce()
-	}
-	return failed
-}
-
 const answerPollInterval = 5 * time.Millisecond
 
 // PauseJournal prepares a change of leader that delivers nothing twice: it stops deliveries from a replicated journal, and returns

@@ -287,8 +287,8 @@ func (js *Journals) get(name string) (*openJournal, error) {
 	return js.add(name, j, policy.Safety(durability), true), nil
 }
 
-// use returns a journal, and registers the topic to be disconnected when this node stops leading it. It refuses other
-// nodes' journals during a local delete (LeaveTakenOver), and one where a handover hides the topic. t.opening is held.
+// use returns a journal, and registers the topic to be disconnected when this node stops leading it. It refuses one
+// that a delete under way must spare (spare.go), and one where a handover hides the topic. t.opening is held.
 func (js *Journals) use(name string, t *Topic) (*openJournal, error) {
 	j, err := js.get(name)
 	if err != nil {
@@ -296,7 +296,7 @@ func (js *Journals) use(name string, t *Topic) (*openJournal, error) {
 	}
 	js.mu.Lock()
 	defer js.mu.Unlock()
-	if !js.isOpen(j) || (t.takenOverLeft > 0 && !j.own) {
+	if !js.isOpen(j) || t.isSparing(j) {
 		return nil, queue.ErrNoQuorum
 	}
 	if j.hides(t.name) {

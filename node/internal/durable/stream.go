@@ -83,11 +83,11 @@ func (s *stream) cursorStamp(channel string) uint64 {
 func (s *stream) connect(channels ...*queue.Channel) (anyNew bool, err error) {
 	cursors := make([]*cursor, len(channels))
 	for i, c := range channels {
-		cur, isNew := &cursor{stream: s, channel: c}, false
-		cur.Cursor, isNew = s.stored.OpenCursor(c.Name(), s.cursorStamp(c.Name()), func(batch []message.Message) { c.Deliver(cur, batch) })
+		cur := &cursor{stream: s, channel: c}
+		cur.Cursor, cur.isNew = s.stored.OpenCursor(c.Name(), s.cursorStamp(c.Name()), func(batch []message.Message) { c.Deliver(cur, batch) })
 		cursors[i] = cur
-		anyNew = anyNew || isNew
-		if isNew {
+		anyNew = anyNew || cur.isNew
+		if cur.isNew {
 			if err := cur.seekToStart(); err != nil {
 				return true, err
 			}

@@ -37,9 +37,9 @@ type Topic struct {
 	// removed is set by Remove, after which no stream is opened.
 	removed bool
 
-	// takenOverLeft counts the calls of LeaveTakenOver that have not reopened yet. While it is above
-	// 0, the topic does not connect to journals of other nodes.
-	takenOverLeft int
+	// sparing has an entry for each delete under way that must not reach some journals. The topic does
+	// not connect to those meanwhile.
+	sparing []*sparing
 
 	// state is replaced under opening, and may be read without it.
 	state atomic.Pointer[topicState]

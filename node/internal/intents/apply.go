@@ -257,7 +257,21 @@ func (a *Applier) applyIntent(i registry.Intent) {
 	if !a.pending(i) {
 		return
 	}
-	if err := a.apply(i); err != nil {
+	var reopen func() error
+	if t := a.broker.FindTopic(i.Topic); t != nil && i.Kind == registry.Delete {
+		reopen = durable.Of(t).LeaveNewer(i.Channel, i.Stamp.Counter)
+	}
+	err := a.apply(i)
+	if reopen == nil {
+		a.logApplied(i, err)
+		return
+	}
+	// Opening a topic asks other nodes, which must not hold up the locks of the callers.
+	go func() { a.logApplied(i, errors.Join(err, reopen())) }()
+}
+
+func (a *Applier) logApplied(i registry.Intent, err error) {
+	if err != nil {
 		a.log.Error("failed to apply intent", "kind", i.Kind, "topic", i.Topic, "channel", i.Channel, "err", err)
 		return
 	}

@@ -25,6 +25,8 @@
 //	  or than its topic's.
 //	A replicated or moving log stores the counters of its stamps,   durable/deletes.go
 //	  which are compared whenever it comes into use.
+//	A delete spares a replicated log that is newer than itself,     durable: Topic.LeaveNewer
+//	  even if its leader's own queue is older.
 //	A local journal has no stamps, and gets them when a log moves.  move: Copy.Rest
 //	A delete on one node has no stamp. The channel returns with     local_deletes.go
 //	  the next message while another node has it.
@@ -34,8 +36,9 @@
 //	A delete is newer than the queues of all nodes that answer.     Intents.catchUp
 //	A queue that a publish, a SUB, a create or a failover makes     registry: newStamp
 //	  is newer than all that its node knows.
-//	A copy inherits the stamp of its original. If that has not      ChannelKeeper.beginCopy
-//	  arrived, it is just newer than the known deletes.
+//	A copy inherits the stamp of its original.                      ChannelKeeper.beginCopy
+//	If that has not arrived, the stamp is guessed: just newer than  registry: stampOfCopy
+//	  all deletes that its node has seen, also before a restart.
 //	Messages that move create their queues as such copies.          ChannelKeeper.OpenForMove
 //	A first join makes all queues newer than the mesh's deletes.    registry/join.go
 //	The catalog raises stamps into the order of its log.            registry: applyCommand
@@ -44,6 +47,7 @@
 //
 //	A delete is on disk before a new queue of that name opens.      registry: PersistDeletes
 //	Each node saves the deletes that another may have missed.       registry/kept.go
+//	That includes a drained permanent node, for 72 hours.           registry: isPermanentNodeAway
 //	A starting node takes no message before it has looked for them. server: firstSync
 //	A node gives another its deletes before it sends messages.      Intents.ShareDeletes
 //
