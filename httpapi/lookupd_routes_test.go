@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"encoding/json"
 	"net"
 	"net/http"
 	"strings"
@@ -35,6 +36,28 @@ func TestOnlyLookupsByTheExternalHostGetItsAddress(t *testing.T) {
 		if !strings.Contains(got, want) || (want != inside && strings.Contains(got, inside)) {
 			t.Errorf("%s: got %s, want %s", target, got, want)
 		}
+	}
+}
+
+func TestWatchTellsOutsideClientsThatTheirNodeStops(t *testing.T) {
+	external, _ := ParseExternalAddresses([]string{"out.example:9"})
+	l := newTestLookupd(t, func(o *LookupdOptions) { o.External = external })
+	l.SetNode(registry.Node{BroadcastAddress: "in", TCPPort: 1, Relays: true})
+	l.SetTopic("t", registry.Topic{})
+	watch := func(host, token string) (e watchEvent) {
+		answer := l.ask(http.MethodGet, "http://"+host+"/watch?wait=0&topic=t&since="+token)
+		if err := json.Unmarshal(answer.Body.Bytes(), &e); err != nil {
+			t.Fatal(err)
+		}
+		return e
+	}
+	before := watch("out.example", "")
+	l.SetStopping()
+	if e := watch("out.example", before.Token); before.Stopping || !e.Stopping || len(e.Topics) != 1 || len(e.Publishers) != 1 {
+		t.Errorf("got %+v and then %+v, want the stop, with the topic and the publishers", before, e)
+	}
+	if watch("in.example", "").Stopping {
+		t.Error("a client inside is sent away, although its lookup lists all nodes")
 	}
 }
 

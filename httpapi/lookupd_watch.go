@@ -53,6 +53,9 @@ type watcher struct {
 	// all watched topics are sent again.
 	routesVersion string
 
+	// stopping is set if those routes lead to this node although it stops.
+	stopping bool
+
 	// needsSnapshot is set until a client without a valid token has got the full state.
 	needsSnapshot bool
 
@@ -169,9 +172,13 @@ func (x *watcher) next() []byte {
 	}
 	x.revision = c.View.Revision()
 	routes := x.a.routesFor(x.req, x.purpose, c.View)
+	x.stopping = routes.LeadsToStoppingNode()
 	if version := routes.version(); version != x.routesVersion { // any answer may differ now
 		x.routesVersion = version
 		c.Nodes = true
+		if x.stopping {
+			x.publishers = nil // so that a publisher, which watches no topic, gets a report too
+		}
 		c.Topics = append(c.Topics, x.knownTopics(c.View)...)
 	}
 	var publishers []byte
@@ -197,7 +204,7 @@ func (x *watcher) snapshot() []byte {
 	v := x.a.Directory.View()
 	routes := x.a.routesFor(x.req, x.purpose, v)
 	x.revision, x.routesVersion = v.Revision(), routes.version()
-	x.needsSnapshot = false
+	x.needsSnapshot, x.stopping = false, routes.LeadsToStoppingNode()
 	x.publishers = routes.PublishersJSON()
 	return x.report(true, topicEntries(routes, x.knownTopics(v)), x.publishers)
 }
@@ -235,6 +242,7 @@ func (x *watcher) report(snapshot bool, topics []json.RawMessage, publishers jso
 		Snapshot   bool              `json:"snapshot"`
 		Topics     []json.RawMessage `json:"topics"`
 		Publishers json.RawMessage   `json:"publishers,omitempty"`
-	}{x.token(), snapshot, topics, publishers})
+		Stopping   bool              `json:"stopping,omitempty"`
+	}{x.token(), snapshot, topics, publishers, x.stopping})
 	return b
 }

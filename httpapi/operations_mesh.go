@@ -160,4 +160,8 @@ type watchEvent struct {
 	// Publishers lists the nodes that accept publishes, the nearest first. It is present in a
 	// snapshot, and when it has changed.
 	Publishers []api.Producer `json:"publishers"`
+
+	// Stopping is set if the node lists its external address in the place of other nodes, and is stopping.
+	// Ask another lookup then, but keep the connections that have running jobs.
+	Stopping bool `json:"stopping,omitempty"`
 }

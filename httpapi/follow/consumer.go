@@ -77,9 +77,15 @@ type link struct {
 	// connected holds the result of the last check or attempt to connect.
 	connected atomic.Bool
 
+	// stopping is set if the last report that has listed the node had Stopping, until the next connection.
+	stopping atomic.Bool
+
 	// listed is set if a lookup has listed the node since removeUnlessListed last asked.
 	listed bool
 }
+
+// awaitsStop reports whether the node waits for the jobs of this connection, and will end it itself.
+func (l *link) awaitsStop() bool { return l.stopping.Load() && l.connected.Load() }
 
 // NewConsumer returns an unconnected consumer: add handlers, then call Follow.
 func NewConsumer(topic, channel string, config *nsq.Config) (*Consumer, error) {
@@ -149,6 +155,7 @@ func (c *Consumer) update(r *watch.Report) {
 		switch {
 		case listed[address]:
 			l.listed = true
+			l.stopping.Store(r.Stopping)
 			if l.removeTimer != nil {
 				l.removeTimer.Stop()
 				l.removeTimer = nil
@@ -156,6 +163,7 @@ func (c *Consumer) update(r *watch.Report) {
 		case t.Deleted:
 			c.removeLink(address, l)
 		case r.Stock && l.connected.Load(): // another nsqlookupd may still list it
+		case l.awaitsStop():
 		case l.removeTimer == nil:
 			l.removeTimer = time.AfterFunc(c.grace, func() {
 				c.mu.Lock()
@@ -186,6 +194,7 @@ func (c *Consumer) maintain(ctx context.Context, address string, l *link) {
 		switch {
 		case err == nil:
 			failed = false
+			l.stopping.Store(false)
 			c.rebalanceRDY()
 			c.log.Info("connected", "topic", c.topic, "node", address)
 		case !l.connected.Load() && !failed:
@@ -225,7 +234,7 @@ func (c *Consumer) removeUnlessListed(ctx context.Context, address string, l *li
 	answered := c.watcher.Refresh(ctx)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if answered && !l.listed {
+	if answered && !l.listed && !l.awaitsStop() {
 		c.removeLink(address, l)
 	}
 }

@@ -280,3 +280,26 @@ func TestConsumerRejectsInvalidUse(t *testing.T) {
 		t.Errorf("after Stop: %v", err)
 	}
 }
+
+func TestStoppingNodeStaysConnectedAlthoughTheNextLookupLacksIt(t *testing.T) {
+	d, f := startDirectory(t), startNsqd(t, "127.0.0.1:0")
+	remove := d.add(f, "", "", "t")
+	c := follower(t, mesh(d), ignore, func(c *Consumer) { c.grace = time.Hour })
+	testkit.Wait(t, "the connection", func() bool { return countLinks(c, func(l *link) bool { return l.connected.Load() }) == 1 })
+	d.change(func() { d.stopping = true })
+	testkit.Wait(t, "the report of the stop", func() bool {
+		return c.watcher.Refresh(t.Context()) && countLinks(c, (*link).awaitsStop) == 1
+	})
+	remove()
+	d.change(func() { d.stopping = false })
+
+	c.mu.Lock()
+	l := c.links[f.address()]
+	c.mu.Unlock()
+	c.removeUnlessListed(t.Context(), f.address(), l) // as when the connection to any other node is lost
+	if countLinks(c, func(l *link) bool { return l.removeTimer == nil }) != 1 {
+		t.Error("the consumer gives the connection up")
+	}
+	f.stop()
+	testkit.Wait(t, "the end of the link", func() bool { return countLinks(c, func(*link) bool { return true }) == 0 })
+}

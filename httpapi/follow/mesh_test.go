@@ -22,6 +22,7 @@ type directory struct {
 	mu       sync.Mutex
 	entries  []*entry
 	deleted  bool // the last change deleted all topics
+	stopping bool
 	revision int
 	changed  chan struct{} // closed and replaced at each change
 }
@@ -73,7 +74,7 @@ func (d *directory) RoundTrip(req *http.Request) (*http.Response, error) {
 func (d *directory) report(topics []string) (r watch.Report, changed <-chan struct{}) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	r = watch.Report{Token: fmt.Sprintf("%p-%d", d, d.revision), Snapshot: true, Publishers: []watch.Node{}}
+	r = watch.Report{Token: fmt.Sprintf("%p-%d", d, d.revision), Snapshot: true, Stopping: d.stopping, Publishers: []watch.Node{}}
 	for _, e := range d.entries {
 		r.Publishers = append(r.Publishers, e.node)
 	}

@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"log"
 	"math/rand/v2"
+	"net"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -16,6 +18,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/node/client/watch"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -334,6 +337,25 @@ func TestTheDiscoveryFilterIsAskedRegularly(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestStoppingNodeStaysConnectedAlthoughTheNextLookupLacksIt(t *testing.T) {
+	for stopping, want := range map[bool]int{false: 0, true: 1} {
+		synctest.Test(t, func(t *testing.T) {
+			m := startFakeMesh(t, 1)
+			c := m.consumer(t, finishAll, 1)
+			host, port, _ := net.SplitHostPort(m.nodes[0].address())
+			listed := watch.Node{BroadcastAddress: host}
+			listed.TCPPort, _ = strconv.Atoi(port)
+			c.ConnectToNSQLookupd("lookup:4161")
+			c.unfollow() // the reports below stand for those of two lookups
+			c.onReport(&watch.Report{Stopping: stopping, Topics: []watch.Topic{{Topic: c.topic, Producers: []watch.Node{listed}}}})
+			c.onReport(&watch.Report{Snapshot: true})
+			if time.Sleep(2 * unlistedGrace); c.Stats().Connections != want {
+				t.Errorf("stopping %t: got %d connections, want %d", stopping, c.Stats().Connections, want)
+			}
+		})
+	}
 }
 
 // Each of several stock nsqlookupds may know only some nodes.

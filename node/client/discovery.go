@@ -180,11 +180,12 @@ func (c *Consumer) onReport(r *watch.Report) {
 		switch {
 		case !l.discovered:
 		case slices.Contains(listed, l.address):
-			l.listed = true
+			l.listed, l.stopping = true, r.Stopping
 			stopTimer(&l.endTimer)
 		case t.Deleted:
 			c.removeLink(l)
 		case r.Stock: // another lookup may list it, so the link ends only with its connection
+		case l.stopping: // it waits for the running jobs, and ends the connection itself
 		default:
 			c.unlist(l)
 		}

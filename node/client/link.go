@@ -34,6 +34,9 @@ type link struct {
 	// listed is set if a lookup has listed the node since stillListed last asked.
 	listed bool
 
+	// stopping is set if the last report that has listed the node had Stopping.
+	stopping bool
+
 	// endTimer ends the link after unlistedGrace. It is set only while a mesh does not list the node.
 	endTimer *time.Timer
 }

@@ -65,12 +65,16 @@ func (r Routes) PublishersJSON() []byte {
 func (r Routes) Basis() (basis []byte) {
 	if r.isExternal() {
 		basis = strconv.AppendBool(r.external(true).json, r.self().leavesForGood())
+		basis = strconv.AppendBool(basis, r.self().stopping)
 	}
 	for _, p := range r.View.producers.standIns() {
 		basis = append(basis, p.json...)
 	}
 	return basis
 }
+
+// LeadsToStoppingNode reports whether the answers name this node in the place of others, although it stops.
+func (r Routes) LeadsToStoppingNode() bool { return r.isExternal() && r.self().stopping }
 
 func anyProducer(*producer) bool { return true }
 

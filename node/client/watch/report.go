@@ -25,6 +25,11 @@ type Report struct {
 	// Publishers lists the nodes that accept publishes. It is nil if the report says nothing about them.
 	Publishers []Node `json:"publishers"`
 
+	// Stopping is set if the lookup lists its node's external address in the place of other nodes, and
+	// that node is stopping. Further reports come from another lookup, if there is one, and may lack that
+	// address. A consumer keeps its connection there, because the node waits for its running jobs.
+	Stopping bool `json:"stopping,omitempty"`
+
 	// Stock is set for a lookup without /watch. It may not know all nodes, so that a missing one means nothing.
 	Stock bool `json:"-"`
 }

@@ -28,6 +28,9 @@ const (
 	minPause = 50 * time.Millisecond
 	maxPause = 5 * time.Second
 
+	// stoppingPause is the time between two rounds while only the lookups of stopping nodes answer.
+	stoppingPause = time.Second
+
 	// maxReport limits the bytes that are read of an answer.
 	maxReport = 16 << 20
 )
@@ -49,6 +52,9 @@ type lookup struct {
 
 	// stock is set if the lookup has no /watch, and so must be polled.
 	stock bool
+
+	// stopping is set if the last request has brought a Report with Stopping, and there are other lookups to try.
+	stopping bool
 }
 
 // run queries the lookups for a group of watchers until ctx ends. Each round fetches the state, and then long-polls or
@@ -82,8 +88,8 @@ func (g *group) run(ctx context.Context) {
 	}
 }
 
-// askLookups asks the lookups in turn, up to the first that has /watch, which it returns. Stock lookups are all asked, because each may
-// know other nodes.
+// askLookups asks the lookups in turn, up to the first that has /watch and is not stopping, which it returns. Stock
+// lookups are all asked, because each may know other nodes.
 func (g *group) askLookups(ctx context.Context, requests []request) (watched *lookup, answered bool) {
 	due := g.watching
 	betweenPolls := time.Now().Before(g.nextPoll)
@@ -105,7 +111,7 @@ func (g *group) askLookups(ctx context.Context, requests []request) (watched *lo
 				return nil, false
 			}
 			g.record(l, err)
-			if err == nil && !l.stock {
+			if err == nil && !l.stock && !l.stopping {
 				g.nextPoll = time.Time{}
 				return l, true
 			}
@@ -120,7 +126,10 @@ func (g *group) askLookups(ctx context.Context, requests []request) (watched *lo
 		if silent {
 			g.adaptTimeout(g.answerTimeout) // doubles the timeout, in case the lookups are only slow
 		}
-	case !betweenPolls:
+	case betweenPolls:
+	case slices.ContainsFunc(g.lookups, func(l *lookup) bool { return l.stopping }):
+		g.nextPoll = time.Now().Add(stoppingPause)
+	default:
 		jittered := float64(g.poll) * (1 + g.jitter*(rand.Float64()-0.5))
 		g.nextPoll = time.Now().Add(max(minPause, time.Duration(jittered)))
 	}
@@ -152,10 +161,10 @@ func (g *group) adaptTimeout(took time.Duration) {
 	}
 }
 
-// longPoll asks one lookup for updates until a request fails or ctx ends.
+// longPoll asks one lookup for updates until a request fails, its node stops or ctx ends.
 func (g *group) longPoll(ctx context.Context, l *lookup) {
 	for sleep.For(ctx, minPause) { // changes often come together
-		if err := g.requestWatch(ctx, l, pollWait); err != nil && ctx.Err() == nil {
+		if err := g.requestWatch(ctx, l, pollWait); (err != nil || l.stopping) && ctx.Err() == nil {
 			g.record(l, err)
 			g.current = (g.current + 1) % len(g.lookups)
 			return
@@ -176,11 +185,12 @@ func (g *group) requestWatch(ctx context.Context, l *lookup, wait time.Duration)
 	if g.token != "" {
 		q.Set("since", g.token)
 	}
+	l.stopping = false
 	text, err := g.get(ctx, l, "watch", "application/json", q)
 	if err != nil {
 		return err
 	}
-	return g.handleReport(text)
+	return g.handleReport(l, text)
 }
 
 // pollStock asks a lookup that has no /watch: which nsqds have the topic or, without one, which there are.
@@ -262,10 +272,14 @@ func (g *group) get(ctx context.Context, l *lookup, path, accept string, query u
 }
 
 // handleReport passes an answer of /watch to the watchers, unless its version token shows that nothing has changed.
-func (g *group) handleReport(text []byte) error {
+func (g *group) handleReport(l *lookup, text []byte) error {
 	r, err := parseReport(text)
-	if err != nil || r.Token == g.token {
+	if err != nil {
 		return err
+	}
+	l.stopping = r.Stopping && len(g.lookups) > 1
+	if r.Token == g.token {
+		return nil
 	}
 	g.token = r.Token
 	for _, w := range g.watching {

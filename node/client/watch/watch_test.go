@@ -349,3 +349,29 @@ func FuzzReports(f *testing.F) {
 		}
 	})
 }
+
+func TestWatchLeavesAStoppingNodeAsSoonAsAnotherAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		stopping := func(req *http.Request) (*http.Response, error) {
+			if !req.URL.Query().Has("since") {
+				return report("a-1"), nil
+			}
+			return report(`a-2","stopping":true,"ignored":"`), nil
+		}
+		s := &fakeLookups{handlers: map[string]func(*http.Request) (*http.Response, error){"a": stopping, "b": refuse}}
+		tokens := s.startWatcher(t, "a", "b")
+		expect(t, tokens, "a-1", 0)
+		expect(t, tokens, "a-2", minPause)
+		time.Sleep(10 * stoppingPause)
+		if asked := strings.Count(s.requests(), "a?"); asked > 15 {
+			t.Errorf("the stopping node was asked %d times in ten pauses", asked)
+		}
+
+		second := make(chan string, 1)
+		second <- "b-1"
+		s.mu.Lock()
+		s.handlers["b"] = reports(second)
+		s.mu.Unlock()
+		expect(t, tokens, "b-1", stoppingPause)
+	})
+}
