@@ -582,7 +582,9 @@ type Drain struct {
 	// their states.
 	Waiting int64 `json:"waiting"`
 
+	// InFlight also counts, while the drain runs, the jobs that the node's workers have from other nodes.
 	InFlight int64 `json:"in_flight"`
+
 	Deferred int64 `json:"deferred"`
 
 	// Moved counts the unfinished messages that other nodes have taken over and stored.

@@ -77,6 +77,21 @@ func (b *Broker) InFlight() (n int) {
 	return n
 }
 
+// BorrowedJobs counts the jobs that this node's workers are running and other nodes store, without those
+// of ephemeral channels. The statistics of a channel leave them out.
+func (b *Broker) BorrowedJobs() (n int64) {
+	for c := range b.nonEphemeralChannels() {
+		c.mu.Lock()
+		for f := range c.contents.inFlight.all {
+			if f.isRunning() && !f.isOwn() {
+				n++
+			}
+		}
+		c.mu.Unlock()
+	}
+	return n
+}
+
 // WhileStill calls do while the topic's channels deliver nothing, and nobody moves, skips or empties
 // its messages.
 func (t *Topic) WhileStill(do func() error) error {

@@ -149,11 +149,14 @@ func (d *Drainer) Draining() bool {
 
 // Status returns the present state.
 func (d *Drainer) Status() Status {
-	remaining := measure(d.node.Broker, d.node.Mover)
+	remaining, borrowed := measure(d.node.Broker, d.node.Mover), d.node.Broker.BorrowedJobs()
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := d.status
 	s.Waiting, s.InFlight, s.Deferred = remaining.waiting, remaining.inFlight, remaining.deferred
+	if s.State == Waiting || s.State == Moving {
+		s.InFlight += borrowed
+	}
 	s.Copying, s.MovedTo = remaining.copying, map[string]int64{}
 	maps.Copy(s.MovedTo, d.status.MovedTo)
 	if !s.Started.IsZero() {
@@ -251,15 +254,21 @@ func (d *Drainer) drain(ctx context.Context) {
 	if err == nil {
 		err = d.leaveHomes(ctx, 0) // this may take all the time that is left
 	}
-	d.node.Broker.Suspend(false) // resumes the deliveries that moveRest has stopped
 	if d.finish(ctx, err) {
 		sleep.For(ctx, drainLinger)
 	}
 
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	// The drain may have been cancelled meanwhile, or have got other options.
+	leaves := func() bool { return d.status.State == Drained && !d.status.Stay && ctx.Err() == nil }
+	if !leaves() { // otherwise its stop would cut new jobs off
+		d.mu.Unlock()
+		d.node.Broker.Suspend(false) // resumes the deliveries that moveRest has stopped
+		d.mu.Lock()
+	}
 	d.cancel = nil
-	if d.status.State == Drained && !d.status.Stay && ctx.Err() == nil { // nobody cancelled or changed the options meanwhile
+	if leaves() {
 		close(d.left)
 	}
 }
@@ -338,6 +347,7 @@ func (d *Drainer) empty(ctx context.Context) error {
 }
 
 // moveRest stops deliveries and moves messages to other nodes, until only ephemeral ones remain or the time is up.
+// Within Options.Wait it also lets workers end the jobs that other nodes store.
 func (d *Drainer) moveRest(ctx context.Context) error {
 	d.mu.Lock()
 	d.status.State = Moving
@@ -350,7 +360,7 @@ func (d *Drainer) moveRest(ctx context.Context) error {
 	}
 	d.node.Broker.Suspend(true)
 	for ctx.Err() == nil {
-		_, timeout := d.timeLeft()
+		wait, timeout := d.timeLeft()
 		timedOut := timeout <= 0
 		err := d.transferAll(ctx, timedOut)
 		if err != nil {
@@ -358,6 +368,8 @@ func (d *Drainer) moveRest(ctx context.Context) error {
 		}
 		switch remaining := measure(d.node.Broker, d.node.Mover); {
 		case err == nil && d.movedLogs && !timedOut && d.node.Broker.InFlight() > 0: // stay, so that the new nodes can learn of our consumers' FINs
+			sleep.For(ctx, Poll)
+		case remaining.persistent == 0 && wait > 0 && !timedOut && d.node.Broker.BorrowedJobs() > 0: // they would run again
 			sleep.For(ctx, Poll)
 		case remaining.persistent == 0 && (err == nil || errors.Is(err, transfer.ErrNoTarget)):
 			return d.leaveJournals(ctx) // another node may have gone meanwhile
