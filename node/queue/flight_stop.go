@@ -39,7 +39,8 @@ func (b *Broker) nonEphemeralChannels() iter.Seq[*Channel] {
 }
 
 // RunningJobs counts the messages in flight that a worker may still answer, here or at another node,
-// without those of ephemeral channels. Each key names a channel and a worker, for people to read.
+// without those of ephemeral channels and those that survive the restart of a home. Each key names
+// a channel and a worker, for people to read.
 func (b *Broker) RunningJobs() map[string]int {
 	all := map[string]int{}
 	for c := range b.nonEphemeralChannels() {
@@ -57,11 +58,19 @@ func (b *Broker) RunningJobs() map[string]int {
 // runningJobs counts the messages in flight to s that a worker may still answer. c.mu is held.
 func (s *Subscription) runningJobs() (n int) {
 	for _, f := range s.channel.contents.inFlight.of(s) {
-		if f.isRunning() {
+		if f.isRunning() && !s.channel.survivesRestartOfHome(f) {
 			n++
 		}
 	}
 	return n
+}
+
+// survivesRestartOfHome reports whether a job runs at another node, and this node is its home without
+// replicas. The next start asks that node for the answer, so a wait would only keep the topic closed
+// for longer. c.mu is held.
+func (c *Channel) survivesRestartOfHome(f *flight) bool {
+	isInLocalJournal := f.message.Durable() && !c.recovery.isStoredByOthers(&f.message)
+	return c.hasHome() && isInLocalJournal && f.consumer.zone == remote
 }
 
 // isRunning reports whether a worker is known to have a message in flight. c.mu is held.

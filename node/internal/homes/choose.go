@@ -36,8 +36,13 @@ func (h *Homes) stays(m peers.Member) bool {
 	return !m.Draining
 }
 
-// canTake reports whether a member can become a home now.
-func (h *Homes) canTake(m peers.Member) bool { return isUp(m) && h.stays(m) && !m.Sidecar }
+// canTake reports whether a member can become a home now. While this node stops, it can only if no other can.
+func (h *Homes) canTake(m peers.Member) bool {
+	if m.Self && m.Stopping && h.HasSuccessor() {
+		return false
+	}
+	return isUp(m) && h.stays(m) && !m.Sidecar
+}
 
 // holdersFirst moves the members that have a topic to the front. A node that never had it may run for another purpose,
 // and be stopped by somebody who does not know that the topic depends on it.
