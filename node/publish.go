@@ -168,10 +168,10 @@ func (n *Node) storeOrForward(e fence.Epoch, t *queue.Topic, batch []message.Mes
 // batch to the topic's home or, without one, to any node that takes it.
 func (n *Node) forwardIfFailed(e fence.Epoch, t *queue.Topic, p *policy.Limits, batch []message.Message, err error) error {
 	switch {
-	case !transfer.OthersMayTake(err):
+	case !n.sender.MayForward(err):
 		return err
 	case !homeOf(p).IsZero():
-		awaitBacklog(t)
+		n.awaitBacklog(t)
 		return n.sender.PublishAtHome(e, t, p, batch, err, func() error { return n.storeOrForward(e, t, batch) })
 	case !homeOf(t.Policy()).IsZero(): // the topic has just got a home
 		return n.storeOrForward(e, t, batch)
@@ -186,10 +186,10 @@ func (n *Node) forwardIfFailed(e fence.Epoch, t *queue.Topic, p *policy.Limits, 
 }
 
 // awaitBacklog waits up to 2 seconds while a sidecar sends a topic's older messages to its home, so
-// that a new message does not overtake older ones with the same key.
-func awaitBacklog(t *queue.Topic) {
+// that a new message does not overtake older ones with the same key. A stop ends that sending.
+func (n *Node) awaitBacklog(t *queue.Topic) {
 	const patience, pause = 2 * time.Second, 10 * time.Millisecond
-	for waited := time.Duration(0); waited < patience && t.SendsBacklog(); waited += pause {
+	for waited := time.Duration(0); waited < patience && t.SendsBacklog() && !n.broker.Stopping(); waited += pause {
 		time.Sleep(pause)
 	}
 }

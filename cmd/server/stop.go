@@ -17,10 +17,11 @@ import (
 //  1. End the deliveries, and save the messages in memory. This comes first, because whoever sent
 //     the signal may kill the process at any moment.
 //  2. Tell the mesh, so that publishers' lookups drop this node.
-//  3. Hand over the leadership of the catalog and the replicated journals, and then refuse publishes.
+//  3. Hand over the leadership of the catalog and the replicated journals, and then store no more publishes.
 //     Consumers keep their jobs, about which the new leaders ask this node (queue.Channel.Claims).
 //  4. Wait for the running jobs, whatever their durability and their workers' protocol.
-//  5. Let the last answers reach the nodes that store those jobs.
+//     They may need to publish, so publishes are forwarded to other nodes until this step ends.
+//  5. Let the last answers reach the nodes that store those jobs, and the last forwards get theirs.
 //  6. Stop the node's parts in the reverse order of their start, which leaves the mesh.
 //
 // Until step 6 the node is a full member: its replicas vote, its relay carries answers both ways,
@@ -80,6 +81,7 @@ func (s *Server) finishWork() {
 
 	s.awaitJobs(grace, began)
 
+	s.node.EndForwarding(lastAnswersTimeout)
 	last, cancel := context.WithTimeout(s.graceCtx, min(lastAnswersTimeout, s.opts.StopGrace))
 	defer cancel()
 	s.node.SendLastAnswers(last)

@@ -50,6 +50,9 @@ func (b *Broker) Save() error {
 	return inParallel(len(saves), closingQueues, func(i int) error { return saves[i]() })
 }
 
+// Stopping reports whether Save has been called.
+func (b *Broker) Stopping() bool { return b.options.stopping.Load() }
+
 // save writes the messages that wait in the topic's memory to disk, at the beginning of a stop.
 func (q *topicQueue) save() error {
 	q.mu.Lock()

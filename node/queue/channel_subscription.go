@@ -206,7 +206,7 @@ func (s *Subscription) Close() {
 	s.closed = true
 	c.dispatcher.Leave(&s.recipient)
 	s.leaveProcess()
-	if s.noRelay {
+	if s.noRelay && !c.options.stopping.Load() { // a stop sends it away, but it will return for this node's messages
 		c.noRelay--
 	}
 	c.consumers = slices.DeleteFunc(c.consumers, func(other *Subscription) bool { return other == s })

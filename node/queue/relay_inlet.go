@@ -140,7 +140,7 @@ func (c *Channel) loadForRelay() Load {
 }
 
 // RefusesRelay reports whether a consumer with Terms.NoRelay keeps the messages of other nodes out of
-// the channel.
+// the channel. One that leaves during a stop still counts.
 func (c *Channel) RefusesRelay() bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()

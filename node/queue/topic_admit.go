@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -16,16 +17,28 @@ func (t *Topic) Obstacle() error {
 	return t.admit(r, r.sink, []message.Message{{Body: "x"}}, client)
 }
 
+// WouldRefuse reports whether the topic's policy or a limit refuses a client's batch, whatever the state
+// of the node is. It stores nothing.
+func (t *Topic) WouldRefuse(batch []message.Message) bool {
+	r := t.route.Load()
+	return Refused(cmp.Or(CheckOpen(t.name, r.policy), requireFields(r.policy, batch, true), t.checkLimits(r, r.sink, batch, client)))
+}
+
 // admit returns why the topic cannot take a batch in its present state, or nil. A transfer from
 // another node was accepted there already, so the policy's limits do not apply to it.
 func (t *Topic) admit(r *route, sink Stream, batch []message.Message, from publisher) error {
 	if err := t.checkState(r, sink, from); err != nil {
 		return err
 	}
-	switch {
-	case len(r.missing) > 0: // a channel that should get the batch is missing here
+	if len(r.missing) > 0 { // a channel that should get the batch is missing here
 		return r.missingError()
-	case r.policy != nil && from != otherNode:
+	}
+	return t.checkLimits(r, sink, batch, from)
+}
+
+// checkLimits returns an error if the policy, the memory or the disk has no room for a batch.
+func (t *Topic) checkLimits(r *route, sink Stream, batch []message.Message, from publisher) error {
+	if r.policy != nil && from != otherNode {
 		if err := t.checkPolicy(r, batch, from); err != nil {
 			return err
 		}

@@ -19,7 +19,7 @@ func (s *Sender) Cancel(e fence.Epoch, t *queue.Topic, id string) (cancellation 
 	}
 	for {
 		p := t.Policy()
-		if err = cancelHere(); p == nil || !OthersMayTake(err) {
+		if err = cancelHere(); p == nil || !s.MayForward(err) {
 			return cancellation, err
 		}
 		sh := &shipment{

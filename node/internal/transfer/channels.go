@@ -85,6 +85,8 @@ func (s *Sender) checkTarget(sh *shipment, to peers.Member, lacked []string) err
 	switch {
 	case s.hasFixedRoute(sh), sh.kind == Moved: // nobody could send these messages elsewhere
 		return nil
+	case sh.duringStop:
+		return s.checkTargetOfStop(sh.Topic, to, lacked)
 	case sh.Safety.Replicated(): // its channels spread with the replicas anyway
 		return nil
 	}
@@ -102,8 +104,11 @@ func (s *Sender) takesRelayed(topic, channel string) bool {
 	if t := s.o.Broker.FindTopic(topic); t != nil {
 		c = t.FindChannel(channel)
 	}
-	return s.o.Relays && !s.o.PolicyOf(topic).NoRelay && (c == nil || !c.RefusesRelay())
+	return s.relays(topic) && (c == nil || !c.RefusesRelay())
 }
+
+// relays reports whether the relay is on for a topic at this node.
+func (s *Sender) relays(topic string) bool { return s.o.Relays && !s.o.PolicyOf(topic).NoRelay }
 
 // channelShipment returns the empty shipment that creates a channel ahead of sh.
 func (s *Sender) channelShipment(sh *shipment, channel string) *shipment {

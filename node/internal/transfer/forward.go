@@ -46,22 +46,28 @@ func OthersMayTake(err error) bool {
 // replicated topic has no leader, Forward keeps trying for about publishTimeout; if a leader refuses the batch itself, that is the error.
 func (s *Sender) Forward(topic string, batch []message.Message, reason error) error {
 	sh := &shipment{Batch: Batch{Topic: topic, Messages: batch}, kind: Forwarded, timeout: targetTimeout, repeatable: true}
+	s.stop.forwards.Add(1)
+	defer s.stop.forwards.Add(-1)
 	var deadline time.Time
 	for pause := quorumPause; ; pause = min(pause+pause/4, maxQuorumPause) {
 		sh.Safety = s.safetyOf(topic)
 		sh.maybeStored = sh.maybeStored || ResultOf(reason).Outcome == Unknown
-		r := s.forwardOnce(sh)
+		r := Decline(ErrNoTarget)
+		if !s.isStop(reason) || s.forwardsDuringStop(sh, reason) {
+			r = s.forwardOnce(sh)
+		}
 		// The deadline begins after the first try, because a leader that hangs may use that up.
 		if deadline.IsZero() {
 			deadline = time.Now().Add(publishTimeout)
 		}
 		leaderless := errors.Is(reason, queue.ErrNoQuorum)
+		awaitsLeader := leaderless || (sh.duringStop && errors.Is(r.Err, queue.ErrNoQuorum)) // a stop has just handed its journals over
 		switch {
 		case r.Outcome == Stored:
 			return nil
 		case leaderless && queue.Refused(r.Err):
 			return sh.publisherError(r.Err)
-		case !leaderless || time.Now().After(deadline):
+		case !awaitsLeader || time.Now().After(deadline):
 			if sh.maybeStored && !leaderless && ResultOf(reason).Outcome != Unknown {
 				r.Outcome = Unknown // an earlier round is in doubt, and reason does not say so
 			}
@@ -79,7 +85,7 @@ func (s *Sender) Forward(topic string, batch []message.Message, reason error) er
 
 // forwardOnce offers a batch to each suitable node in turn, for up to publishTimeout in all.
 func (s *Sender) forwardOnce(sh *shipment) Result {
-	ctx, cancel := context.WithTimeout(context.Background(), publishTimeout)
+	ctx, cancel := context.WithTimeout(s.contextOf(sh), publishTimeout)
 	defer cancel()
 	if s.usesUplink(sh.Batch) {
 		return s.sendByUplink(ctx, sh)
@@ -104,6 +110,9 @@ func (s *Sender) giveUp(topic string, reason error, others Result) error {
 	}
 	if maybeStored && !leaderless { // reason alone would tell the client that nothing was stored
 		return fmt.Errorf("another node may have stored it, and has not confirmed that; this one cannot: %w", reason)
+	}
+	if s.isStop(reason) { // clients know this text from stock NSQ
+		return reason
 	}
 	if leaderless && !maybeStored && !errors.Is(others.Err, queue.ErrNoQuorum) { // a leader knows the real cause
 		return fmt.Errorf("%w on this node, and node %s cannot take it: %s", reason, others.Node.Name, others.Text())

@@ -1,7 +1,6 @@
 package transfer
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -87,8 +86,13 @@ func (s *Sender) RepublishAtHome(t *queue.Topic, p *policy.Limits, a queue.Again
 // storeAtHome stores a shipment at the leader of its home, and retries for up to publishTimeout during a failover. This
 // node may become the leader meanwhile, so each round also calls storeHere. localErr is what the last call returned.
 func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, localErr error, storeHere func() error) error {
+	s.stop.forwards.Add(1)
+	defer s.stop.forwards.Add(-1)
 	deadline := time.Now().Add(publishTimeout)
-	for pause := quorumPause; !sh.endsSearch(ResultOf(localErr)) && !errors.Is(localErr, queue.ErrExiting); pause = min(pause+pause/4, maxQuorumPause) {
+	for pause := quorumPause; !sh.endsSearch(ResultOf(localErr)); pause = min(pause+pause/4, maxQuorumPause) {
+		if errors.Is(localErr, queue.ErrExiting) && !s.forwardsDuringStop(sh, localErr) {
+			break
+		}
 		sh.maybeStored = sh.maybeStored || ResultOf(localErr).Outcome == Unknown
 		if p := t.Policy(); p == nil || p.Home != sh.home || p.Safety() != sh.Safety {
 			return ErrNewHome
@@ -101,6 +105,8 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, localErr error, store
 		case sh.endsSearch(r):
 			sh.detail = r.Detail
 			return finalError(r)
+		case sh.duringStop && len(s.MayLead(sh.home, sh.Topic)) == 0:
+			return localErr
 		case time.Now().After(deadline):
 			return s.HomeError(sh.home, r.Err)
 		}
@@ -127,7 +133,7 @@ func (s *Sender) failsAtOwnHome(home policy.Home, err error) bool {
 func (s *Sender) sendHome(sh *shipment) Result {
 	remembered, known := s.leaders.Load(sh.home)
 	last, _ := remembered.(Target)
-	r := s.send(context.Background(), sh, func(yield func(peers.Member) bool) {
+	r := s.send(s.contextOf(sh), sh, func(yield func(peers.Member) bool) {
 		if known && !yield(peers.Member{ID: last.ID, Node: registry.Node{Name: last.Name}}) {
 			return
 		}

@@ -11,6 +11,7 @@
 //	home.go        finds the one node that takes a topic with a home
 //	batchgroup.go  sends the batches of many topics there together
 //	cancel.go      sends a cancel there
+//	stop.go        what a stopping node still forwards
 //	forecast.go    asks the same nodes whether they would take a publish
 //	origins.go     where dead letters come from
 //

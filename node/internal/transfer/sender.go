@@ -69,6 +69,7 @@ type Sender struct {
 	o       Options
 	streams *streams
 	uplinks uplinks
+	stop    stopState
 
 	// leaders maps each policy.Home to the Target that has last taken its publishes, which is tried first.
 	leaders sync.Map
@@ -80,6 +81,7 @@ type Sender struct {
 // New returns a Sender.
 func New(o Options) *Sender {
 	s := &Sender{o: o, streams: &streams{mesh: o.Peers, maxMsgSize: o.MaxMsgSize, open: map[streamKey][]*stream{}}}
+	s.stop.ctx, s.stop.cancel = context.WithCancel(context.Background())
 	s.Origins = newOrigins(o, s.streams)
 	return s
 }
@@ -102,6 +104,9 @@ type shipment struct {
 	// repeatable is set if a duplicate is better than an error, so that the batch may be sent again
 	// after an unknown outcome.
 	repeatable bool
+
+	// duringStop is set if this node would have refused the batch because it stops; see stop.go.
+	duringStop bool
 
 	// maybeStored is set once an attempt may have stored the batch.
 	maybeStored bool

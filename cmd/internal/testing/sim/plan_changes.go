@@ -146,6 +146,10 @@ func (p *planner) passOnUnevenly() {
 	p.add("wait for=6s")
 	p.add("publish node=%d %s count={0,5}", node, topic)
 	p.add("traffic node=%d %s count=12 every={100ms,700ms} by={tcp,http} {,,defer=8s} {,size=5000}", node, topic)
+	if p.IntN(4) == 0 {
+		p.restartSlowly(node)
+		return
+	}
 	p.add("{drain then=go-on,drain then=go-on,disk fault=full,disk fault=DISK} node=%d", node)
 	p.add("wait for=8s")
 	p.add("heal")

@@ -16,7 +16,7 @@ func (p *planner) quickFaults() []move {
 	}
 	if p.nodes > 1 {
 		all = append(all, briefly("cut node=%d {,,also=NODE,from=NODE,way=out}"), (*planner).interruptDrain, (*planner).drainBesideAFault,
-			(*planner).createWhileAway)
+			(*planner).createWhileAway, (*planner).publishDuringStop)
 	}
 	if p.replicated() {
 		all = append(all, (*planner).crashAmongSlowDisks)
@@ -100,6 +100,23 @@ func (p *planner) restartDuringJobs() {
 	p.add("start node=%d", nodes[1])
 	p.add("wait for=6s")
 	p.add("close id=7")
+}
+
+// publishDuringStop publishes at a node while that waits for a running job.
+func (p *planner) publishDuringStop() {
+	node := p.node()
+	p.add("traffic node=%d TOPIC count=12 every={100ms,400ms} by={tcp,http,client} {,,defer=1s}", node)
+	p.restartSlowly(node)
+}
+
+// restartSlowly stops a node whose worker has just begun a job of some seconds.
+func (p *planner) restartSlowly(node int) {
+	p.add("consume id=8 node=%d topic=slow work=4s until=subscribed", node)
+	p.add("publish node=%d topic=slow", node)
+	p.add("wait for=100ms")
+	p.add("stop node=%d {,,kill-after=2s}", node)
+	p.add("close id=8")
+	p.add("start node=%d", node)
 }
 
 // workOnABadDisk uses the features of the plan while a disk fails, which leads them down their error paths.

@@ -273,8 +273,9 @@ func TestCancelledDrainDoesNotReopenAStoppingNode(t *testing.T) {
 		take("wait for=2s")
 		w.call(1, nsqdPort, "POST /drain/cancel", "")
 		take("wait for=1s")
-		if a := w.call(1, nsqdPort, "POST /pub", "late", "topic", "jobs"); a.outcome == model.OK {
-			t.Error("the node takes publishes again")
+		w.call(1, nsqdPort, "POST /pub", "late", "topic", "jobs")
+		if stats, _ := w.stats(1); stats.Topics[0].MessageCount != 1 {
+			t.Errorf("the node has stored %d messages, want only the running job", stats.Topics[0].MessageCount)
 		}
 		if got := w.get(2, lookupPort, "/mesh"); !strings.Contains(got, `"draining":true`) {
 			t.Errorf("publishers are sent to the node again: %s", got)
@@ -333,6 +334,93 @@ func TestLastWaitOfAStopEndsWithoutTheLeader(t *testing.T) {
 		j.worker.send(nil, "FIN", j.id)
 		if took := awaitEnd(); took > 8*time.Second {
 			t.Errorf("the node ended %v after its job", took)
+		}
+	})
+}
+
+func TestStoppingNodeTakesPublishesOfEveryKind(t *testing.T) {
+	byHand(t, "mesh nodes=3 delay=2ms sync=2ms stop-grace=1m keys=3", func(w *world, take func(string)) {
+		policies := []string{"", "durability=disk", "replicas=3", "key=/key home=node2", "key=/key dedupe=/id replicas=3 home=node1"}
+		forEach := func(step string) {
+			for i := range policies {
+				take(fmt.Sprint(step, " topic=t", i))
+			}
+		}
+		for i, settings := range policies {
+			take(fmt.Sprint("policy topic=t", i, " ", settings))
+		}
+		forEach("create")
+		take("wait for=12s")
+		j := w.runningJob("jobs", 1, 1, time.Minute)
+		defer j.close()
+		forEach("traffic count=20 every=50ms by=tcp")
+		awaitEnd := w.beginStop(1)
+		w.traffic.Wait()
+		forEach("publish count=2 by=http defer=30s")
+		j.worker.send(nil, "FIN", j.id)
+		awaitEnd()
+		take("start node=1\nwait for=12s") // it has stored durable messages itself until it had handed its journal over
+		counts, _ := w.counts()
+		for i, settings := range policies {
+			if got := counts[[2]string{fmt.Sprint("t", i), "billing"}]; got.Waiting+got.Deferred != 22 {
+				t.Errorf("with %q the channel has %+v, want all 22 messages", settings, got)
+			}
+		}
+	})
+}
+
+func TestHomeDoesNotWaitForAJobThatSurvivesItsRestart(t *testing.T) {
+	byHand(t, "mesh nodes=3 stop-grace=1m\npolicy topic=jobs key=topic home=node1\nwait for=6s", func(w *world, take func(string)) {
+		j := w.runningJob("jobs", 1, 2, 20*time.Second)
+		defer j.close()
+		if took := w.beginStop(1)(); took > 2*time.Second {
+			t.Errorf("the home has waited %v", took)
+		}
+		j.worker.send(nil, "FIN", j.id)
+		take("start node=1")
+		if _, again := j.other.next(25 * time.Second); again == "job" {
+			t.Error("the job came again")
+		}
+	})
+}
+
+func TestStoppingNodeBecomesNoHome(t *testing.T) {
+	byHand(t, "mesh nodes=3 stop-grace=1m\npolicy topic=keyed* key=topic\nwait for=6s", func(w *world, take func(string)) {
+		j := w.runningJob("jobs", 1, 1, time.Minute)
+		defer j.close()
+		awaitEnd := w.beginStop(1)
+		take("wait for=1s")
+		for i := range 12 {
+			if a := w.call(1, nsqdPort, "POST /pub", "x", "topic", fmt.Sprint("keyed", i)); a.outcome != model.OK {
+				t.Errorf("the first publish to a new topic got %s", a.text)
+			}
+		}
+		j.worker.send(nil, "FIN", j.id)
+		awaitEnd()
+	})
+}
+
+func TestDrainWaitsForJobsThatOtherNodesStore(t *testing.T) {
+	byHand(t, "mesh nodes=3\npolicy topic=replicated replicas=3\nwait for=12s", func(w *world, take func(string)) {
+		jobs := []*job{w.runningJob("relayed", 2, 1, time.Minute), w.runningJob("replicated", 1, 1, time.Minute)}
+		idle := w.subscribeBy(1, "later", 60_000, 1)
+		defer idle.Close()
+		w.call(1, nsqdPort, "POST /drain", "", "wait", "1m")
+		take("wait for=20s")
+		w.call(2, nsqdPort, "POST /pub", "job", "topic", "later")
+		if got := w.get(1, nsqdPort, "/drain"); !strings.Contains(got, `"in_flight":2`) {
+			t.Errorf("got the progress %s, want two jobs in flight", got)
+		}
+		for _, j := range jobs {
+			j.worker.send(nil, "FIN", j.id)
+			defer j.close()
+		}
+		if _, got := idle.next(5 * time.Second); got == "job" {
+			t.Error("the node has begun a job on its way out")
+		}
+		w.halt(w.nodes[1])
+		if counts, complete := w.counts(); len(unfinished(counts, complete)) != 1 {
+			t.Errorf("got %q, want only the job that nobody has begun", unfinished(counts, complete))
 		}
 	})
 }

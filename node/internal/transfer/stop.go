@@ -1,0 +1,111 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// A stopping node waits for running jobs, which may be unable to end until they have published. So it
+// forwards publishes and cancels until that wait ends. A restart is routine, and must not change what
+// becomes of a message: where it could, the client gets queue.ErrExiting, as from a stock nsqd.
+
+// stopState holds what a Sender needs while its node stops.
+type stopState struct {
+	// waitEnded is set by EndForwarding, after which no further publish is forwarded.
+	waitEnded atomic.Bool
+
+	// forwards counts the publishes and cancels that are looking for a node, or wait for its answer.
+	forwards atomic.Int64
+
+	// ctx limits the shipments with duringStop, and cancel ends it.
+	ctx    context.Context
+	cancel context.CancelFunc
+
+	// newHolders has a topicOnNode for each topic that this stop has brought to another node. That node
+	// may register the topic before its channels.
+	newHolders sync.Map
+}
+
+type topicOnNode struct{ topic, node string }
+
+// MayForward is like OthersMayTake, and also accepts the error of a node that stops.
+func (s *Sender) MayForward(err error) bool { return OthersMayTake(err) || s.isStop(err) }
+
+func (s *Sender) isStop(err error) bool {
+	return errors.Is(err, queue.ErrExiting) && s.o.Broker.Stopping()
+}
+
+// forwardsDuringStop reports whether a shipment that this node has failed to store with err goes on to
+// another node although this one stops. It then sets sh.duringStop.
+func (s *Sender) forwardsDuringStop(sh *shipment, err error) bool {
+	if !s.isStop(err) || sh.kind == Moved || s.stop.waitEnded.Load() || s.placeMatters(sh) {
+		return false
+	}
+	invariants.Sometimes("a stopping node forwards a publish")
+	sh.duringStop = true
+	return true
+}
+
+// placeMatters reports whether a publish would fare otherwise on another node than if this one ran.
+func (s *Sender) placeMatters(sh *shipment) bool {
+	t := s.o.Broker.FindTopic(sh.Topic)
+	switch {
+	case t == nil, names.Ephemeral(sh.Topic):
+		return true
+	case s.hasFixedRoute(sh): // it goes where it always does, but must not overtake a sidecar's buffer
+		return t.SendsBacklog()
+	}
+	isPausedOnlyHere := func(c *queue.Channel) bool { return c.Paused() && !s.o.Registry.Paused(sh.Topic, c.Name()) }
+	pausedOnlyHere := (t.Paused() && !s.o.Registry.Paused(sh.Topic, "")) || slices.ContainsFunc(t.Channels(), isPausedOnlyHere)
+	readOnlyHere := !s.relays(sh.Topic) || slices.ContainsFunc(t.Channels(), (*queue.Channel).RefusesRelay)
+	return pausedOnlyHere || readOnlyHere || t.WouldRefuse(sh.Messages)
+}
+
+// checkTargetOfStop is checkTarget for a stopping node. A restart must spread no channel. A node that
+// lacks the whole topic would get all its channels in any case, as soon as it used the topic.
+func (s *Sender) checkTargetOfStop(topic string, to peers.Member, lacked []string) error {
+	if !to.Relays {
+		return errors.New("its relay is off")
+	}
+	if _, isNew := s.stop.newHolders.Load(topicOnNode{topic, to.ID}); isNew || len(lacked) == 0 {
+		return nil
+	}
+	if _, hasTopic := s.o.Peers.Holders(topic).Find(to.ID); hasTopic {
+		return fmt.Errorf("it lacks channel %s", lacked[0])
+	}
+	s.stop.newHolders.Store(topicOnNode{topic, to.ID}, nil)
+	return nil
+}
+
+// contextOf returns the context in which a publish or a cancel looks for a node.
+func (s *Sender) contextOf(sh *shipment) context.Context {
+	if sh.duringStop {
+		return s.stop.ctx
+	}
+	return context.Background()
+}
+
+// EndForwarding makes a stopping node refuse all further publishes. Those that the stop has forwarded
+// fail if they have no answer within limit.
+func (s *Sender) EndForwarding(limit time.Duration) {
+	s.stop.waitEnded.Store(true)
+	time.AfterFunc(limit, s.stop.cancel)
+}
+
+// AwaitForwards returns when no forward is under way, or ctx is done.
+func (s *Sender) AwaitForwards(ctx context.Context) {
+	for s.stop.forwards.Load() > 0 && ctx.Err() == nil {
+		sleep.For(ctx, time.Millisecond)
+	}
+}
