@@ -25,7 +25,7 @@ var withoutControl = map[string][]string{
 		"The exceptions to"},
 	"the model checks it for slow workers in scripts and plans, and no fault is seeded yet": {"A channel is one queue", "prefers the least busy"},
 	"it says what is not promised": {"may or may not be stored", "has a different id", "There is no order between", "may restore a deleted topic",
-		"is also redelivered if", "A queue can also survive", "only when that journal has a leader",
+		"is also redelivered if", "only when that journal has a leader",
 		"At most 64 MB", "a key has no order", "An id is forgotten early",
 		"The publish does not wait for that", "In a mesh of more than 31 nodes"},
 	"the model allows any time; deliveries_test.go and the tests of packages set these cases up": {"While a node does not answer", "the node is silent",
