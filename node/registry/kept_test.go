@@ -191,3 +191,14 @@ func TestGuessedStampIsNewerThanADeleteFromBeforeTheRestart(t *testing.T) {
 		t.Errorf("the copy has the stamp %v, and %d in its journal; want one stamp, after the delete's %v", created, inJournal, del.Stamp)
 	}
 }
+
+func TestLogOfAnUnregisteredQueueIsNoNewerThanTheNextDelete(t *testing.T) {
+	r, author := newTest(1), newTest(2)
+	author.SetTopic("t", with("a", "b"))
+	pull(t, r, author)
+	newest := max(r.CreationCounter("t", ""), r.CreationCounter("t", "a"), r.CreationCounter("t", "b"))
+	pull(t, author, r)
+	if deleted := deleteTopic(author, "t"); newest > deleted.Counter {
+		t.Errorf("a log has the stamp %d, which the later delete %v would spare", newest, deleted)
+	}
+}

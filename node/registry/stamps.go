@@ -16,7 +16,9 @@ func (r *Registry) CreationCounter(topic, channel string) uint64 {
 	if o := r.copying[topic]; o != nil && !o.had[channel] {
 		return r.stampOfCopy(o, topic, channel).Counter
 	}
-	return r.nextStamp().Counter
+	// The clock stays, because no other node would learn of that tick. The mesh's next delete could then
+	// be older than this queue's log, and spare it.
+	return r.counter + 1
 }
 
 // DeletedSince reports whether a topic or channel was deleted after the logical time created.
