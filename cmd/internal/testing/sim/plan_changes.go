@@ -111,7 +111,11 @@ func (p *planner) reuseAndRestart() {
 			p.add("start node=%d", node)
 		}
 		p.add("wait for={7s,20s}")
-		p.add("{create,create port=lookupd,consume id=9,consume id=9,publish} node=%d %s", pick(p, nodes[:early]...), topic)
+		user := pick(p, nodes[:early]...)
+		if p.IntN(3) > 0 { // gossip then holds the next change back for a moment, and other calls overtake it
+			p.add("create node=%d %s channel=other scope=local", user, topic)
+		}
+		p.add("{create,create port=lookupd,consume id=9,consume id=9,consume id=9,publish} node=%d %s", user, topic)
 		p.add("wait for=6s")
 		p.add("close id=9")
 		publish(p)
