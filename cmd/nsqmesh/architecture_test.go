@@ -77,7 +77,7 @@ var allowedImports = map[string][]string{
 	"node/internal/peers":         {"gossip", "node/policy", "node/registry"},
 	"node/internal/move":          {"httpapi/api", "node/internal/durable", "node/internal/peers", "node/internal/transfer", "node/journal", "node/message", "node/names", "node/policy", "node/queue"},
 	"node/internal/homes":         {"node/internal/move", "httpapi/api", "node/backup", "node/internal/durable", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/seeded"},
-	"node/internal/transfer":      {"node/internal/fence", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
+	"node/internal/transfer":      {"node/internal/fence", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/seeded"},
 	"node/internal/inspect":       {"httpapi/api", "node/backup", "node/internal/attempts", "node/internal/durable", "node/internal/peers", "node/internal/search", "node/internal/transfer", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/admission":     {"httpapi/api", "node/files", "node/internal/durable", "node/internal/homes", "node/internal/timing", "node/internal/transfer", "node/journal", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/membudget":     {},

@@ -158,6 +158,7 @@ func (p *planner) passOnUnevenly() {
 	p.add("wait for=8s")
 	p.add("heal")
 	p.add("await-drain")
+	p.add("unpause node=NODE %s", topic) // now, because the ending would first create the channels everywhere
 }
 
 // resetWhileCutOff lets a node, which may be the topic's home, return just when publishes wait for it.

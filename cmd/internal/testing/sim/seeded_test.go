@@ -68,7 +68,7 @@ var controls = map[string][]control{
 		{"If that node passes the message on", seeded.LeaveChannels, missing,
 			"mesh nodes=2; create channel=audit; create scope=local; drain then=go-on; wait for=100ms; publish count=3"},
 		{"it reaches the same channels there", seeded.LeaveChannels, missing,
-			"mesh nodes=2; policy relay=false; create channel=audit; create scope=local; pause; wait; publish count=3; drain"},
+			"mesh nodes=2; policy relay=false; create channel=audit; create scope=local; pause; wait; publish count=3; drain; unpause node=2"},
 	},
 	"Replicas": {
 		{"two of three nodes have it on disk", seeded.OneCopy, "unsafe", "mesh nodes=3; policy replicas=3; create; wait; publish"},
