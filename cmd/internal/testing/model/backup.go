@@ -41,7 +41,7 @@ func (m *Model) Backup() func(saved map[string][]Saved) {
 		for msg, channels := range owed {
 			for _, channel := range channels {
 				if d := msg.debts[channel]; d != nil && d.must && msg.survives > Stop && !m.savedFor(msg, channel, saved[msg.body]) &&
-					!msg.mayBeRemoved() && (len(m.operating) == 0 || m.outOfOperatorsReach(msg, d)) {
+					!msg.mayBeRemoved() && (len(m.operatorCalls) == 0 || m.outOfOperatorsReach(msg, d)) {
 					m.Broken("backup", "a backup lacks %s for channel %q, which node %d took at %v; it has it in %v", msg, channel, msg.node, msg.ended, saved[msg.body])
 				}
 			}
@@ -58,8 +58,8 @@ func (m *Model) checkSavedRemoved(msg *message, p Saved, began time.Duration) {
 
 // savedFor reports whether a debt is paid by now, or could be from one of these places.
 func (m *Model) savedFor(msg *message, channel string, places []Saved) bool {
-	away := msg.debts[channel].away
-	if msg.letters > 0 && (away || channel == anyChannel) {
+	away := msg.debts[channel].mayBeInOtherTopic
+	if msg.finishedElsewhere > 0 && (away || channel == anyChannel) {
 		return true
 	}
 	for _, p := range places {
@@ -79,10 +79,10 @@ func (m *Model) checkNoGap(msg *message, p Saved, saved map[string][]Saved, bega
 	}
 	for _, later := range msg.era.lanes[msg.key] {
 		d := later.debts[p.Channel]
-		if d == nil || !d.turn.finished || !later.acknowledged || later.ended > began || later.movable || !msg.precedes(later) {
+		if d == nil || !d.delivery.finished || !later.acknowledged || later.ended > began || later.mayHaveLeftTopic || !msg.precedes(later) {
 			continue
 		}
-		if later.lost { // a power cut may have undone the end of the log: this message, and the FIN of the earlier one
+		if later.mayBeLost { // a power cut may have undone the end of the log: this message, and the FIN of the earlier one
 			continue
 		}
 		invariants.Sometimes("check: a backup has no gap in a key")
@@ -95,7 +95,7 @@ func (m *Model) checkNoGap(msg *message, p Saved, saved map[string][]Saved, bega
 // isOrderedIn reports whether a channel has to deliver a message in the order of its key.
 func (m *Model) isOrderedIn(msg *message, p Saved) bool {
 	t, e := msg.topic, msg.era
-	ordered := e != nil && e == t.era() && e.key != "" && m.topics[p.Topic] == t && !msg.movable && msg.excused == ""
+	ordered := e != nil && e == t.era() && e.key != "" && m.topics[p.Topic] == t && !msg.mayHaveLeftTopic && msg.excused == ""
 	return ordered && p.Channel != "" && m.keyInFlight(t.channel(p.Channel), msg) <= 1
 }
 

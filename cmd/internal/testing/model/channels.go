@@ -31,7 +31,7 @@ func (m *Model) SetChannelPolicy(node int, topic, channel string, s Settings) fu
 	t := m.topic(topic)
 	c, end := m.begin(node)
 	t.channel(channel).policy.add(m, node, c, p)
-	m.shake(t)
+	m.noteTopicChange(t)
 	return end
 }
 
@@ -72,7 +72,7 @@ func (m *Model) checkChannelPolicy(c Consumer, msg *message) {
 	}
 	m.checkLimits(c, msg, p)
 	m.checkKeyTurns(c, msg, p)
-	if p.filter == "" || !m.calm() || !m.steadyFor(2*m.timeout) {
+	if p.filter == "" || !m.isStable() || !m.faultFreeFor(2*m.timeout) {
 		return
 	}
 	invariants.Sometimes("check: filter")

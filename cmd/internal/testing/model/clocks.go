@@ -18,37 +18,37 @@ func (m *Model) Skew(most time.Duration) { m.skew = most }
 
 // ClockSet says that the wall clock of a node has jumped. That shifts the due times which are on its disk.
 func (m *Model) ClockSet(node int) {
-	m.trouble()
+	m.noteDisruption()
 	for _, msg := range m.messages {
 		if !msg.mayBeOn(node) {
 			continue
 		}
-		msg.shiftedOnDisk = msg.shiftedOnDisk || len(msg.spooled) > 0
-		if msg.shifts++; msg.delay > 0 {
-			msg.blur()
+		msg.clockJumpedOnDisk = msg.clockJumpedOnDisk || len(msg.spooled) > 0
+		if msg.clockJumps++; msg.delay > 0 {
+			msg.markInexact()
 		}
 	}
 }
 
-// slack returns by how much a due time of a message may be off: it is read from a disk by another clock than the one that wrote it.
-func (m *Model) slack(msg *message) time.Duration {
-	journaled := msg.durable || msg.topic.ever(func(p policy) bool { return p.survives > Stop })
-	stepped := msg.shifts > 0 && (msg.shiftedOnDisk || msg.reloaded || msg.loose || journaled)
+// dueTimeError returns by how much a due time of a message may be off: it is read from a disk by another clock than the one that wrote it.
+func (m *Model) dueTimeError(msg *message) time.Duration {
+	journaled := msg.durable || msg.topic.everHadPolicy(func(p policy) bool { return p.survives > Stop })
+	stepped := msg.clockJumps > 0 && (msg.clockJumpedOnDisk || msg.reloaded || msg.mayBeInTopicQueue || journaled)
 	switch {
 	case stepped && m.skew == 0:
 		return forever // nobody has said how far
-	case msg.topic.changesHands():
-		return m.skew * time.Duration(max(msg.shifts, 1)) // a handover keeps the remaining delay, so jumps on both nodes add up
+	case msg.topic.mayChangeNodes():
+		return m.skew * time.Duration(max(msg.clockJumps, 1)) // a handover keeps the remaining delay, so jumps on both nodes add up
 	case stepped:
 		return m.skew
 	}
 	return 0
 }
 
-// falseAge returns by how much a node may overestimate the age of a message. A lone node that restarts takes a jump of
+// ageError returns by how much a node may overestimate the age of a message. A lone node that restarts takes a jump of
 // its clock for downtime.
-func (m *Model) falseAge(msg *message) time.Duration {
-	if m.fewest == 1 && msg.shifts > 0 && msg.reloaded {
+func (m *Model) ageError(msg *message) time.Duration {
+	if m.fewestMembers == 1 && msg.clockJumps > 0 && msg.reloaded {
 		return m.skew
 	}
 	return min(m.skew, unnoticed)
@@ -56,17 +56,17 @@ func (m *Model) falseAge(msg *message) time.Duration {
 
 // surelyDeferred reports whether the delay that a message was published with has not passed.
 func (m *Model) surelyDeferred(msg *message) bool {
-	return m.now() < msg.began+msg.delay && m.now()+m.slack(msg) < msg.began+msg.delay && !msg.lost && !msg.movable
+	return m.now() < msg.began+msg.delay && m.now()+m.dueTimeError(msg) < msg.began+msg.delay && !msg.mayBeLost && !msg.mayHaveLeftTopic
 }
 
 // Stamped checks the timestamp of a delivery, which is given on the model's time. It is that of the publish.
 func (m *Model) Stamped(body string, at time.Duration) {
 	msg := m.messages[body]
-	if msg == nil || msg.movable || !msg.acknowledged {
+	if msg == nil || msg.mayHaveLeftTopic || !msg.acknowledged {
 		return
 	}
 	invariants.Sometimes("check: a message keeps its timestamp")
-	if at < msg.began-m.skew || (at > msg.ended+m.skew && !msg.doubled) {
+	if at < msg.began-m.skew || (at > msg.ended+m.skew && !msg.mayBeDuplicated) {
 		m.Broken("timestamp", "%s was published from %v to %v, and has the timestamp %v", msg, msg.began, msg.ended, at)
 	}
 }

@@ -13,27 +13,27 @@ import (
 
 // Create creates them on one node.
 func (m *Model) Create(node int, topic, channel string) func(Outcome) {
-	return m.create(node, topic, channel, func() { m.topic(topic).channel(channel).askedAt[node] = true })
+	return m.create(node, topic, channel, func() { m.topic(topic).channel(channel).usedOn[node] = true })
 }
 
 // Subscribe is like Create, and the other nodes follow as far as the relay is on.
 func (m *Model) Subscribe(node int, topic, channel string) func(Outcome) {
 	return m.create(node, topic, channel, func() {
 		t := m.topic(topic)
-		t.channel(channel).askedAt[node] = true
+		t.channel(channel).usedOn[node] = true
 		if !m.anyPolicy(t, func(p policy) bool { return p.noRelay }) {
-			m.want(t.channel(channel), node)
+			m.spreadFrom(t.channel(channel), node)
 		}
 	})
 }
 
-// Declare creates them on a lookup port. In a calm mesh all nodes have the channel when the call returns.
+// Declare creates them on a lookup port. In a stable mesh all nodes have the channel when the call returns.
 func (m *Model) Declare(node int, topic, channel string) func(Outcome) {
-	began, calm := m.now(), m.calm()
+	began, stable := m.now(), m.isStable()
 	return m.create(node, topic, channel, func() {
 		c := m.topic(topic).channel(channel)
-		m.want(c, node)
-		if calm && m.troubled < began && m.now()-began < answerTime {
+		m.spreadFrom(c, node)
+		if stable && m.lastDisruption < began && m.now()-began < answerTime {
 			invariants.Sometimes("check: a channel is on all nodes when its create returns")
 			for other := range m.up {
 				c.on[other] = cmp.Or(c.on[other], m.now())
@@ -47,12 +47,12 @@ func (m *Model) create(node int, topic, channel string, then func()) func(Outcom
 	m.advance()
 	t := m.topic(topic)
 	c := t.channel(channel)
-	m.use(t, channel)
+	m.noteUse(t, channel)
 	safe := !m.Deleting(Consumer{node, topic, channel})
 	earlierDeletes := len(t.deletes) + len(c.deletes)
 	return func(o Outcome) {
 		m.advance()
-		m.use(t, channel)
+		m.noteUse(t, channel)
 		if o == OK && safe && m.up[node] && !ephemeral(channel) && len(t.deletes)+len(c.deletes) == earlierDeletes {
 			c.on[node] = cmp.Or(c.on[node], m.now())
 			then()
@@ -60,12 +60,12 @@ func (m *Model) create(node int, topic, channel string, then func()) func(Outcom
 	}
 }
 
-// want records that a node passes a channel on to the others.
-func (m *Model) want(c *channel, node int) {
+// spreadFrom records that a node passes a channel on to the others.
+func (m *Model) spreadFrom(c *channel, node int) {
 	c.offeredBy = nil
-	if c.wanted == nil || len(c.wanted.knownTo) == 0 {
-		c.wanted = &change{at: m.now(), knownTo: map[int]time.Duration{node: m.now()}}
-		m.changes = append(m.changes, c.wanted)
+	if c.spreading == nil || len(c.spreading.knownTo) == 0 {
+		c.spreading = &change{at: m.now(), knownTo: map[int]time.Duration{node: m.now()}}
+		m.changes = append(m.changes, c.spreading)
 	}
 }
 
@@ -74,8 +74,8 @@ func (m *Model) offerChannels() {
 	for _, t := range m.topics {
 		for _, c := range t.channels {
 			for node, since := range c.on {
-				if m.sure(c) && m.up[node] && m.now()-since >= Settle && (c.wanted == nil || len(c.wanted.knownTo) == 0) {
-					m.want(c, node)
+				if m.isOnAllNodes(c) && m.up[node] && m.now()-since >= Settle && (c.spreading == nil || len(c.spreading.knownTo) == 0) {
+					m.spreadFrom(c, node)
 					c.offeredBy = slices.Collect(maps.Keys(c.on))
 				}
 			}
@@ -86,10 +86,10 @@ func (m *Model) offerChannels() {
 // spreadChannels gives the nodes the channels that they have learnt of.
 func (m *Model) spreadChannels(t *topic) {
 	for _, c := range t.channels {
-		if c.wanted == nil || !m.steadyFor(Settle) {
+		if c.spreading == nil || !m.faultFreeFor(Settle) {
 			continue
 		}
-		for node := range c.wanted.knownTo {
+		for node := range c.spreading.knownTo {
 			if m.up[node] && c.on[node] == 0 {
 				invariants.Sometimes("check: a node gets a channel that it has missed")
 				c.on[node] = m.now()
@@ -98,9 +98,9 @@ func (m *Model) spreadChannels(t *topic) {
 	}
 }
 
-// mayVanish records that no node need have the channel any more.
-func (c *channel) mayVanish() {
+// forgetNodes records that no node need have the channel any more.
+func (c *channel) forgetNodes() {
 	clear(c.on)
-	clear(c.askedAt)
-	c.wanted = nil
+	clear(c.usedOn)
+	c.spreading = nil
 }

@@ -13,11 +13,11 @@ import (
 
 // identity is what is known of a message that has an id.
 type identity struct {
-	certain   bool          // it is stored: it was delivered, or it got an OK and cannot have been left out
-	decidedBy time.Duration // when it was stored or left out, at the latest; 0 is unknown
-	refused   bool
-	leftOut   bool   // its publisher was told so
-	given     string // the id that a node has given to it
+	knownStored bool          // it is stored: it was delivered, or it got an OK and cannot have been left out
+	decidedBy   time.Duration // when it was stored or left out, at the latest; 0 is unknown
+	refused     bool
+	leftOut     bool   // its publisher was told so
+	messageID   string // the id that a node has given to it
 }
 
 // twins returns the messages that have the same id and may be stored.
@@ -26,7 +26,9 @@ func (msg *message) twins() []*message {
 }
 
 // surelyStored reports whether a node has a message. Of a batch it stores all or nothing, apart from repeats.
-func (msg *message) surelyStored() bool { return msg.certain || (msg.stored && len(msg.twins()) == 0) }
+func (msg *message) surelyStored() bool {
+	return msg.knownStored || (msg.stored && len(msg.twins()) == 0)
+}
 
 // longestWindow returns the longest dedupe-window that a topic has ever had.
 func (t *topic) longestWindow() (window time.Duration) {
@@ -36,23 +38,23 @@ func (t *topic) longestWindow() (window time.Duration) {
 	return window
 }
 
-// decide records the outcome of a message's publish.
-func (m *Model) decide(msg *message, o Outcome) {
+// noteOutcome records the outcome of a message's publish.
+func (m *Model) noteOutcome(msg *message, o Outcome) {
 	window := msg.topic.longestWindow()
 	remembered := func(twin *message) bool {
-		expired := twin.decidedBy > 0 && twin.shifts == 0 && msg.began > twin.decidedBy+window+Settle+m.skew
+		expired := twin.decidedBy > 0 && twin.clockJumps == 0 && msg.began > twin.decidedBy+window+Settle+m.skew
 		return window > 0 && !expired && !(m.surelyDeleted(twin.deleted) && msg.began > twin.deleted.at+Settle)
 	}
 	twins := msg.twins()
 	if msg.refused = o == Refused; o == OK {
 		msg.okBefore, msg.decidedBy = len(m.messages), cmp.Or(msg.decidedBy, m.now())
-		msg.certain = msg.certain || !slices.ContainsFunc(twins, remembered)
+		msg.knownStored = msg.knownStored || !slices.ContainsFunc(twins, remembered)
 	}
-	if msg.fields.ID == "" || window == 0 || (o == OK && msg.certain) {
+	if msg.fields.ID == "" || window == 0 || (o == OK && msg.knownStored) {
 		return
 	}
 	own := *msg.batch // its fate is no longer that of the others
-	own.acknowledged, own.stored, msg.batch = false, msg.certain, &own
+	own.acknowledged, own.stored, msg.batch = false, msg.knownStored, &own
 	for _, d := range msg.debts {
 		d.exact = false
 	}
@@ -67,20 +69,20 @@ func (m *Model) decide(msg *message, o Outcome) {
 // those of messages that are removed early.
 func (m *Model) excludes(a, b *message, until time.Duration) bool {
 	e, first := a.era, min(a.began, b.began)
-	kept := func(msg *message) bool { return msg.era == e && msg.retained >= e.window && msg.shifts == 0 }
-	return e != nil && e == a.topic.era() && until-first+min(m.skew, transit) < e.window && kept(a) && kept(b) && !e.crowded(a, b, until)
+	kept := func(msg *message) bool { return msg.era == e && msg.retained >= e.window && msg.clockJumps == 0 }
+	return e != nil && e == a.topic.era() && until-first+min(m.skew, transit) < e.window && kept(a) && kept(b) && !e.mayHaveEvictedID(a, b, until)
 }
 
 // checkTwins checks that a message which is delivered is no repeat of another one.
 func (m *Model) checkTwins(c Consumer, msg *message) {
-	msg.certain, msg.decidedBy = true, cmp.Or(msg.decidedBy, m.now())
+	msg.knownStored, msg.decidedBy = true, cmp.Or(msg.decidedBy, m.now())
 	m.checkLeftOut(msg)
-	m.excuseCrowded(msg)
+	m.unorderIfIDEvicted(msg)
 	for _, twin := range msg.twins() {
 		if m.excludes(msg, twin, m.now()) {
 			invariants.Sometimes("check: a repeat is stored once")
 		}
-		if twin.certain && m.excludes(msg, twin, max(msg.decidedBy, twin.decidedBy)) {
+		if twin.knownStored && m.excludes(msg, twin, max(msg.decidedBy, twin.decidedBy)) {
 			m.Broken("duplicate", "%s/%s delivered %s, although %s is stored and has the same id", c.Topic, c.Channel, msg, twin)
 		}
 	}
@@ -90,23 +92,23 @@ func (m *Model) checkTwins(c Consumer, msg *message) {
 // is de-duplicated.
 func (m *Model) Numbered(body, id string) {
 	msg := m.messages[body]
-	if msg == nil || msg.movable {
+	if msg == nil || msg.mayHaveLeftTopic {
 		return
 	}
-	once := (m.reports && !msg.roaming) || (msg.fields.ID != "" && m.excludes(msg, msg, cmp.Or(msg.decidedBy, m.now())))
-	if once && msg.given != "" {
+	once := (m.hasReports && !msg.mayBeElsewhere) || (msg.fields.ID != "" && m.excludes(msg, msg, cmp.Or(msg.decidedBy, m.now())))
+	if once && msg.messageID != "" {
 		invariants.Sometimes("check: a message keeps its id")
-		if msg.given != id {
-			m.Broken("duplicate", "%s has two ids, %s and %s", msg, msg.given, id)
+		if msg.messageID != id {
+			m.Broken("duplicate", "%s has two ids, %s and %s", msg, msg.messageID, id)
 		}
 	}
-	msg.given = cmp.Or(msg.given, id)
+	msg.messageID = cmp.Or(msg.messageID, id)
 }
 
 // owedForTwins reports whether a channel owes a message that may have been left out: it got an OK, and no twin has paid or is excused.
 func (msg *message) owedForTwins(channel string) bool {
 	return msg.okBefore > 0 && !slices.ContainsFunc(msg.twins(), func(twin *message) bool {
 		d := twin.debts[channel]
-		return twin.certain || twin.movable || d == nil || !d.must || twin.hasRemover(channel, map[*message]bool{msg: true})
+		return twin.knownStored || twin.mayHaveLeftTopic || d == nil || !d.must || twin.hasRemover(channel, map[*message]bool{msg: true})
 	})
 }

@@ -16,17 +16,17 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 	del, end := m.begin(node)
 	n := t.named(channel)
 	// The node asks all others first. One that is down or cut off may have created the name again without anybody learning of it.
-	del.mayBeVoid = len(m.up) > 1 && (len(t.deletes)+len(n.deletes) > 0 || t.undated) && !m.calm()
+	del.mayHaveNoEffect = len(m.up) > 1 && (len(t.deletes)+len(n.deletes) > 0 || t.mayBeUnsaved) && !m.isStable()
 	n.deletes = append(n.deletes, del)
-	if !del.mayBeVoid {
+	if !del.mayHaveNoEffect {
 		t.markDeleted(channel, del)
 	}
-	m.shake(t)
+	m.noteTopicChange(t)
 	removed := m.unlessRefused(func() {
-		t.mayLose(channel)
+		t.forgetChannels(channel)
 		t.remove(channel, byDelete)
 	})
-	told := m.tellingOfDelete(del, end)
+	told := m.endDeleteOnAllNodes(del, end)
 	return func(o Outcome) {
 		removed(o)
 		told(o)
@@ -38,7 +38,7 @@ func (t *topic) markDeleted(channel string, del *change) {
 	for _, msg := range t.messages {
 		if channel == "" && msg.acknowledged && (msg.deleted == nil || msg.deleted.refused) {
 			msg.deleted = del
-		} else if d := msg.debts[channel]; d != nil && msg.acknowledged && !msg.loose && (d.deleted == nil || d.deleted.refused) {
+		} else if d := msg.debts[channel]; d != nil && msg.acknowledged && !msg.mayBeInTopicQueue && (d.deleted == nil || d.deleted.refused) {
 			d.deleted = del
 		}
 	}
@@ -47,7 +47,7 @@ func (t *topic) markDeleted(channel string, del *change) {
 // hadAt reports whether a node surely had the topic at some time, and no delete has begun since.
 func (t *topic) hadAt(node int, at time.Duration) bool {
 	for _, c := range t.channels {
-		if c.askedAt[node] && c.on[node] <= at {
+		if c.usedOn[node] && c.on[node] <= at {
 			return true
 		}
 	}
@@ -56,10 +56,10 @@ func (t *topic) hadAt(node int, at time.Duration) bool {
 	})
 }
 
-// noteUndated records that a node which crashes may have got the topic within the last second. It
+// noteUnsavedTopic records that a node which crashes may have got the topic within the last second. It
 // then counts as created at the node's next start, and so survives a delete in between.
-func (m *Model) noteUndated(t *topic, node int) {
-	t.undated = t.undated || (m.within(time.Second, t.used) && !t.hadAt(node, m.now()-time.Second))
+func (m *Model) noteUnsavedTopic(t *topic, node int) {
+	t.mayBeUnsaved = t.mayBeUnsaved || (m.within(time.Second, t.used) && !t.hadAt(node, m.now()-time.Second))
 }
 
 // noteRevival records that a publish which brings a topic to its node may create the channels again
@@ -71,21 +71,21 @@ func (m *Model) noteRevival(msg *message, c *channel) {
 	}
 }
 
-// mayLose records that no node need have a channel any more, or any channel if the name is empty.
-func (t *topic) mayLose(channel string) {
+// forgetChannels records that no node need have a channel any more, or any channel if the name is empty.
+func (t *topic) forgetChannels(channel string) {
 	for name, c := range t.channels {
 		if channel == "" || channel == name {
-			c.mayVanish()
+			c.forgetNodes()
 		}
 	}
 }
 
-// tellingOfDelete is like telling. Also while some nodes are down, those that run have a delete when its call returns.
-func (m *Model) tellingOfDelete(del *change, end func(Outcome)) func(Outcome) {
-	told, steady := m.telling(del, end), m.steadyFor(Settle)
+// endDeleteOnAllNodes is like endOnAllNodes. Also while some nodes are down, those that run have a delete when its call returns.
+func (m *Model) endDeleteOnAllNodes(del *change, end func(Outcome)) func(Outcome) {
+	told, steady := m.endOnAllNodes(del, end), m.faultFreeFor(Settle)
 	return func(o Outcome) {
 		told(o)
-		if o != OK || !steady || m.troubled >= del.began || m.now()-del.began >= answerTime {
+		if o != OK || !steady || m.lastDisruption >= del.began || m.now()-del.began >= answerTime {
 			return
 		}
 		for node, up := range m.up {
@@ -105,17 +105,17 @@ func (m *Model) DeleteLocally(node int, topic, channel string) func(Outcome) {
 	t := m.topic(topic)
 	del, end := m.begin(node)
 	n := t.named(channel)
-	del.mayBeVoid = true
+	del.mayHaveNoEffect = true
 	n.deletes = append(n.deletes, del)
 	n.localDeletes = append(n.localDeletes, localDelete{del, node})
-	m.shake(t)
+	m.noteTopicChange(t)
 	removed := m.unlessRefused(func() {
 		livesOn := channel != "" && m.livesOn(t, t.channel(channel), del)
 		if livesOn {
 			invariants.Sometimes("check: a channel that one node deletes lives on")
-			delete(t.channel(channel).askedAt, node)
+			delete(t.channel(channel).usedOn, node)
 		} else {
-			t.mayLose(channel)
+			t.forgetChannels(channel)
 		}
 		for _, msg := range t.messages {
 			if msg.mayBeOn(node) || (!livesOn && n.deletedLocally(msg.node, del.began-nodeByNode)) {
@@ -124,7 +124,7 @@ func (m *Model) DeleteLocally(node int, topic, channel string) func(Outcome) {
 		}
 		t.excuseLetters()
 	})
-	told := m.tellingOfDelete(del, end)
+	told := m.endDeleteOnAllNodes(del, end)
 	return func(o Outcome) {
 		removed(o)
 		told(o)
@@ -144,10 +144,10 @@ func (n *name) deletedLocally(node int, since time.Duration) bool {
 
 // livesOn reports whether a node surely keeps a channel that another deletes for itself, so that it returns there.
 func (m *Model) livesOn(t *topic, c *channel, del *change) bool {
-	if !m.calm() || m.troubled >= del.began || m.anyPolicy(t, func(p policy) bool { return p.noRelay }) {
+	if !m.isStable() || m.lastDisruption >= del.began || m.anyPolicy(t, func(p policy) bool { return p.noRelay }) {
 		return false
 	}
-	for node := range c.askedAt {
+	for node := range c.usedOn {
 		if m.up[node] && c.on[node] > 0 && !c.deletedLocally(node, del.began-nodeByNode) {
 			return true
 		}
@@ -155,17 +155,17 @@ func (m *Model) livesOn(t *topic, c *channel, del *change) bool {
 	return false
 }
 
-// spendDeletes ends the deletes that all members have, when a node joins. They cover nothing of that node.
-func (m *Model) spendDeletes() {
+// finalizeKnownChanges ends the deletes that all members have, when a node joins. They cover nothing of that node.
+func (m *Model) finalizeKnownChanges() {
 	members := slices.Collect(maps.Keys(m.up))
 	for _, c := range m.changes {
-		c.spent = c.spent || (c.answered && !slices.ContainsFunc(members, func(node int) bool { return !c.isKnownTo(node) }))
+		c.final = c.final || (c.answered && !slices.ContainsFunc(members, func(node int) bool { return !c.isKnownTo(node) }))
 	}
 }
 
 // isSpreading reports whether a delete may still reach a node that is up.
 func (m *Model) isSpreading(del *change) bool {
-	return !del.refused && !del.told && !del.spent && !m.everywhere(del)
+	return !del.refused && !del.confirmedByAll && !del.final && !m.isKnownEverywhere(del)
 }
 
 // deleting reports whether a delete of a name may still reach a node that is up.
@@ -191,12 +191,12 @@ func (n *name) deletedSince(at time.Duration) bool {
 // misses a new name only if it cannot ask the node that has it.
 func (m *Model) mayExist(t *topic, n *name) bool {
 	ends := func(del *change) bool {
-		covers := del.at-n.used > Settle || (del.told && del.began >= n.used)
-		return covers && !del.mayBeVoid && m.everywhere(del)
+		covers := del.at-n.used > Settle || (del.confirmedByAll && del.began >= n.used)
+		return covers && !del.mayHaveNoEffect && m.isKnownEverywhere(del)
 	}
 	return n.used > 0 && !slices.ContainsFunc(n.deletes, ends) && !slices.ContainsFunc(t.deletes, ends)
 }
 
 func (m *Model) surelyDeleted(c *change) bool {
-	return c != nil && m.everywhere(c) && m.steadyFor(Settle) && m.now()-c.at >= Settle
+	return c != nil && m.isKnownEverywhere(c) && m.faultFreeFor(Settle) && m.now()-c.at >= Settle
 }

@@ -23,15 +23,15 @@ func (m *Model) Connect(c Consumer) (ended func()) {
 	m.advance()
 	t := m.topic(c.Topic)
 	ch := t.channel(c.Channel)
-	m.use(t, c.Channel)
+	m.noteUse(t, c.Channel)
 	ch.consumers = append(ch.consumers, c.Node)
 	return func() {
 		m.advance()
 		i := slices.Index(ch.consumers, c.Node)
-		ch.consumers, ch.served = slices.Delete(ch.consumers, i, i+1), m.now()
-		ch.left[c.Node] = m.now()
+		ch.consumers, ch.lastConsumerLeft = slices.Delete(ch.consumers, i, i+1), m.now()
+		ch.consumerLeft[c.Node] = m.now()
 		m.noteSuspects(c)
-		m.use(t, c.Channel)
+		m.noteUse(t, c.Channel)
 		for _, msg := range t.messages {
 			if d := msg.debts[c.Channel]; d != nil && !m.unsent(msg, c.Channel) && (d.state != finished || m.now()-d.since < transit) {
 				d.exact = false // it, or its answer, may have been on the way
@@ -40,10 +40,10 @@ func (m *Model) Connect(c Consumer) (ended func()) {
 	}
 }
 
-// offered reports whether a channel has had a consumer since a message was published, so that there may have been deliveries that nobody saw.
-func (msg *message) offered(channel string) bool {
+// mayHaveBeenSent reports whether a channel has had a consumer since a message was published, so that there may have been deliveries that nobody saw.
+func (msg *message) mayHaveBeenSent(channel string) bool {
 	for name, c := range msg.topic.channels {
-		if (name == channel || channel == anyChannel) && (len(c.consumers) > 0 || c.served >= msg.began) {
+		if (name == channel || channel == anyChannel) && (len(c.consumers) > 0 || c.lastConsumerLeft >= msg.began) {
 			return true
 		}
 	}
@@ -54,7 +54,7 @@ func (msg *message) offered(channel string) bool {
 func (m *Model) Delivered(c Consumer, body string, attempts int) {
 	m.passTime()
 	t, msg := m.topic(c.Topic), m.messages[body]
-	if msg == nil || (msg.topic != t && !slices.Contains(t.letters, msg)) {
+	if msg == nil || (msg.topic != t && !slices.Contains(t.movedIn, msg)) {
 		m.Broken("invented", "%s/%s delivered %.20q, which nobody published there", c.Topic, c.Channel, body)
 		return
 	}
@@ -64,11 +64,11 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 		return
 	}
 	msg.stored = msg.stored || msg.survives > Stop
-	if msg.debts[c.Channel] == nil && !msg.loose && !msg.movable && !msg.lost && !msg.mayArriveLate() {
+	if msg.debts[c.Channel] == nil && !msg.mayBeInTopicQueue && !msg.mayHaveLeftTopic && !msg.mayBeLost && !msg.mayArriveLate() {
 		m.Broken("invented", "%s/%s delivered %s, which is older than the channel", c.Topic, c.Channel, msg)
 	}
 	d := msg.debt(c.Channel)
-	if msg.evicted(d.turn) && m.mayRequeue(msg, d.turn) && (d.turn.held || m.now()-d.since < transit) {
+	if msg.evicted(d.delivery) && m.mayRequeue(msg, d.delivery) && (d.delivery.held || m.now()-d.since < transit) {
 		d.exact = false
 	}
 	m.countChecks(c, msg, d)
@@ -76,7 +76,7 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 		m.Broken(promise, "%s/%s delivered %s on node %d, attempt %d, although %s", c.Topic, c.Channel, msg, c.Node, attempts, why)
 	}
 	m.checkTwins(c, msg)
-	m.noteCompany(c, msg, d)
+	m.noteSuspectInGroup(c, msg, d)
 	m.checkFlight(c, msg, d, attempts)
 	m.checkKey(c, msg, d, attempts)
 	m.checkChannelPolicy(c, msg)
@@ -98,7 +98,7 @@ func (m *Model) countChecks(c Consumer, msg *message, d *debt) {
 	if d.exact && d.deliveries > 0 {
 		invariants.Sometimes("check: the time and attempts of a redelivery")
 	}
-	if msg.delay > 0 && !msg.lost && !msg.movable {
+	if msg.delay > 0 && !msg.mayBeLost && !msg.mayHaveLeftTopic {
 		invariants.Sometimes("check: a deferred message waits")
 	}
 }
@@ -107,18 +107,18 @@ func (m *Model) countChecks(c Consumer, msg *message, d *debt) {
 func (m *Model) objection(c Consumer, msg *message, d *debt, attempts int) (promise, why string) {
 	p, onePolicy := m.onlyPolicy(msg.topic)
 	switch {
-	case m.reports && (attempts < 1 || attempts > msg.sends[c.Channel]):
+	case m.hasReports && (attempts < 1 || attempts > msg.sends[c.Channel]):
 		return "attempts", fmt.Sprintf("it was sent %d times", msg.sends[c.Channel])
-	case msg.movable:
+	case msg.mayHaveLeftTopic:
 	case m.surelyDeleted(msg.deleted) || m.surelyDeleted(d.deleted):
 		return "deleted", "it was deleted"
-	case d.barred != "":
-		return "again", d.barred
-	case d.confirmed > 0 && attempts >= d.attempts && !msg.roaming && !msg.lost: // an earlier attempt may have been on the way
+	case d.forbidden != "":
+		return "again", d.forbidden
+	case d.confirmed > 0 && attempts >= d.attempts && !msg.mayBeElsewhere && !msg.mayBeLost: // an earlier attempt may have been on the way
 		return "again", "its node has confirmed the FIN"
 	case m.surelyDeferred(msg):
 		return "early", "it is deferred"
-	case onePolicy && m.calm() && p.ttl > 0 && msg.acknowledged && !msg.roaming && m.now() > msg.ended+p.ttl+m.timeout+2*m.skew:
+	case onePolicy && m.isStable() && p.ttl > 0 && msg.acknowledged && !msg.mayBeElsewhere && m.now() > msg.ended+p.ttl+m.timeout+2*m.skew:
 		return "limit", "it is older than message-ttl"
 	case onePolicy && d.exact && p.maxAttempts > 0 && attempts > p.maxAttempts:
 		return "limit", "it has used up max-attempts"
@@ -142,7 +142,7 @@ func (m *Model) objection(c Consumer, msg *message, d *debt, attempts int) (prom
 // ahead returns a message that had to come before this one: a channel on one node is first in, first out, and what comes back goes to the
 // end. Only a sole consumer on that node can tell.
 func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {
-	if msg.roaming || msg.began < m.troubled || !slices.Equal(msg.topic.channel(c.Channel).consumers, []int{msg.node}) {
+	if msg.mayBeElsewhere || msg.began < m.lastDisruption || !slices.Equal(msg.topic.channel(c.Channel).consumers, []int{msg.node}) {
 		return nil
 	}
 	if d.deliveries > 0 {
@@ -155,15 +155,15 @@ func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {
 	for _, other := range msg.topic.messages {
 		o := other.debts[c.Channel]
 		if o != nil && o.exact && o.state == waiting && o.attempts == 0 && !o.postponed && other.node == msg.node &&
-			other.acknowledged && other.inLineOf(c.Channel) && other.began > m.troubled && other.ended < joined {
+			other.acknowledged && other.keepsPlaceIn(c.Channel) && other.began > m.lastDisruption && other.ended < joined {
 			return other
 		}
 	}
 	return nil
 }
 
-// held returns the debt that a consumer answers, or nil if the message comes from another topic.
-func (m *Model) held(c Consumer, body string) *debt {
+// debtOfAnswer returns the debt that a consumer answers, or nil if the message comes from another topic.
+func (m *Model) debtOfAnswer(c Consumer, body string) *debt {
 	m.passTime()
 	if msg := m.messages[body]; msg != nil && msg.topic == m.topic(c.Topic) {
 		d := msg.debt(c.Channel)
@@ -176,14 +176,14 @@ func (m *Model) held(c Consumer, body string) *debt {
 // Finished says that a consumer has handled a message and sends FIN. The debt is paid even if the FIN is lost.
 func (m *Model) Finished(c Consumer, body string) {
 	msg := m.messages[body]
-	if d := m.held(c, body); d != nil {
+	if d := m.debtOfAnswer(c, body); d != nil {
 		m.answered(msg, d, true)
-		d.turn.finisher, d.turn.ended = c, m.now()
+		d.delivery.finisher, d.delivery.ended = c, m.now()
 		msg.paid = msg.paid || d.must || msg.owes(anyChannel)
 		m.finish(d)
 		msg.waive()
 	} else if msg != nil {
-		msg.letters++
+		msg.finishedElsewhere++
 		msg.paid = true
 	}
 }
@@ -194,14 +194,14 @@ func (msg *message) owes(channel string) bool {
 
 func (m *Model) finish(d *debt) {
 	if d.must, d.state, d.since = false, finished, m.now(); d.exact {
-		m.finished = append(m.finished, d)
+		m.recentlyFinished = append(m.recentlyFinished, d)
 	}
 }
 
 // Confirmed says that a node has not refused a FIN, and has answered a later command of the consumer. If that node has the message, only a
 // fault of its own can bring it back.
 func (m *Model) Confirmed(c Consumer, body string) {
-	if d := m.held(c, body); d != nil && c.Node == m.messages[body].node && !m.ailing(c.Node) {
+	if d := m.debtOfAnswer(c, body); d != nil && c.Node == m.messages[body].node && !m.mayBeImpaired(c.Node) {
 		d.confirmed = m.now()
 	}
 }
@@ -219,7 +219,7 @@ func (m *Model) doubtFinishes(node int) {
 
 // Requeued says that a consumer sends REQ.
 func (m *Model) Requeued(c Consumer, body string, delay time.Duration) {
-	d := m.held(c, body)
+	d := m.debtOfAnswer(c, body)
 	if d != nil {
 		m.answered(m.messages[body], d, false)
 	}
@@ -243,7 +243,7 @@ func (m *Model) leastDelay(c Consumer, delay time.Duration) time.Duration {
 
 // Rejected says that a consumer rejects a message. Its debt stays until a node reports that it has given it up.
 func (m *Model) Rejected(c Consumer, body string) {
-	if d := m.held(c, body); d != nil {
+	if d := m.debtOfAnswer(c, body); d != nil {
 		m.answered(m.messages[body], d, false)
 		d.state, d.since, d.rejected = finished, m.now(), true
 	}
@@ -260,7 +260,7 @@ func (m *Model) Postponed(c Consumer, body string, delay time.Duration) {
 
 // Returned says that a consumer gives a message back unhandled. That uses up no attempt, and no retry-delay follows.
 func (m *Model) Returned(c Consumer, body string) {
-	d := m.held(c, body)
+	d := m.debtOfAnswer(c, body)
 	if d != nil {
 		m.answered(m.messages[body], d, false)
 	}
@@ -271,23 +271,23 @@ func (m *Model) Returned(c Consumer, body string) {
 
 // Touched says that a consumer sends TOUCH.
 func (m *Model) Touched(c Consumer, body string) {
-	if d := m.held(c, body); d != nil {
+	if d := m.debtOfAnswer(c, body); d != nil {
 		if d.exact && !m.messages[body].mayBeOn(c.Node) {
 			invariants.Sometimes("check: a TOUCH counts through the relay")
 		}
 		d.notBefore = m.now() + m.timeout - transit
-		if m.reports && c == d.turn.holder && m.now()+transit < m.heldSince(m.messages[body], d.turn)+m.timeout {
-			d.turn.touched = m.now()
+		if m.hasReports && c == d.delivery.holder && m.now()+transit < m.heldSince(m.messages[body], d.delivery)+m.timeout {
+			d.delivery.touched = m.now()
 		}
 	}
 }
 
-// seal bars the debts whose FIN has surely reached the disks. No later fault may bring them back.
-func (m *Model) seal() {
-	for ; len(m.finished) > 0 && m.now()-m.finished[0].since >= Settle; m.finished = m.finished[1:] {
-		if d := m.finished[0]; d.exact && d.state == finished {
+// finalizeFinished bars the debts whose FIN has surely reached the disks. No later fault may bring them back.
+func (m *Model) finalizeFinished() {
+	for ; len(m.recentlyFinished) > 0 && m.now()-m.recentlyFinished[0].since >= Settle; m.recentlyFinished = m.recentlyFinished[1:] {
+		if d := m.recentlyFinished[0]; d.exact && d.state == finished {
 			invariants.Sometimes("check: a finished message never comes again")
-			d.barred = "it was finished long ago"
+			d.forbidden = "it was finished long ago"
 		}
 	}
 }

@@ -19,22 +19,22 @@ func (m *Model) Evict(c Consumer) (ended func()) {
 }
 
 // evicted reports whether an operator may be disconnecting the consumer that has a delivery.
-func (msg *message) evicted(t turn) bool {
+func (msg *message) evicted(t delivery) bool {
 	return t.delivered && slices.Contains(msg.topic.channel(t.holder.Channel).evicting, t.holder.Node)
 }
 
 // mayRequeue reports whether requeue-on-disconnect may have ended a delivery before its timeout.
-func (m *Model) mayRequeue(msg *message, t turn) bool {
-	return msg.topic.ever(func(p policy) bool { return p.requeues }) && !m.inTouch(msg, t)
+func (m *Model) mayRequeue(msg *message, t delivery) bool {
+	return msg.topic.everHadPolicy(func(p policy) bool { return p.requeues }) && !m.isStillConnected(msg, t)
 }
 
 // checkRequeued checks that requeue-on-disconnect has left nothing in flight in a channel without consumers.
 func (m *Model) checkRequeued(t *topic, topic, channel string, got Counts) {
 	p, sure := m.onlyPolicy(t)
 	c := t.channel(channel)
-	keepsLetters := t.ever(func(p policy) bool { return p.deadLetter != "" }) // which count as in flight
-	if !sure || !p.requeues || keepsLetters || len(c.consumers) > 0 || m.within(transit, c.served) || !m.calm() ||
-		!m.steadyFor(Recovery) || t.policy.age(m) < m.timeout+Settle {
+	keepsLetters := t.everHadPolicy(func(p policy) bool { return p.deadLetter != "" }) // which count as in flight
+	if !sure || !p.requeues || keepsLetters || len(c.consumers) > 0 || m.within(transit, c.lastConsumerLeft) || !m.isStable() ||
+		!m.faultFreeFor(Recovery) || t.policy.age(m) < m.timeout+Settle {
 		return
 	}
 	invariants.Sometimes("check: requeue-on-disconnect")
@@ -53,23 +53,23 @@ func (m *Model) noteSuspects(c Consumer) {
 	for _, msg := range t.messages {
 		d := msg.debts[c.Channel]
 		if d != nil && d.exact && d.state == inFlight && m.now()+transit < d.notBefore && d.attempts+1 == p.maxAttempts {
-			d.turn.abandoned = m.now()
+			d.delivery.abandoned = m.now()
 		}
 	}
 }
 
-// noteCompany records whether a sole consumer has another message when it gets such a suspect.
-func (m *Model) noteCompany(c Consumer, msg *message, d *debt) {
-	d.inCompany = 0
+// noteSuspectInGroup records whether a sole consumer has another message when it gets such a suspect.
+func (m *Model) noteSuspectInGroup(c Consumer, msg *message, d *debt) {
+	d.sendInGroup = 0
 	t := msg.topic
 	ch := t.channel(c.Channel)
-	if !m.undisturbedSince(t, d.turn.abandoned) || len(ch.consumers) != 1 || ephemeral(c.Channel) {
+	if !m.undisturbedSince(t, d.delivery.abandoned) || len(ch.consumers) != 1 || ephemeral(c.Channel) {
 		return
 	}
 	for _, other := range t.messages {
-		if o := other.debts[c.Channel]; o != nil && o.turn.seen > ch.served && m.holds(other, o, o.turn) {
+		if o := other.debts[c.Channel]; o != nil && o.delivery.seen > ch.lastConsumerLeft && m.holds(other, o, o.delivery) {
 			invariants.Sometimes("check: a suspect that is not alone keeps its last attempt")
-			d.inCompany = msg.sends[c.Channel]
+			d.sendInGroup = msg.sends[c.Channel]
 		}
 	}
 }
@@ -77,13 +77,13 @@ func (m *Model) noteCompany(c Consumer, msg *message, d *debt) {
 // keepsLastAttempt reports whether a message was last sent as a suspect that was not alone, and has had no answer.
 func (m *Model) keepsLastAttempt(msg *message, channel string) bool {
 	d := msg.debts[channel]
-	if d == nil || d.inCompany != msg.sends[channel] || !d.turn.held {
+	if d == nil || d.sendInGroup != msg.sends[channel] || !d.delivery.held {
 		return false
 	}
-	return m.undisturbedSince(msg.topic, d.turn.seen) && msg.topic.policy.age(m) > m.now()-msg.began
+	return m.undisturbedSince(msg.topic, d.delivery.seen) && msg.topic.policy.age(m) > m.now()-msg.began
 }
 
 // undisturbedSince reports whether nothing has happened since a time that makes a node forget a topic's suspects.
 func (m *Model) undisturbedSince(t *topic, since time.Duration) bool {
-	return since > max(m.troubled, t.shaken, m.operated) && m.calm() && len(m.operating) == 0
+	return since > max(m.lastDisruption, t.lastChange, m.lastOperatorCall) && m.isStable() && len(m.operatorCalls) == 0
 }

@@ -11,7 +11,7 @@ import (
 // has gone counts as lost.
 func (m *Model) expiredUnread(node int, t *topic, channel string) {
 	for _, msg := range t.messages {
-		mayBeThere := msg.mayBeOn(node) || t.changesHands()
+		mayBeThere := msg.mayBeOn(node) || t.mayChangeNodes()
 		if mayBeThere && m.anyPolicy(t, func(p policy) bool { return m.allows(p, node, msg, channel, invariants.Expired) }) {
 			retained := msg.retained // message-ttl leaves the history alone
 			m.dropByPolicy(msg, channel)
@@ -24,11 +24,11 @@ func (m *Model) expiredUnread(node int, t *topic, channel string) {
 func (m *Model) checkExpired(t *topic, topic, channel string, got Counts) {
 	p, sure := m.onlyPolicy(t)
 	lag := p.ttl/10 + Settle
-	if !sure || p.ttl == 0 || !m.calm() || t.policy.age(m) < lag || m.within(lag, t.shaken) || len(t.letters) > 0 {
+	if !sure || p.ttl == 0 || !m.isStable() || t.policy.age(m) < lag || m.within(lag, t.lastChange) || len(t.movedIn) > 0 {
 		return
 	}
 	mayBeThere := func(msg *message) bool {
-		return !msg.answered || msg.movable || m.now()-msg.ended < p.ttl+2*m.skew+lag || m.within(m.timeout+lag, t.channel(channel).served) ||
+		return !msg.answered || msg.mayHaveLeftTopic || m.now()-msg.ended < p.ttl+2*m.skew+lag || m.within(m.timeout+lag, t.channel(channel).lastConsumerLeft) ||
 			(p.key != "" && !m.unsent(msg, channel) && got.Deferred > 0)
 	}
 	if len(t.messages) == 0 || slices.ContainsFunc(t.messages, mayBeThere) {
@@ -52,7 +52,7 @@ func (m *Model) deletesUnused(node int, topic, channel string) {
 		m.Broken("dropped", "node %d deletes %s/%s, which is paused", node, topic, channel)
 	}
 	for other, up := range m.up {
-		if !up && m.steadyFor(Settle) {
+		if !up && m.faultFreeFor(Settle) {
 			m.Broken("dropped", "node %d deletes %s/%s while node %d is down", node, topic, channel, other)
 		}
 	}
@@ -63,5 +63,5 @@ func (m *Model) deletesUnused(node int, topic, channel string) {
 // itself for connected when no node does.
 func (c *channel) isServed(m *Model, within time.Duration) bool {
 	connected := len(c.consumers) > 0 && !m.within(transit, c.used)
-	return m.steadyFor(within) && (connected || m.within(within-transit, c.served))
+	return m.faultFreeFor(within) && (connected || m.within(within-transit, c.lastConsumerLeft))
 }

@@ -19,7 +19,7 @@ func (m *Model) mayLackFields(b *batch) bool {
 
 // checkRequired checks the answer to a batch against require-fields.
 func (m *Model) checkRequired(b *batch, o Outcome) {
-	if p, one := m.onlyPolicy(b.topic); one && p.refuses(b) && m.calm() && b.topic.policy.age(m) > m.now()-b.began+Settle {
+	if p, one := m.onlyPolicy(b.topic); one && p.refuses(b) && m.isStable() && b.topic.policy.age(m) > m.now()-b.began+Settle {
 		invariants.Sometimes("check: require-fields")
 		if o == OK {
 			m.Broken("limit", "node %d took a body without a field that is required", b.node)
@@ -32,7 +32,7 @@ func (m *Model) checkRequired(b *batch, o Outcome) {
 func (m *Model) Told(body string, leftOut bool) {
 	msg := m.messages[body]
 	if !leftOut {
-		msg.certain = true // twins have other bodies, so not even a repeated forwarding hides them
+		msg.knownStored = true // twins have other bodies, so not even a repeated forwarding hides them
 		return
 	}
 	invariants.Sometimes("check: a publisher is told what is left out")
@@ -46,13 +46,13 @@ func (m *Model) Told(body string, leftOut bool) {
 // checkLeftOut checks that a message which is stored was not said to be left out. With a lost answer between nodes, and an id that is
 // forgotten before the next try, both may be true.
 func (m *Model) checkLeftOut(msg *message) {
-	if msg.leftOut && msg.certain && !msg.doubled {
+	if msg.leftOut && msg.knownStored && !msg.mayBeDuplicated {
 		m.Broken("duplicate", "%s was delivered, and is said to be left out", msg)
 	}
 }
 
-// crowded reports whether dedupe-max-ids may have pushed out the id of one twin, by the messages stored until some time.
-func (e *era) crowded(a, b *message, until time.Duration) bool {
+// mayHaveEvictedID reports whether dedupe-max-ids may have pushed out the id of one twin, by the messages stored until some time.
+func (e *era) mayHaveEvictedID(a, b *message, until time.Duration) bool {
 	if e.maxIDs == 0 {
 		return false
 	}
@@ -60,7 +60,7 @@ func (e *era) crowded(a, b *message, until time.Duration) bool {
 	for _, other := range a.topic.messages {
 		earlier := other.era == e && other.decidedBy > 0 && other.decidedBy < min(a.began, b.began)
 		switch {
-		case other.movable: // it may be stored again any number of times
+		case other.mayHaveLeftTopic: // it may be stored again any number of times
 			return true
 		case other != a && other != b && !other.refused && !earlier && other.began <= until:
 			between++
@@ -69,13 +69,13 @@ func (e *era) crowded(a, b *message, until time.Duration) bool {
 	return between >= e.maxIDs
 }
 
-// excuseCrowded takes a message out of the order of its key if a node may have forwarded it again after its id was pushed out.
-func (m *Model) excuseCrowded(msg *message) {
+// unorderIfIDEvicted takes a message out of the order of its key if a node may have forwarded it again after its id was pushed out.
+func (m *Model) unorderIfIDEvicted(msg *message) {
 	until := m.now()
 	if msg.okBefore > 0 && msg.answered {
 		until = msg.ended
 	}
-	if e := msg.era; e != nil && msg.doubled && msg.fields.ID != "" && e.crowded(msg, msg, until) {
+	if e := msg.era; e != nil && msg.mayBeDuplicated && msg.fields.ID != "" && e.mayHaveEvictedID(msg, msg, until) {
 		e.lanes[msg.key] = slices.DeleteFunc(e.lanes[msg.key], func(other *message) bool { return other == msg })
 		msg.era = nil
 	}

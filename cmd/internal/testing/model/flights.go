@@ -10,8 +10,8 @@ import (
 // the others, its TOUCH, FIN and REQ count through every takeover and restart.
 func (m *Model) checkFlight(c Consumer, msg *message, d *debt, attempts int) {
 	m.checkGrace(c, msg, d, attempts)
-	t := d.turn
-	if !m.outlasts(msg, t) {
+	t := d.delivery
+	if !m.survivesFailover(msg, t) {
 		return
 	}
 	var why string
@@ -20,7 +20,7 @@ func (m *Model) checkFlight(c Consumer, msg *message, d *debt, attempts int) {
 		why = "has it, and its timeout has not passed"
 	case t.ended > 0:
 		why = "has finished it in time"
-	case !t.held && d.state == waiting && m.now()+m.slack(msg)+transit < d.notBefore:
+	case !t.held && d.state == waiting && m.now()+m.dueTimeError(msg)+transit < d.notBefore:
 		why = "has requeued it with a delay"
 	default:
 		return
@@ -29,29 +29,29 @@ func (m *Model) checkFlight(c Consumer, msg *message, d *debt, attempts int) {
 		t.holder.Node, why)
 }
 
-// outlasts reports whether the guarantee for messages in flight covers a delivery.
-func (m *Model) outlasts(msg *message, t turn) bool {
-	if !m.reports || !t.recorded || t.late || !m.inTouch(msg, t) || ephemeral(t.holder.Channel) {
+// survivesFailover reports whether the guarantee for messages in flight covers a delivery.
+func (m *Model) survivesFailover(msg *message, t delivery) bool {
+	if !m.hasReports || !t.recorded || t.late || !m.isStillConnected(msg, t) || ephemeral(t.holder.Channel) {
 		return false
 	}
-	storedOnce := msg.survives > Stop && !msg.doubled && !msg.lost && !msg.movable && msg.topic.policy.age(m) > m.now()-msg.began
-	return storedOnce && len(m.operating) == 0 && m.operated <= t.sent
+	storedOnce := msg.survives > Stop && !msg.mayBeDuplicated && !msg.mayBeLost && !msg.mayHaveLeftTopic && msg.topic.policy.age(m) > m.now()-msg.began
+	return storedOnce && len(m.operatorCalls) == 0 && m.lastOperatorCall <= t.sent
 }
 
-// inTouch reports whether the consumer of a delivery is still connected, and nothing has happened since but that other nodes stopped and started.
-func (m *Model) inTouch(msg *message, t turn) bool {
+// isStillConnected reports whether the consumer of a delivery is still connected, and nothing has happened since but that other nodes stopped and started.
+func (m *Model) isStillConnected(msg *message, t delivery) bool {
 	node := t.holder.Node
-	return !m.ailing(node) && !msg.evicted(t) && max(m.ailed[node], m.faulted)+Settle <= t.sent &&
-		msg.topic.channel(t.holder.Channel).left[node] < t.sent
+	return !m.mayBeImpaired(node) && !msg.evicted(t) && max(m.nodeFaultEnded[node], m.lastFault)+Settle <= t.sent &&
+		msg.topic.channel(t.holder.Channel).consumerLeft[node] < t.sent
 }
 
 // heldSince returns when the timeout of a delivery began.
-func (m *Model) heldSince(msg *message, t turn) time.Duration {
-	inGrace := m.now() < t.sparedUntil && m.isSpared(msg, t)
-	if t.touched == 0 || (!m.inTouch(msg, t) && !inGrace) {
+func (m *Model) heldSince(msg *message, t delivery) time.Duration {
+	inGrace := m.now() < t.graceUntil && m.isCoveredByGrace(msg, t)
+	if t.touched == 0 || (!m.isStillConnected(msg, t) && !inGrace) {
 		return t.sent
 	}
-	if m.troubled > t.sent && m.outlasts(msg, t) {
+	if m.lastDisruption > t.sent && m.survivesFailover(msg, t) {
 		invariants.Sometimes("check: a job outlasts the end of a node")
 	}
 	return t.touched
@@ -62,7 +62,7 @@ func (m *Model) Ready(c Consumer, ready int) {
 	t, held := m.topic(c.Topic), 0
 	u := &t.channel(c.Channel).usage
 	u.ready, u.readyAt = ready, m.now()
-	if len(t.channel(c.Channel).consumers) > 1 || len(m.operating) > 0 {
+	if len(t.channel(c.Channel).consumers) > 1 || len(m.operatorCalls) > 0 {
 		return
 	}
 	for _, msg := range t.messages {

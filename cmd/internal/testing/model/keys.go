@@ -76,7 +76,7 @@ func (e *era) holdsOn(node int) bool {
 
 // setTerms begins a new era, unless a node is told the terms that it has. With home=auto a user gives up a home that is down.
 func (m *Model) setTerms(t *topic, node int, s Settings, set *change) {
-	givesUp := s["home"] == "auto" && !m.steadyFor(Settle)
+	givesUp := s["home"] == "auto" && !m.faultFreeFor(Settle)
 	if e, next := t.era(), effective(t.config[EveryNode], s).terms; !e.holdsOn(node) || e.terms != next || givesUp {
 		t.eras = append(t.eras, &era{terms: next, set: set, begun: set == nil, lanes: map[string][]*message{}})
 	}
@@ -84,7 +84,7 @@ func (m *Model) setTerms(t *topic, node int, s Settings, set *change) {
 
 // beginEra notices when the last member gets a policy. One that is down may lead the home when it returns, so it counts.
 func (m *Model) beginEra(t *topic) {
-	if e := t.era(); e != nil && !e.begun && !e.set.contested {
+	if e := t.era(); e != nil && !e.begun && !e.set.mayBeOverruled {
 		e.begun = true
 		for node := range m.up {
 			e.begun = e.begun && e.set.isKnownTo(node)
@@ -101,8 +101,8 @@ type place struct {
 	okBefore   int // the number of the first message that was sent after its OK; 0 without an OK
 }
 
-// queueUp gives a new message its place. first is the number of the first message of its batch.
-func (m *Model) queueUp(msg *message, first int) {
+// assignPlace gives a new message its place. first is the number of the first message of its batch.
+func (m *Model) assignPlace(msg *message, first int) {
 	msg.number, msg.connection = len(m.messages), first
 	if e := msg.topic.era(); e.holdsOn(msg.node) && e.homed() {
 		if msg.era = e; e.key != "topic" {
@@ -126,8 +126,8 @@ func (msg *message) precedes(other *message) bool {
 	return (msg.okBefore > 0 && other.number >= msg.okBefore) || (msg.connection == other.connection && msg.number < other.number)
 }
 
-// turn is what consumers have seen of a debt since the last replay. It stays true through faults.
-type turn struct {
+// delivery is what consumers have seen of a debt since the last replay. It stays true through faults.
+type delivery struct {
 	delivered bool
 	finished  bool
 	recorded  bool          // no node has crashed within moments of the delivery
@@ -142,21 +142,21 @@ type turn struct {
 	finisher  Consumer      // the one that has finished that attempt
 	ended     time.Duration // when it did; 0 if nobody has
 
-	sparedUntil time.Duration // the end of the grace of a stop that began meanwhile; 0 if there was none
+	graceUntil time.Duration // the end of the grace of a stop that began meanwhile; 0 if there was none
 }
 
 // checkKey checks a delivery against the others of its key, and records it.
 func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
-	if attempts < d.turn.attempt { // it has been on its way for longer than the timeout
+	if attempts < d.delivery.attempt { // it has been on its way for longer than the timeout
 		return
 	}
-	before := d.turn
-	d.turn = turn{delivered: true, finished: before.finished, late: before.late, attempt: attempts, held: true, sent: msg.began, seen: m.now(), holder: c}
-	if m.steadyFor(Settle) {
-		d.turn.sent, d.turn.recorded = max(msg.began, m.now()-transit), true
+	before := d.delivery
+	d.delivery = delivery{delivered: true, finished: before.finished, late: before.late, attempt: attempts, held: true, sent: msg.began, seen: m.now(), holder: c}
+	if m.faultFreeFor(Settle) {
+		d.delivery.sent, d.delivery.recorded = max(msg.began, m.now()-transit), true
 	}
 	e := msg.era
-	if e == nil || e != msg.topic.era() || e.key == "" || ephemeral(c.Channel) || msg.movable || msg.lost {
+	if e == nil || e != msg.topic.era() || e.key == "" || ephemeral(c.Channel) || msg.mayHaveLeftTopic || msg.mayBeLost {
 		return
 	}
 	broken := func(promise, format string, args ...any) {
@@ -175,10 +175,10 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 	var others []*message // that are in flight
 	for _, other := range e.lanes[msg.key] {
 		o := other.debts[c.Channel]
-		if o == nil || other == msg || other.movable {
+		if o == nil || other == msg || other.mayHaveLeftTopic {
 			continue
 		}
-		if m.holds(other, o, o.turn) {
+		if m.holds(other, o, o.delivery) {
 			others = append(others, other)
 		}
 		switch {
@@ -186,17 +186,17 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		case o.must && other.surelyStored() && other.precedes(msg) && m.outOfOperatorsReach(other, o):
 			broken("key-order", "%s has its key, came first and is not finished", other)
 		case msg.topic.channel(c.Channel).replaying > 0: // the other one may have been delivered before the channel moved
-		case o.turn.delivered && (d.must || (before.finished && !before.late && !m.crossedFIN(c, before, attempts))) && msg.precedes(other):
+		case o.delivery.delivered && (d.must || (before.finished && !before.late && !m.crossedFIN(c, before, attempts))) && msg.precedes(other):
 			broken("key-order", "%s has its key, came later and was delivered; before that, %s", other, m.lastFinish(before))
 		}
 	}
-	if len(others) >= limit && m.holds(msg, d, d.turn) {
+	if len(others) >= limit && m.holds(msg, d, d.delivery) {
 		broken("key-in-flight", "%v of its key are in flight, and %d may be", others, limit)
 	}
 }
 
 // lastFinish describes what crossedFIN goes by, which tells a lost FIN from a delivery that a stall has held up.
-func (m *Model) lastFinish(t turn) string {
+func (m *Model) lastFinish(t delivery) string {
 	if t.ended == 0 {
 		return fmt.Sprintf("attempt %d was not finished", t.attempt)
 	}
@@ -206,28 +206,28 @@ func (m *Model) lastFinish(t turn) string {
 
 // crossedFIN reports whether a delivery may have been on its way when the same consumer finished the one before. That happens if a fault has
 // held the first up until its timeout. A FIN names only the message, so it then ends the second delivery and frees the key.
-func (m *Model) crossedFIN(c Consumer, before turn, attempts int) bool {
+func (m *Model) crossedFIN(c Consumer, before delivery, attempts int) bool {
 	mayHaveTimedOut := before.ended >= before.sent+m.timeout-transit
-	return mayHaveTimedOut && c == before.finisher && attempts > before.attempt && m.now() < max(before.ended, m.lagged)+transit
+	return mayHaveTimedOut && c == before.finisher && attempts > before.attempt && m.now() < max(before.ended, m.lastLag)+transit
 }
 
 // Lagged says that the program of the consumers has just been held up, so deliveries wait unseen in their buffers.
-func (m *Model) Lagged() { m.lagged = m.now() }
+func (m *Model) Lagged() { m.lastLag = m.now() }
 
 // holds reports whether a delivery surely takes one of the places of its key now. Only an answer, the timeout or an operator frees it.
-func (m *Model) holds(msg *message, d *debt, t turn) bool {
-	if m.slack(msg) > 0 && !m.outlasts(msg, t) { // the end of its timeout may come from a disk
+func (m *Model) holds(msg *message, d *debt, t delivery) bool {
+	if m.dueTimeError(msg) > 0 && !m.survivesFailover(msg, t) { // the end of its timeout may come from a disk
 		return false
 	}
 	if t.held && m.mayRequeue(msg, t) {
 		return false
 	}
-	return t.held && !t.late && d.must && m.now() < m.heldSince(msg, t)+m.timeout && len(m.operating) == 0 && m.operated <= t.sent
+	return t.held && !t.late && d.must && m.now() < m.heldSince(msg, t)+m.timeout && len(m.operatorCalls) == 0 && m.lastOperatorCall <= t.sent
 }
 
 // answered records a FIN or a REQ.
 func (m *Model) answered(msg *message, d *debt, finished bool) {
-	t := &d.turn
+	t := &d.delivery
 	t.late = t.late || !t.held || m.mayRequeue(msg, *t) || m.now() >= max(t.seen, m.heldSince(msg, *t))+m.timeout-transit
 	t.held, t.finished = false, t.finished || finished
 }

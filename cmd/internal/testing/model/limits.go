@@ -33,7 +33,7 @@ func (m *Model) checkLimits(c Consumer, msg *message, p channelPolicy) {
 	if p.maxRate == 0 && p.maxInFlight == 0 {
 		return
 	}
-	steady := m.calm() && m.steadyFor(2*m.timeout)
+	steady := m.isStable() && m.faultFreeFor(2*m.timeout)
 	if p.maxInFlight > 0 {
 		m.checkInFlight(c, msg.topic, p.maxInFlight, steady)
 	}
@@ -50,7 +50,7 @@ func (m *Model) checkInFlight(c Consumer, t *topic, limit int, steady bool) {
 	invariants.Sometimes("check: max-in-flight")
 	held := slices.DeleteFunc(slices.Clone(t.messages), func(msg *message) bool {
 		d := msg.debts[c.Channel]
-		return d == nil || msg.movable || !m.holds(msg, d, d.turn) || (!steady && !m.inTouch(msg, d.turn))
+		return d == nil || msg.mayHaveLeftTopic || !m.holds(msg, d, d.delivery) || (!steady && !m.isStillConnected(msg, d.delivery))
 	})
 	if len(held) > limit {
 		m.Broken("limit", "%s/%s has %v in flight, beyond max-in-flight", c.Topic, c.Channel, held)
@@ -71,7 +71,7 @@ func (m *Model) checkRate(c Consumer, u *usage, rate float64) {
 func (m *Model) checkUse(c Consumer, t *topic, p channelPolicy) {
 	u, inFlight := &t.channel(c.Channel).usage, 0
 	for _, msg := range t.messages {
-		if d := msg.debts[c.Channel]; d != nil && d.turn.delivered && (d.turn.held || m.now()-d.since < transit) {
+		if d := msg.debts[c.Channel]; d != nil && d.delivery.delivered && (d.delivery.held || m.now()-d.since < transit) {
 			inFlight++
 		}
 	}
@@ -94,8 +94,8 @@ func (m *Model) onlyLimitsHoldBack(t *topic, channel string) bool {
 	ch := t.channel(channel)
 	u := ch.usage
 	p, sure := m.onlyPolicy(t)
-	changed := max(m.troubled, m.operated, m.lagged, t.shaken, ch.used, ch.served)
-	if !sure || p.key != "" || p.maxAttempts > 0 || p.noRelay || len(t.paused)+len(ch.paused)+len(m.operating) > 0 ||
+	changed := max(m.lastDisruption, m.lastOperatorCall, m.lastLag, t.lastChange, ch.used, ch.lastConsumerLeft)
+	if !sure || p.key != "" || p.maxAttempts > 0 || p.noRelay || len(t.paused)+len(ch.paused)+len(m.operatorCalls) > 0 ||
 		u.readyAt <= changed || u.since < changed+m.timeout {
 		return false
 	}
@@ -103,9 +103,9 @@ func (m *Model) onlyLimitsHoldBack(t *topic, channel string) bool {
 	for _, msg := range t.messages {
 		switch d := msg.debts[channel]; {
 		case d == nil:
-		case d.attempts > 1 || d.turn.late: // a consumer in trouble may get less
+		case d.attempts > 1 || d.delivery.late: // a consumer in trouble may get less
 			return false
-		case d.exact && d.must && msg.acknowledged && msg.inLine() && msg.ended < u.since && m.unsent(msg, channel):
+		case d.exact && d.must && msg.acknowledged && msg.keepsPlace() && msg.ended < u.since && m.unsent(msg, channel):
 			waiting++
 		}
 	}

@@ -59,7 +59,7 @@ func (d doubt) roomMayBeStale() bool { return d.idle.Node != d.sender && d.lastJ
 // seemsSlow reports whether the idle worker may seem slow, because its last job from the sender waited behind another. The
 // sender has one estimate for all workers of another node, so there the job may be that of any of them.
 func (d doubt) seemsSlow() bool {
-	return slices.ContainsFunc(d.idle.crew.workers, func(w *Worker) bool {
+	return slices.ContainsFunc(d.idle.pool.workers, func(w *Worker) bool {
 		sameEstimate := w == d.idle || (w.Node == d.idle.Node && w.Node != d.sender)
 		last := d.lastJobOf(w)
 		return sameEstimate && last > 0 && w.arrivals[last-1].answered > w.arrivals[last].at
@@ -81,13 +81,13 @@ func (d doubt) lastJobOf(w *Worker) int {
 // it, so a worker's part can turn out empty. That explains one burst.
 func (d doubt) lostGrantToFilter() bool {
 	w, sameBurst := d.idle, d.at-d.idle.m.sharing.news
-	filtered, has := w.crew.filtered[d.sender]
+	filtered, has := w.pool.filtered[d.sender]
 	return w.Node == d.sender && has && filtered >= sameBurst && (len(w.passedOver) == 0 || w.passedOver[0] >= sameBurst)
 }
 
 // noteFiltered records that a node's filter has left a job out.
 func (s *sharing) noteFiltered(ch *channel, node int, now time.Duration) {
-	if c := s.crews[ch]; c != nil {
+	if c := s.pools[ch]; c != nil {
 		c.filtered[node] = now
 	}
 }

@@ -68,39 +68,39 @@ type Model struct {
 	timeout     time.Duration // --msg-timeout
 	breach      *Breach
 	shares      Shares
-	reports     bool          // see ExpectReports
+	hasReports  bool          // see ExpectReports
 	smallMemory bool          // see SmallMemory
 	noMemory    bool          // see NoMemoryQueues
 	skew        time.Duration // see Skew
 	nonVoters   int           // see NonVoters
 
-	up       map[int]bool // has all members
-	faults   map[string]bool
-	short    map[int]bool          // nodes whose disk is short of space
-	ailments map[int]int           // by node: how many of its faults make it forward publishes
-	ailed    map[int]time.Duration // by node: when one of those last ended
-	badDisk  map[int]diskFault     // by node: the latest one
-	troubled time.Duration         // when a node last came or went, or a fault began or ended; 0 is never
-	faulted  time.Duration         // when there last was a fault other than the end of a node
-	lagged   time.Duration         // see Lagged
-	vouched  bool                  // the mesh said that it survives the loss of a node, and nothing has happened since
-	spared   bool                  // the last thing that happened is a loss that the mesh has to survive
-	well     bool                  // the mesh has said that it has recovered, and nothing has happened since
-	shrunk   time.Duration         // see SmallDisks; 0 if something has happened since
-	fewest   int                   // members that the mesh has had
-	starter  int                   // the node that started last
-	missed   []*change             // all running nodes had them at that start; nil if something has happened since
-	changes  []*change
-	stirred  bool // something other than a message may have happened since advance last ran
+	up                map[int]bool // has all members
+	faults            map[string]bool
+	shortOfSpace      map[int]bool          // nodes whose disk is short of space
+	nodeFaults        map[int]int           // by node: how many of its faults make it forward publishes
+	nodeFaultEnded    map[int]time.Duration // by node: when one of those last ended
+	badDisk           map[int]diskFault     // by node: the latest one
+	lastDisruption    time.Duration         // when a node last came or went, or a fault began or ended; 0 is never
+	lastFault         time.Duration         // when there last was a fault other than the end of a node
+	lastLag           time.Duration         // see Lagged
+	reportedRedundant bool                  // the mesh said that it survives the loss of a node, and nothing has happened since
+	mustFailOver      bool                  // the last thing that happened is a loss that the mesh has to survive
+	reportedHealthy   bool                  // the mesh has said that it has recovered, and nothing has happened since
+	smallDisksSince   time.Duration         // see SmallDisks; 0 if something has happened since
+	fewestMembers     int                   // members that the mesh has had
+	lastStarted       int                   // the node that started last
+	missedAtStart     []*change             // all running nodes had them at that start; nil if something has happened since
+	changes           []*change
+	recheckUnanswered bool // something other than a message may have happened since advance last ran
 
-	operating []*func()     // the effects of operators' calls that are under way
-	operated  time.Duration // when the last one ended
+	operatorCalls    []*func()     // the effects of operators' calls that are under way
+	lastOperatorCall time.Duration // when the last one ended
 
-	topics   map[string]*topic
-	messages map[string]*message // by body
-	byName   map[string]*message
-	open     []*message // whose publish has no answer yet
-	finished []*debt    // that seal has yet to look at, the oldest first
+	topics           map[string]*topic
+	messages         map[string]*message // by body
+	byName           map[string]*message
+	unanswered       []*message // whose publish has no answer yet
+	recentlyFinished []*debt    // that seal has yet to look at, the oldest first
 
 	sharing sharing
 	ticks   ticks
@@ -108,8 +108,8 @@ type Model struct {
 
 // New returns the model of an empty mesh whose nodes are up and know each other.
 func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model {
-	m := &Model{fewest: len(nodes), now: now, timeout: msgTimeout, up: map[int]bool{}, faults: map[string]bool{}, short: map[int]bool{}, ailments: map[int]int{},
-		ailed: map[int]time.Duration{}, badDisk: map[int]diskFault{},
+	m := &Model{fewestMembers: len(nodes), now: now, timeout: msgTimeout, up: map[int]bool{}, faults: map[string]bool{}, shortOfSpace: map[int]bool{}, nodeFaults: map[int]int{},
+		nodeFaultEnded: map[int]time.Duration{}, badDisk: map[int]diskFault{},
 		topics: map[string]*topic{}, messages: map[string]*message{}, byName: map[string]*message{}}
 	m.ticks.seen = map[time.Duration]string{}
 	for _, node := range nodes {
@@ -150,18 +150,18 @@ const (
 
 // Stopping says that a node begins to end. Down follows when it has ended.
 func (m *Model) Stopping(node int) {
-	vouched := m.vouched
-	m.ail(node, "stop", true)
-	m.vouched = vouched
+	redundant := m.reportedRedundant
+	m.setNodeFault(node, "stop", true)
+	m.reportedRedundant = redundant
 }
 
 // Down says that a node has ended, and with it any fault of its disk.
 func (m *Model) Down(node int, blow Blow) {
-	vouched := m.vouched
-	m.ail(node, "stop", false)
+	redundant := m.reportedRedundant
+	m.setNodeFault(node, "stop", false)
 	m.Disk(node, false, false)
-	m.trouble()
-	m.up[node], m.spared = false, vouched
+	m.noteDisruption()
+	m.up[node], m.mustFailOver = false, redundant
 	for _, msg := range m.messages {
 		msg.reloaded = msg.reloaded || msg.mayBeOn(node)
 	}
@@ -169,7 +169,7 @@ func (m *Model) Down(node int, blow Blow) {
 		return
 	}
 	if blow == Wipe {
-		m.ticks.wipe(vouched)
+		m.ticks.wipe(redundant)
 	}
 	m.doubtFinishes(node)
 	for _, c := range m.changes {
@@ -178,12 +178,12 @@ func (m *Model) Down(node int, blow Blow) {
 		}
 	}
 	for _, t := range m.topics {
-		m.noteUndated(t, node)
+		m.noteUnsavedTopic(t, node)
 		t.forgetNewNames(node, m.savedUntil(node))
-		t.homeless = t.homeless || blow == Wipe
+		t.homeMayBeLost = t.homeMayBeLost || blow == Wipe
 		for _, msg := range t.messages {
 			if msg.mayBeOn(node) {
-				m.strike(msg, node, blow, vouched)
+				m.applyCrash(msg, node, blow, redundant)
 			}
 		}
 	}
@@ -192,32 +192,32 @@ func (m *Model) Down(node int, blow Blow) {
 // Up says that a node has started, again or for the first time.
 func (m *Model) Up(node int) {
 	m.advance()
-	if _, member := m.up[node]; !member && m.calm() {
+	if _, member := m.up[node]; !member && m.isStable() {
 		m.offerChannels()
 	}
 	if _, member := m.up[node]; !member {
-		m.spendDeletes()
+		m.finalizeKnownChanges()
 	}
 	var missed []*change
-	if m.steadyFor(Settle) && slices.ContainsFunc(m.Members(), m.passesChangesOn) {
-		missed = slices.DeleteFunc(slices.Clone(m.changes), func(c *change) bool { return !m.everywhere(c) })
+	if m.faultFreeFor(Settle) && slices.ContainsFunc(m.Members(), m.passesChangesOn) {
+		missed = slices.DeleteFunc(slices.Clone(m.changes), func(c *change) bool { return !m.isKnownEverywhere(c) })
 	}
-	m.trouble()
-	m.starter, m.missed = node, missed
-	m.up[node], m.ailed[node] = true, m.now()
+	m.noteDisruption()
+	m.lastStarted, m.missedAtStart = node, missed
+	m.up[node], m.nodeFaultEnded[node] = true, m.now()
 }
 
 // Drained says that a node has left empty, and will return with its data directory.
 func (m *Model) Drained(node int) {
 	m.Down(node, Stop)
-	m.fewest = min(m.fewest, len(m.up)-1)
+	m.fewestMembers = min(m.fewestMembers, len(m.up)-1)
 }
 
 // Gone says that a node is no member any more: it was drained, or forgotten. That excuses nothing.
 func (m *Model) Gone(node int) {
-	m.trouble()
+	m.noteDisruption()
 	delete(m.up, node)
-	m.fewest = min(m.fewest, len(m.up))
+	m.fewestMembers = min(m.fewestMembers, len(m.up))
 }
 
 // Fault says that a fault of the network or of a disk begins or ends. That excuses nothing either.
@@ -225,7 +225,7 @@ func (m *Model) Fault(name string, begins bool) {
 	if m.faults[name] == begins {
 		return
 	}
-	m.trouble()
+	m.noteDisruption()
 	if m.faults[name] = true; !begins {
 		delete(m.faults, name)
 	}
@@ -233,105 +233,107 @@ func (m *Model) Fault(name string, begins bool) {
 
 // Disk says that a fault of a node's disk begins or ends. One that is short of space may remove retained messages early.
 func (m *Model) Disk(node int, faulty, short bool) {
-	if m.ail(node, "disk", faulty); faulty {
+	if m.setNodeFault(node, "disk", faulty); faulty {
 		m.doubtFinishes(node)
 		m.badDisk[node] = diskFault{m.savedUntil(node), forever}
 	} else if f := m.badDisk[node]; f.ended == forever {
 		m.badDisk[node] = diskFault{f.savedUntil, m.now()}
 	}
 	if !short {
-		delete(m.short, node)
+		delete(m.shortOfSpace, node)
 		return
 	}
-	m.short[node] = true
+	m.shortOfSpace[node] = true
 	for _, msg := range m.messages {
 		msg.retained = 0
 	}
 }
 
-func ailment(what string, node int) string { return fmt.Sprint(what, " of node ", node) }
+func nodeFaultName(what string, node int) string { return fmt.Sprint(what, " of node ", node) }
 
-// ail records a fault during which a node may forward publishes to other nodes.
-func (m *Model) ail(node int, what string, begins bool) {
-	name := ailment(what, node)
+// setNodeFault records a fault during which a node may forward publishes to other nodes.
+func (m *Model) setNodeFault(node int, what string, begins bool) {
+	name := nodeFaultName(what, node)
 	if m.faults[name] == begins {
 		return
 	}
 	if m.Fault(name, begins); begins {
-		m.ailments[node]++
+		m.nodeFaults[node]++
 	} else {
-		m.ailments[node], m.ailed[node] = m.ailments[node]-1, m.now()
+		m.nodeFaults[node], m.nodeFaultEnded[node] = m.nodeFaults[node]-1, m.now()
 	}
 }
 
-// ailing reports whether a node may be unable to store messages itself.
-func (m *Model) ailing(node int) bool {
-	return !m.up[node] || m.ailments[node] > 0 || (m.ailed[node] > 0 && m.now()-m.ailed[node] < Settle)
+// mayBeImpaired reports whether a node may be unable to store messages itself.
+func (m *Model) mayBeImpaired(node int) bool {
+	return !m.up[node] || m.nodeFaults[node] > 0 || (m.nodeFaultEnded[node] > 0 && m.now()-m.nodeFaultEnded[node] < Settle)
 }
 
 // Vouch says that all nodes are ready and report no journal with a warning. Then any one of them may be lost.
-func (m *Model) Vouch() { m.vouched = true }
+func (m *Model) Vouch() { m.reportedRedundant = true }
 
 // Well says that all nodes are ready, and that each journal is whole and led by its owner. What is promised after Recovery holds from now on.
-func (m *Model) Well() { m.well = m.calm() }
+func (m *Model) Well() { m.reportedHealthy = m.isStable() }
 
-// recovered reports whether all nodes are up, and their journals have had their time.
-func (m *Model) recovered() bool { return m.calm() && (m.well || m.steadyFor(Recovery)) }
+// hasRecovered reports whether all nodes are up, and their journals have had their time.
+func (m *Model) hasRecovered() bool {
+	return m.isStable() && (m.reportedHealthy || m.faultFreeFor(Recovery))
+}
 
 // Settled reports whether the mesh has recovered, and all changes have had the time to spread.
 func (m *Model) Settled() bool {
-	return m.recovered() && !slices.ContainsFunc(m.changes, func(c *change) bool { return m.within(Settle, c.at) })
+	return m.hasRecovered() && !slices.ContainsFunc(m.changes, func(c *change) bool { return m.within(Settle, c.at) })
 }
 
-// trouble records that a node comes or goes, or that a fault begins or ends.
-func (m *Model) trouble() {
+// noteDisruption records that a node comes or goes, or that a fault begins or ends.
+func (m *Model) noteDisruption() {
 	m.advance()
 	for _, t := range m.topics {
 		for _, msg := range t.messages {
-			msg.rested = msg.rested || m.hasRested(msg)
+			msg.synced = msg.synced || m.hadTimeToSync(msg)
 		}
 		m.disturb(t)
 	}
-	m.troubled, m.missed, m.shrunk = m.now(), nil, 0
-	m.vouched, m.spared, m.well = false, false, false
+	m.lastDisruption, m.missedAtStart, m.smallDisksSince = m.now(), nil, 0
+	m.reportedRedundant, m.mustFailOver, m.reportedHealthy = false, false, false
 }
 
 // within reports whether something has happened, at a time other than 0, less than d ago.
 func (m *Model) within(d, at time.Duration) bool { return at > 0 && m.now()-at < d }
 
-// steadyFor reports whether there is no fault, and no node has come or gone for that long.
-func (m *Model) steadyFor(d time.Duration) bool {
-	return len(m.faults) == 0 && (m.troubled == 0 || m.now()-m.troubled >= d)
+// faultFreeFor reports whether there is no fault, and no node has come or gone for that long.
+func (m *Model) faultFreeFor(d time.Duration) bool {
+	return len(m.faults) == 0 && (m.lastDisruption == 0 || m.now()-m.lastDisruption >= d)
 }
 
-// calm reports whether all nodes are up and have settled.
-func (m *Model) calm() bool {
+// isStable reports whether all nodes are up and have settled.
+func (m *Model) isStable() bool {
 	for _, up := range m.up {
 		if !up {
 			return false
 		}
 	}
-	return m.steadyFor(Settle)
+	return m.faultFreeFor(Settle)
 }
 
 // advance draws the conclusions from what has happened, and from the time that has passed. Every call of the model begins with it, or with
 // passTime.
 func (m *Model) advance() {
 	m.passTime()
-	m.stirred = true
+	m.recheckUnanswered = true
 }
 
 // passTime is advance for calls about single messages. They change nothing for other publishes, so it need not look at those again.
 func (m *Model) passTime() {
-	if m.stirred {
-		m.stirred = false
-		for _, msg := range m.open {
-			m.weaken(msg)
+	if m.recheckUnanswered {
+		m.recheckUnanswered = false
+		for _, msg := range m.unanswered {
+			m.lowerPromises(msg)
 		}
 	}
 	for name := range m.faults {
 		if !strings.HasPrefix(name, "stop ") {
-			m.faulted = m.now()
+			m.lastFault = m.now()
 		}
 	}
 	for _, c := range m.changes {
@@ -342,7 +344,7 @@ func (m *Model) passTime() {
 		m.beginEra(t)
 		m.spreadChannels(t)
 	}
-	m.seal()
+	m.finalizeFinished()
 	m.resolveDoubts()
 }
 
@@ -357,15 +359,15 @@ const (
 
 // change is a call to one node that holds for all: a policy, a pause or a delete.
 type change struct {
-	began, at time.Duration         // when its call began, and when it ended if it has
-	knownTo   map[int]time.Duration // the nodes that surely have it, and since when
-	refused   bool
-	mayBeVoid bool // an OK does not prove that it had an effect
-	contested bool // its node may not have known an earlier change of the same setting, which may then count as the later one
-	told      bool // all nodes had it when its call returned
-	saved     bool // the only node had it on disk then
-	answered  bool
-	spent     bool // whatever its outcome, it is on all nodes or will never be on any
+	began, at       time.Duration         // when its call began, and when it ended if it has
+	knownTo         map[int]time.Duration // the nodes that surely have it, and since when
+	refused         bool
+	mayHaveNoEffect bool // an OK does not prove that it had an effect
+	mayBeOverruled  bool // its node may not have known an earlier change of the same setting, which may then count as the later one
+	confirmedByAll  bool // all nodes had it when its call returned
+	saved           bool // the only node had it on disk then
+	answered        bool
+	final           bool // whatever its outcome, it is on all nodes or will never be on any
 }
 
 func (c *change) isKnownTo(node int) bool {
@@ -378,10 +380,10 @@ func (m *Model) begin(node int) (*change, func(Outcome)) {
 	m.advance()
 	c := &change{began: m.now(), at: m.now(), knownTo: map[int]time.Duration{}}
 	m.changes = append(m.changes, c)
-	m.vouched, m.spared, m.well = false, false, false
+	m.reportedRedundant, m.mustFailOver, m.reportedHealthy = false, false, false
 	return c, func(o Outcome) {
 		c.at, c.refused, c.answered = m.now(), o == Refused, true
-		c.saved = o == OK && len(m.up) == 1 && m.ailments[node] == 0
+		c.saved = o == OK && len(m.up) == 1 && m.nodeFaults[node] == 0
 		if o == OK {
 			c.knownTo[node] = m.now()
 		}
@@ -390,10 +392,10 @@ func (m *Model) begin(node int) (*change, func(Outcome)) {
 
 // spread passes a change from a node that has it to all others that are up.
 func (m *Model) spread(c *change) {
-	if !m.steadyFor(Settle) || m.now()-c.at < Settle {
+	if !m.faultFreeFor(Settle) || m.now()-c.at < Settle {
 		return
 	}
-	c.spent = c.spent || (c.answered && m.recovered())
+	c.final = c.final || (c.answered && m.hasRecovered())
 	source := false
 	for node := range c.knownTo {
 		source = source || m.passesChangesOn(node)
@@ -415,8 +417,8 @@ func (m *Model) passesChangesOn(node int) bool {
 	return len(voters) >= 2
 }
 
-// everywhere reports whether all nodes that are up surely have a change.
-func (m *Model) everywhere(c *change) bool {
+// isKnownEverywhere reports whether all nodes that are up surely have a change.
+func (m *Model) isKnownEverywhere(c *change) bool {
 	for node, up := range m.up {
 		if up && !c.isKnownTo(node) && !m.catchesUpOn(node, c) {
 			return false
@@ -427,7 +429,7 @@ func (m *Model) everywhere(c *change) bool {
 
 // catchesUpOn reports whether a node has just started, and must not touch a message before it has a change.
 func (m *Model) catchesUpOn(node int, c *change) bool {
-	return m.reports && node == m.starter && slices.Contains(m.missed, c)
+	return m.hasReports && node == m.lastStarted && slices.Contains(m.missedAtStart, c)
 }
 
 // setting is the history of a value that changes spread through the mesh. It begins with the zero value.
@@ -440,8 +442,8 @@ type version[T any] struct {
 
 // add adds a change that is made on a node.
 func (s *setting[T]) add(m *Model, node int, c *change, value T) {
-	c.contested = slices.ContainsFunc(*s, func(v version[T]) bool {
-		undisturbed := v.answered && m.calm() && m.troubled < v.at
+	c.mayBeOverruled = slices.ContainsFunc(*s, func(v version[T]) bool {
+		undisturbed := v.answered && m.isStable() && m.lastDisruption < v.at
 		return !v.refused && !v.isKnownTo(node) && !undisturbed
 	})
 	*s = append(*s, version[T]{c, value})
@@ -453,7 +455,7 @@ func (s setting[T]) possible(m *Model) (values []T) {
 		if v.refused {
 			continue
 		}
-		if values = append(values, v.value); m.everywhere(v.change) && !v.contested {
+		if values = append(values, v.value); m.isKnownEverywhere(v.change) && !v.mayBeOverruled {
 			return values
 		}
 	}

@@ -20,40 +20,40 @@ type name struct {
 
 type topic struct {
 	name
-	channels map[string]*channel
-	messages []*message
-	letters  []*message // of other topics, that may have come here as dead letters or by a move
-	former   []policy   // under which its home may still store messages
-	moved    bool       // some of its messages may have gone to another topic
-	policy   setting[*Settings]
-	parsed   map[policyKey]policy // what effective has returned for the present config files
-	everHad  []policy             // the same, for all time
-	shaken   time.Duration        // see shake
-	trimmed  map[string]int       // by channel; see trimmedUnread
-	config   map[int]Settings     // policies in the config files of nodes, or of EveryNode
-	eras     []*era
-	undated  bool                  // see noteUndated
-	homeless bool                  // its home may be a node that has lost its disk
-	ids      map[string][]*message // by the id in their bodies
-	jobs     map[string][]*message // by the job in their bodies
-	removals map[string][]*removal // by job
+	channels       map[string]*channel
+	messages       []*message
+	movedIn        []*message // of other topics, that may have come here as dead letters or by a move
+	formerPolicies []policy   // under which its home may still store messages
+	hasMovedOut    bool       // some of its messages may have gone to another topic
+	policy         setting[*Settings]
+	parsed         map[policyKey]policy // what effective has returned for the present config files
+	allPolicies    []policy             // the same, for all time
+	lastChange     time.Duration        // see shake
+	trimmed        map[string]int       // by channel; see trimmedUnread
+	config         map[int]Settings     // policies in the config files of nodes, or of EveryNode
+	eras           []*era
+	mayBeUnsaved   bool                  // see noteUndated
+	homeMayBeLost  bool                  // its home may be a node that has lost its disk
+	ids            map[string][]*message // by the id in their bodies
+	jobs           map[string][]*message // by the job in their bodies
+	removals       map[string][]*removal // by job
 }
 
 type channel struct {
 	name
-	on        map[int]time.Duration // the nodes that surely have it, and since when
-	askedAt   map[int]bool          // the nodes at which a client has created it, and which so have its topic too
-	wanted    *change               // a node that knows of this has the channel as soon as it has the topic; may be nil
-	offeredBy []int                 // the nodes that had it, if it spreads only to those that create the topic later
-	consumers []int                 // the node of each consumer that is connected, or connects
-	served    time.Duration         // when the last one left
-	left      map[int]time.Duration // the same, by node
-	policy    setting[channelPolicy]
-	usage     usage
-	keyUsage  keyUsage
-	evicting  []int         // the node of each consumer that an operator is disconnecting
-	replaying int           // calls that may move it back at any moment
-	replayed  time.Duration // when the last of those ended
+	on               map[int]time.Duration // the nodes that surely have it, and since when
+	usedOn           map[int]bool          // the nodes at which a client has created it, and which so have its topic too
+	spreading        *change               // a node that knows of this has the channel as soon as it has the topic; may be nil
+	offeredBy        []int                 // the nodes that had it, if it spreads only to those that create the topic later
+	consumers        []int                 // the node of each consumer that is connected, or connects
+	lastConsumerLeft time.Duration         // when the last one left
+	consumerLeft     map[int]time.Duration // the same, by node
+	policy           setting[channelPolicy]
+	usage            usage
+	keyUsage         keyUsage
+	evicting         []int         // the node of each consumer that an operator is disconnecting
+	replaying        int           // calls that may move it back at any moment
+	replayed         time.Duration // when the last of those ended
 }
 
 func (m *Model) topic(name string) *topic {
@@ -66,7 +66,7 @@ func (m *Model) topic(name string) *topic {
 
 func (t *topic) channel(name string) *channel {
 	if t.channels[name] == nil {
-		t.channels[name] = &channel{askedAt: map[int]bool{}, on: map[int]time.Duration{}, left: map[int]time.Duration{}}
+		t.channels[name] = &channel{usedOn: map[int]bool{}, on: map[int]time.Duration{}, consumerLeft: map[int]time.Duration{}}
 	}
 	return t.channels[name]
 }
@@ -89,15 +89,15 @@ func (m *Model) Channels(topic string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(m.topic(topic).channels)), ephemeral)
 }
 
-// use records that a channel may exist from now on. It may then get the messages that no channel had yet, and retained ones.
-func (m *Model) use(t *topic, channel string) {
+// noteUse records that a channel may exist from now on. It may then get the messages that no channel had yet, and retained ones.
+func (m *Model) noteUse(t *topic, channel string) {
 	c := t.channel(channel)
 	t.used, c.used = m.now(), m.now()
 	fromThePast := m.anyPolicy(t, func(p policy) bool { return p.newChannelFromPast })
 	for _, msg := range t.messages {
-		if fromThePast && !m.sure(c) {
+		if fromThePast && !m.isOnAllNodes(c) {
 			msg.allowAgain(channel)
-		} else if msg.loose || !msg.answered {
+		} else if msg.mayBeInTopicQueue || !msg.answered {
 			msg.debt(channel)
 		}
 		if ephemeral(channel) && msg.survives == Stop {
@@ -106,21 +106,21 @@ func (m *Model) use(t *topic, channel string) {
 	}
 }
 
-// sure reports whether a channel is on every node that is up.
-func (m *Model) sure(c *channel) bool {
+// isOnAllNodes reports whether a channel is on every node that is up.
+func (m *Model) isOnAllNodes(c *channel) bool {
 	for node, up := range m.up {
-		if _, has := c.on[node]; up && !has && !m.catchesUpOn(node, c.wanted) {
+		if _, has := c.on[node]; up && !has && !m.catchesUpOn(node, c.spreading) {
 			return false
 		}
 	}
 	return len(c.on) > 0
 }
 
-// sureFor reports whether the node that takes a message has a channel. The message is then owed to
+// isOnNodeOf reports whether the node that takes a message has a channel. The message is then owed to
 // that channel, wherever it is stored.
-func (m *Model) sureFor(c *channel, msg *message) bool {
+func (m *Model) isOnNodeOf(c *channel, msg *message) bool {
 	_, has := c.on[msg.node]
-	return has || m.sure(c)
+	return has || m.isOnAllNodes(c)
 }
 
 // forgetNewNames records that a crash may lose the channels that a node has not written down yet.
@@ -129,14 +129,14 @@ func (t *topic) forgetNewNames(node int, savedUntil time.Duration) {
 		// As in stock NSQ, a node copies such a channel only while it creates the topic, and a crash may interrupt that.
 		interrupted := c.offeredBy != nil && !slices.Contains(c.offeredBy, node) && t.used > savedUntil
 		if interrupted {
-			c.wanted = nil
+			c.spreading = nil
 		}
 		if since, has := c.on[node]; has && (interrupted || since > savedUntil) {
 			delete(c.on, node)
-			delete(c.askedAt, node)
+			delete(c.usedOn, node)
 			for _, msg := range t.messages {
 				if d := msg.debts[name]; d != nil {
-					msg.loose, d.exact = true, false
+					msg.mayBeInTopicQueue, d.exact = true, false
 				}
 			}
 		}
@@ -149,19 +149,19 @@ func (m *Model) Pause(node int, topic, channel string, paused bool) func(Outcome
 	t := m.topic(topic)
 	c, end := m.begin(node)
 	n := t.named(channel)
-	c.mayBeVoid = m.deleting(&t.name) || m.deleting(n)
+	c.mayHaveNoEffect = m.deleting(&t.name) || m.deleting(n)
 	n.paused.add(m, node, c, paused)
-	m.shake(t)
-	return m.telling(c, end)
+	m.noteTopicChange(t)
+	return m.endOnAllNodes(c, end)
 }
 
-// telling returns end for a call that waits until the other nodes have its change.
-func (m *Model) telling(c *change, end func(Outcome)) func(Outcome) {
-	began, calm := m.now(), m.calm()
+// endOnAllNodes returns end for a call that waits until the other nodes have its change.
+func (m *Model) endOnAllNodes(c *change, end func(Outcome)) func(Outcome) {
+	began, stable := m.now(), m.isStable()
 	return func(o Outcome) {
 		end(o)
-		c.told = o == OK && calm && m.troubled < began && m.now()-began < answerTime
-		if c.told {
+		c.confirmedByAll = o == OK && stable && m.lastDisruption < began && m.now()-began < answerTime
+		if c.confirmedByAll {
 			invariants.Sometimes("check: a pause or delete holds when its call returns")
 		}
 	}
@@ -175,7 +175,7 @@ func (t *topic) lastPause(n *name) *change {
 	for _, v := range slices.Backward(n.paused) {
 		switch {
 		case v.refused:
-		case !v.value || v.mayBeVoid || v.contested || t.deletedSince(v.at) || n.deletedSince(v.at) || t.everIdleDeleted():
+		case !v.value || v.mayHaveNoEffect || v.mayBeOverruled || t.deletedSince(v.at) || n.deletedSince(v.at) || t.everIdleDeleted():
 			return nil
 		default:
 			return v.change
@@ -201,13 +201,13 @@ func (m *Model) MustServe(c Consumer) bool {
 	m.advance()
 	t := m.topic(c.Topic)
 	everPaused := len(t.named(c.Channel).paused) > 0
-	return m.up[c.Node] && m.calm() && !everPaused && !m.anyPolicy(t, func(p policy) bool { return p.noRelay })
+	return m.up[c.Node] && m.isStable() && !everPaused && !m.anyPolicy(t, func(p policy) bool { return p.noRelay })
 }
 
 // pausedBefore reports whether all nodes were told of a pause before a message was published, and no fault can have made one forget it.
 func (m *Model) pausedBefore(msg *message, t *topic, n *name) bool {
 	pause := t.lastPause(n)
-	return pause != nil && pause.told && m.troubled < pause.at && msg.began > pause.at
+	return pause != nil && pause.confirmedByAll && m.lastDisruption < pause.at && msg.began > pause.at
 }
 
 // checkPauses checks a delivery. A paused channel delivers nothing, and a paused topic nothing that was published since.
@@ -217,36 +217,36 @@ func (m *Model) checkPauses(c Consumer, msg *message) {
 	if pause := m.surePause(t, channel); (pause != nil && m.now()-pause.at >= Settle) || m.pausedBefore(msg, t, channel) {
 		m.Broken("paused", "%s/%s delivered %s although it is paused", c.Topic, c.Channel, msg)
 	}
-	held := (msg.heldBy != nil && msg.heldBy == t.lastPause(&t.name)) || m.pausedBefore(msg, t, &t.name)
-	if held && msg.topic == t && !msg.movable {
+	held := (msg.pausedBy != nil && msg.pausedBy == t.lastPause(&t.name)) || m.pausedBefore(msg, t, &t.name)
+	if held && msg.topic == t && !msg.mayHaveLeftTopic {
 		m.Broken("paused", "%s/%s delivered %s, which was published while the topic was paused", c.Topic, c.Channel, msg)
 	}
 }
 
 // Names says that lookups on a node begin. It returns the function to call with the channels of each topic that they list.
 func (m *Model) Names(node int) func(listed map[string][]string) {
-	calm := m.calm()
+	stable := m.isStable()
 	return func(listed map[string][]string) {
-		if m.advance(); calm {
+		if m.advance(); stable {
 			m.checkNames(node, listed)
 		}
 	}
 }
 
-// surelyPublishedTo reports whether a calm mesh has taken a message for a topic a moment ago or earlier, and nothing can have removed the topic.
+// surelyPublishedTo reports whether a stable mesh has taken a message for a topic a moment ago or earlier, and nothing can have removed the topic.
 func (m *Model) surelyPublishedTo(t *topic) bool {
 	if len(t.deletes) > 0 || t.everIdleDeleted() || m.anyPolicy(t, func(p policy) bool { return p.idleDelete }) {
 		return false
 	}
 	return slices.ContainsFunc(t.messages, func(msg *message) bool {
-		return msg.acknowledged && msg.began > m.troubled && m.now()-msg.ended >= transit
+		return msg.acknowledged && msg.began > m.lastDisruption && m.now()-msg.ended >= transit
 	})
 }
 
 // Producers checks the nodes that a lookup has just listed. A node that is left alone cannot tell whether it is cut off.
 func (m *Model) Producers(node int, listed []int) {
 	running := slices.DeleteFunc(slices.Collect(maps.Keys(m.up)), func(node int) bool { return !m.up[node] })
-	if !m.steadyFor(Settle) || len(running) < 2 {
+	if !m.faultFreeFor(Settle) || len(running) < 2 {
 		return
 	}
 	for other, up := range m.up {
@@ -266,7 +266,7 @@ func (m *Model) checkNames(node int, listed map[string][]string) {
 		if _, has := listed[name]; !has && m.surelyPublishedTo(t) {
 			m.Broken("names", "node %d does not list topic %s", node, name)
 		}
-		if _, has := listed[name]; has && !m.mayExist(t, &t.name) && len(t.letters) == 0 {
+		if _, has := listed[name]; has && !m.mayExist(t, &t.name) && len(t.movedIn) == 0 {
 			m.Broken("names", "node %d lists topic %s, which was deleted or never created", node, name)
 		}
 		for channel, c := range t.channels {
@@ -274,9 +274,9 @@ func (m *Model) checkNames(node int, listed map[string][]string) {
 			switch {
 			case has && !m.mayExist(t, &c.name):
 				m.Broken("names", "node %d lists channel %s of %s, which was deleted or never created", node, channel, name)
-			case has && ephemeral(channel) && len(c.consumers) == 0 && m.now()-c.used >= Recovery && m.steadyFor(Recovery):
+			case has && ephemeral(channel) && len(c.consumers) == 0 && m.now()-c.used >= Recovery && m.faultFreeFor(Recovery):
 				m.Broken("names", "node %d lists channel %s of %s, which has no consumer", node, channel, name)
-			case !has && m.sure(c) && settled:
+			case !has && m.isOnAllNodes(c) && settled:
 				m.Broken("names", "node %d does not list channel %s of %s", node, channel, name)
 			}
 		}

@@ -29,18 +29,18 @@ func (m *Model) Depth() func(topic, channel string, got Counts) {
 
 func (m *Model) checkDepth(t *topic, topic, channel string, got Counts) {
 	c := t.channel(channel)
-	if !m.recovered() || len(c.consumers) > 0 {
+	if !m.hasRecovered() || len(c.consumers) > 0 {
 		return
 	}
 	m.checkExpired(t, topic, channel, got)
 	var want Counts
-	owed, exact := 0, len(t.letters) == 0 && !c.delaysRetries()
+	owed, exact := 0, len(t.movedIn) == 0 && !c.delaysRetries()
 	for _, msg := range t.messages {
 		d := msg.debts[channel]
-		if d == nil || (d.barred != "" && !msg.movable) {
+		if d == nil || (d.forbidden != "" && !msg.mayHaveLeftTopic) {
 			continue
 		}
-		if d.must && !d.away && msg.acknowledged && !msg.mayBeRemoved() {
+		if d.must && !d.mayBeInOtherTopic && msg.acknowledged && !msg.mayBeRemoved() {
 			owed++
 		}
 		switch {
@@ -77,14 +77,14 @@ func (m *Model) History(topic string) func(bodies []string) {
 		has := map[string]bool{}
 		for _, body := range bodies {
 			has[body] = true
-			if msg := m.messages[body]; msg == nil || (msg.topic != t && !slices.Contains(t.letters, msg)) {
+			if msg := m.messages[body]; msg == nil || (msg.topic != t && !slices.Contains(t.movedIn, msg)) {
 				m.Broken("invented", "the history of %s has %.20q, which nobody published there", topic, body)
-			} else if msg.topic == t && !msg.movable && m.surelyDeleted(msg.deleted) {
+			} else if msg.topic == t && !msg.mayHaveLeftTopic && m.surelyDeleted(msg.deleted) {
 				m.Broken("deleted", "the history of %s has %s, which was deleted", topic, msg)
 			}
 		}
 		for _, msg := range t.messages {
-			if !m.inHistory(msg) || msg.ended+transit >= began || !m.recovered() { // the reader asks the nodes that it knows to have the topic
+			if !m.inHistory(msg) || msg.ended+transit >= began || !m.hasRecovered() { // the reader asks the nodes that it knows to have the topic
 				continue
 			}
 			invariants.Sometimes("check: the history has a message")
@@ -104,13 +104,13 @@ func (m *Model) Owed() (all []string) {
 			all = append(all, fmt.Sprintf("%d more in %s than drop-oldest has reported", n, name))
 		}
 		for _, msg := range m.topics[name].messages {
-			letters := msg.letters
+			letters := msg.finishedElsewhere
 			for channel, d := range msg.debts {
 				switch {
 				case !d.must || (!msg.stored && !msg.owedForTwins(channel)):
-				case channel == anyChannel && msg.letters > 0:
+				case channel == anyChannel && msg.finishedElsewhere > 0:
 				case msg.hasRemover(channel, map[*message]bool{}):
-				case d.away && letters > 0:
+				case d.mayBeInOtherTopic && letters > 0:
 					letters--
 				default:
 					all = append(all, fmt.Sprintf("%s in %s/%s, which node %d took at %v", msg, name, channel, msg.node, msg.ended))

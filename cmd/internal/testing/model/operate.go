@@ -20,23 +20,23 @@ func (m *Model) during(effect func()) func(Outcome) {
 // unlessRefused is like during for a call that excuses nothing if it is refused. Until its end, only a check that needs the effect applies it.
 func (m *Model) unlessRefused(effect func()) func(Outcome) {
 	m.advance()
-	m.operating = append(m.operating, &effect)
+	m.operatorCalls = append(m.operatorCalls, &effect)
 	return func(o Outcome) {
 		m.advance()
 		if o != Refused {
 			effect()
 		}
-		m.operating, m.operated = slices.DeleteFunc(m.operating, func(e *func()) bool { return e == &effect }), m.now()
+		m.operatorCalls, m.lastOperatorCall = slices.DeleteFunc(m.operatorCalls, func(e *func()) bool { return e == &effect }), m.now()
 	}
 }
 
 // outOfOperatorsReach reports whether a debt is still in its channel, whatever the calls under way have done by now. They may have reached
 // a message that was published after they began.
 func (m *Model) outOfOperatorsReach(msg *message, d *debt) bool {
-	for _, effect := range m.operating {
+	for _, effect := range m.operatorCalls {
 		(*effect)()
 	}
-	return d.must && !msg.movable
+	return d.must && !msg.mayHaveLeftTopic
 }
 
 // Drop drops waiting messages. In a channel, those that are deferred or in flight stay.
@@ -79,7 +79,7 @@ func (m *Model) Remove(topic, channel string) func(Outcome) {
 
 // mayWaitInTopic reports whether a message may not have reached its channels.
 func (msg *message) mayWaitInTopic() bool {
-	return msg.loose || msg.doubled || msg.movable || !msg.answered || msg.spooled[""] > 0
+	return msg.mayBeInTopicQueue || msg.mayBeDuplicated || msg.mayHaveLeftTopic || !msg.answered || msg.spooled[""] > 0
 }
 
 func (t *topic) remove(channel string, why Cause) {
@@ -99,11 +99,11 @@ func (m *Model) Empty(topic, channel string) func(Outcome) {
 			emptied = append(emptied, d)
 		}
 	}
-	removed, recovered, began := m.Remove(topic, channel), m.recovered(), m.now()
+	removed, recovered, began := m.Remove(topic, channel), m.hasRecovered(), m.now()
 	return func(o Outcome) {
 		removed(o)
 		for _, d := range emptied {
-			if o == OK && recovered && max(m.troubled, t.shaken) < began {
+			if o == OK && recovered && max(m.lastDisruption, t.lastChange) < began {
 				d.exact = true
 				m.finish(d)
 			}
@@ -125,7 +125,7 @@ func (m *Model) move(from *topic, channel string, target *topic) {
 	target.used = m.now()
 	for _, msg := range from.messages {
 		for name, d := range msg.debts {
-			if name != channel && name != anyChannel && (channel != "" || !msg.loose) {
+			if name != channel && name != anyChannel && (channel != "" || !msg.mayBeInTopicQueue) {
 				continue
 			}
 			target.mayGet(msg, d)
@@ -133,18 +133,18 @@ func (m *Model) move(from *topic, channel string, target *topic) {
 				msg.survives = min(msg.survives, p.survives)
 			}
 		}
-		if channel == "" && msg.loose {
-			msg.retained, msg.letters = 0, msg.letters+len(msg.debts) // one copy moves for all channels
+		if channel == "" && msg.mayBeInTopicQueue {
+			msg.retained, msg.finishedElsewhere = 0, msg.finishedElsewhere+len(msg.debts) // one copy moves for all channels
 		}
 	}
 }
 
 // SendBack returns the dead letters of a topic to their channels, which it creates again if they were deleted.
 func (m *Model) SendBack(topic string) {
-	for _, msg := range m.topic(topic).letters {
+	for _, msg := range m.topic(topic).movedIn {
 		for channel, d := range msg.debts {
-			if d.away && channel != anyChannel {
-				m.use(msg.topic, channel)
+			if d.mayBeInOtherTopic && channel != anyChannel {
+				m.noteUse(msg.topic, channel)
 			}
 		}
 	}
@@ -153,17 +153,17 @@ func (m *Model) SendBack(topic string) {
 // mayGet records that a debt may be paid in this topic instead of its own. A message that is away may be finished in
 // either place, because it can be sent back.
 func (t *topic) mayGet(msg *message, d *debt) {
-	d.away, d.exact, msg.movable, msg.roaming, msg.topic.moved = true, false, true, true, true
-	if !slices.Contains(t.letters, msg) {
-		t.letters = append(t.letters, msg)
+	d.mayBeInOtherTopic, d.exact, msg.mayHaveLeftTopic, msg.mayBeElsewhere, msg.topic.hasMovedOut = true, false, true, true, true
+	if !slices.Contains(t.movedIn, msg) {
+		t.movedIn = append(t.movedIn, msg)
 	}
 }
 
 // excuseLetters excuses the messages of other topics that may be in this one.
 func (t *topic) excuseLetters() {
-	for _, msg := range t.letters {
+	for _, msg := range t.movedIn {
 		for channel, d := range msg.debts {
-			if d.away {
+			if d.mayBeInOtherTopic {
 				msg.excuse(channel, byOperator)
 			}
 		}
@@ -172,10 +172,10 @@ func (t *topic) excuseLetters() {
 
 // Drain says that a drain of a node begins. It returns the function to call when that is over.
 func (m *Model) Drain(node int) (over func()) {
-	m.ail(node, "drain", true)
+	m.setNodeFault(node, "drain", true)
 	m.mayTransfer(node)
 	return func() {
-		m.ail(node, "drain", false)
+		m.setNodeFault(node, "drain", false)
 		m.mayTransfer(node)
 	}
 }
@@ -188,12 +188,12 @@ func (m *Model) mayTransfer(node int) {
 			if !msg.mayBeOn(node) {
 				continue
 			}
-			msg.roaming, msg.rested = true, false
-			msg.blur()
+			msg.mayBeElsewhere, msg.synced = true, false
+			msg.markInexact()
 			for _, p := range policies {
 				msg.survives = min(msg.survives, p.survives)
 			}
-			msg.doubled = msg.doubled || msg.survives <= Stop // a log moves exactly once, and a batch may be repeated
+			msg.mayBeDuplicated = msg.mayBeDuplicated || msg.survives <= Stop // a log moves exactly once, and a batch may be repeated
 		}
 	}
 }
@@ -206,7 +206,7 @@ const Start = forever
 func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 	t, began := m.topic(topic), m.now()
 	moved := m.during(func() {
-		m.use(t, channel)
+		m.noteUse(t, channel)
 		for _, msg := range t.messages {
 			msg.allowAgain(channel)
 			if m.now()-msg.began+m.skew >= age {
@@ -224,7 +224,7 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 		moved(o)
 		t.channel(channel).replaying--
 		t.channel(channel).replayed = m.now()
-		if o != OK || !idle || !m.calm() || m.deleting(&t.channel(channel).name) {
+		if o != OK || !idle || !m.isStable() || m.deleting(&t.channel(channel).name) {
 			return
 		}
 		for _, msg := range t.messages {
@@ -241,5 +241,5 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 // allowAgain lets a channel deliver a message once more, as if it were new.
 func (msg *message) allowAgain(channel string) {
 	d := msg.debt(channel)
-	d.barred, d.deleted, d.exact, d.confirmed, d.turn = "", nil, false, 0, turn{}
+	d.forbidden, d.deleted, d.exact, d.confirmed, d.delivery = "", nil, false, 0, delivery{}
 }

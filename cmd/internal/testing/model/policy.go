@@ -86,25 +86,25 @@ func (m *Model) Configure(node int, topic string, s Settings) {
 func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	t := m.topic(topic)
 	c, end := m.begin(node)
-	t.former = append(t.former, m.policies(t)...)
+	t.formerPolicies = append(t.formerPolicies, m.policies(t)...)
 	t.policy.add(m, node, c, &s)
 	m.noteDeadLetterTopic(s)
 	m.setTerms(t, node, s, c)
 	if effective(nil, s).noRelay {
 		for _, c := range t.channels {
-			c.wanted = nil
+			c.spreading = nil
 		}
 	}
 	next := effective(t.config[EveryNode], s)
 	for _, msg := range t.messages { // it may be moved to another journal
-		msg.blur()
-		msg.rested = msg.rested && msg.era != nil && next.homed() // a handover syncs the copy first
+		msg.markInexact()
+		msg.synced = msg.synced && msg.era != nil && next.homed() // a handover syncs the copy first
 		if next.homed() {                                         // a home that is made less safe takes its messages along
 			msg.survives, msg.replicas = min(msg.survives, next.survives), min(msg.replicas, next.replicas)
-			msg.roaming = true
+			msg.mayBeElsewhere = true
 		}
-		if next.replicas > 1 && msg.replicas < next.replicas && m.troubled > 0 { // its node may lead another node's journal now
-			msg.roaming = true
+		if next.replicas > 1 && msg.replicas < next.replicas && m.lastDisruption > 0 { // its node may lead another node's journal now
+			msg.mayBeElsewhere = true
 		}
 	}
 	return func(o Outcome) {
@@ -121,16 +121,16 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	}
 }
 
-// weakenByHome allows for a home that goes on with its old safety until a calm mesh has had the time for a handover.
-func (m *Model) weakenByHome(msg *message) {
+// allowForOldHome allows for a home that goes on with its old safety until a stable mesh has had the time for a handover.
+func (m *Model) allowForOldHome(msg *message) {
 	t := msg.topic
 	if !m.anyPolicy(t, policy.homed) {
 		return
 	}
 	if m.Settled() && t.policy.age(m) >= Recovery {
-		t.former = nil
+		t.formerPolicies = nil
 	}
-	for _, p := range t.former {
+	for _, p := range t.formerPolicies {
 		if p.homed() {
 			msg.survives, msg.replicas = min(msg.survives, p.survives), min(msg.replicas, p.replicas)
 		}
@@ -162,7 +162,7 @@ func (m *Model) policiesOn(t *topic, node int) (all []policy) {
 		key := policyKey{node, s}
 		if _, known := t.parsed[key]; !known {
 			t.parsed[key] = effective(t.configOf(node), *cmp.Or(s, new(Settings)))
-			t.everHad = append(t.everHad, t.parsed[key])
+			t.allPolicies = append(t.allPolicies, t.parsed[key])
 		}
 		all = append(all, t.parsed[key])
 	}
@@ -190,14 +190,14 @@ func (m *Model) onlyPolicy(t *topic) (policy, bool) {
 	return all[0], len(all) == 1 && t.policy.age(m) >= Settle
 }
 
-// ever reports whether something is true of a policy that the topic has had, on any node.
-func (t *topic) ever(is func(policy) bool) bool {
-	return slices.ContainsFunc(t.everHad, is)
+// everHadPolicy reports whether something is true of a policy that the topic has had, on any node.
+func (t *topic) everHadPolicy(is func(policy) bool) bool {
+	return slices.ContainsFunc(t.allPolicies, is)
 }
 
-// changesHands reports whether a takeover or a handover may give its messages to another node.
-func (t *topic) changesHands() bool {
-	return t.ever(func(p policy) bool { return p.replicas > 1 || p.homed() })
+// mayChangeNodes reports whether a takeover or a handover may give its messages to another node.
+func (t *topic) mayChangeNodes() bool {
+	return t.everHadPolicy(func(p policy) bool { return p.replicas > 1 || p.homed() })
 }
 
 func (t *topic) everIdleDeleted() bool {
@@ -207,9 +207,9 @@ func (t *topic) everIdleDeleted() bool {
 // applyPolicies lowers what is promised to what the policies that may be in force keep.
 func (m *Model) applyPolicies(t *topic) {
 	for _, p := range m.policies(t) {
-		if p.idleDelete || t.moved { // or the model would be too slow for many messages
+		if p.idleDelete || t.hasMovedOut { // or the model would be too slow for many messages
 			for _, msg := range t.messages {
-				if msg.movable {
+				if msg.mayHaveLeftTopic {
 					msg.survives = min(msg.survives, p.survives) // it may be stored again, under this policy
 				}
 				if p.idleDelete {
@@ -219,7 +219,7 @@ func (m *Model) applyPolicies(t *topic) {
 		}
 		if p.idleDelete {
 			for _, c := range t.channels {
-				c.mayVanish()
+				c.forgetNodes()
 			}
 		}
 	}
@@ -243,14 +243,14 @@ func (m *Model) mostWaiting(t *topic, node int) (n int) {
 }
 
 func (m *Model) copiesWaiting(msg *message, node int) int {
-	waits := msg.loose || msg.movable
+	waits := msg.mayBeInTopicQueue || msg.mayHaveLeftTopic
 	for _, d := range msg.debts {
-		waits = waits || (d.barred == "" && (!d.exact || d.state != waiting || m.now() >= d.notBefore))
+		waits = waits || (d.forbidden == "" && (!d.exact || d.state != waiting || m.now() >= d.notBefore))
 	}
 	switch {
 	case !waits || !msg.mayBeOn(node):
 		return 0
-	case msg.doubled || msg.lost || msg.movable:
+	case msg.mayBeDuplicated || msg.mayBeLost || msg.mayHaveLeftTopic:
 		return 2
 	}
 	return 1

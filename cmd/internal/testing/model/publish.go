@@ -16,7 +16,7 @@ type batch struct {
 	node         int
 	began, ended time.Duration
 	delay        time.Duration
-	heldBy       *change // the pause that keeps it in its topic
+	pausedBy     *change // the pause that keeps it in its topic
 	lacksID      bool    // one of its bodies has none
 	lacksKey     bool
 	lacksJob     bool
@@ -33,28 +33,28 @@ type message struct {
 	place
 	identity
 	replaceable
-	body     string
-	fields   Fields
-	debts    map[string]*debt // by channel
-	sends    map[string]int   // by channel: the attempts that nodes have reported
-	survives Blow
-	replicas int           // at least
-	rested   bool          // it has had the time to reach the disk
-	retained time.Duration // how long it has to stay in the history
-	roaming  bool          // it may be on any node: it was forwarded, or its node was drained
-	doubled  bool          // it may have been stored twice, because an answer between nodes was lost
-	loose    bool          // it may wait in the topic, and so reach a channel that is created later
-	lost     bool          // a blow that it need not survive has struck
-	reloaded bool          // it may have been read from disk at a start
-	shifts   int           // how often the wall clock of its node has jumped
-	movable  bool          // it may have gone to another topic, and back
-	letters  int           // how often it was finished in another topic
-	deleted  *change       // with its topic
+	body              string
+	fields            Fields
+	debts             map[string]*debt // by channel
+	sends             map[string]int   // by channel: the attempts that nodes have reported
+	survives          Blow
+	replicas          int           // at least
+	synced            bool          // it has had the time to reach the disk
+	retained          time.Duration // how long it has to stay in the history
+	mayBeElsewhere    bool          // it may be on any node: it was forwarded, or its node was drained
+	mayBeDuplicated   bool          // it may have been stored twice, because an answer between nodes was lost
+	mayBeInTopicQueue bool          // it may wait in the topic, and so reach a channel that is created later
+	mayBeLost         bool          // a blow that it need not survive has struck
+	reloaded          bool          // it may have been read from disk at a start
+	clockJumps        int           // how often the wall clock of its node has jumped
+	mayHaveLeftTopic  bool          // it may have gone to another topic, and back
+	finishedElsewhere int           // how often it was finished in another topic
+	deleted           *change       // with its topic
 
 	spooled   map[string]int  // by channel, or "" for the topic: the node in whose disk queue it is
 	trimmable map[string]bool // with the same keys: only trimmedUnread has excused it
 
-	shiftedOnDisk bool // the clock jumped while it was in a disk queue
+	clockJumpedOnDisk bool // the clock jumped while it was in a disk queue
 
 	paid    bool // this and the next are for Shares
 	excused Cause
@@ -65,20 +65,20 @@ const anyChannel = ""
 
 // debt is a message in one channel.
 type debt struct {
-	must    bool    // a consumer has to get and finish it
-	barred  string  // why it must not be delivered any more, if that is so
-	deleted *change // with its channel
-	away    bool    // it may be in another topic instead
+	must              bool    // a consumer has to get and finish it
+	forbidden         string  // why it must not be delivered any more, if that is so
+	deleted           *change // with its channel
+	mayBeInOtherTopic bool    // it may be in another topic instead
 
-	attempts   int           // the most that a consumer has seen
-	inCompany  int           // which of its sends was that of a suspect that was not alone; 0 if the last was not
-	deliveries int           // that consumers have seen
-	confirmed  time.Duration // when its node had surely processed a FIN; 0 is unknown
-	sender     int           // the node that sent it last
-	rejected   bool          // by a consumer, so a node may give it up
-	postponed  bool          // by a consumer, so it has lost its place
-	displaced  bool          // to the end of a disk queue, because memory was short
-	turn       turn
+	attempts    int           // the most that a consumer has seen
+	sendInGroup int           // which of its sends was that of a suspect that was not alone; 0 if the last was not
+	deliveries  int           // that consumers have seen
+	confirmed   time.Duration // when its node had surely processed a FIN; 0 is unknown
+	sender      int           // the node that sent it last
+	rejected    bool          // by a consumer, so a node may give it up
+	postponed   bool          // by a consumer, so it has lost its place
+	displaced   bool          // to the end of a disk queue, because memory was short
+	delivery    delivery
 
 	exact     bool // nothing has disturbed it, so the fields below are true of the node
 	state     state
@@ -105,7 +105,7 @@ func (msg *message) debt(channel string) *debt {
 	return msg.debts[channel]
 }
 
-func (msg *message) mayBeOn(node int) bool { return msg.node == node || msg.roaming }
+func (msg *message) mayBeOn(node int) bool { return msg.node == node || msg.mayBeElsewhere }
 
 // excuse lets a channel lose a message.
 func (msg *message) excuse(channel string, why Cause) {
@@ -139,14 +139,14 @@ func (msg *message) remove(channel string, why Cause) {
 // Reenacted says that the disks are swapped for those of another run, in which the same calls were made at other times since then.
 func (m *Model) Reenacted(since time.Duration) {
 	for _, msg := range m.messages {
-		msg.began, msg.ended, msg.given = since, m.now(), ""
+		msg.began, msg.ended, msg.messageID = since, m.now(), ""
 		clear(msg.spooled)
-		msg.blur()
+		msg.markInexact()
 	}
 }
 
-// blur makes the debts of a message inexact.
-func (msg *message) blur() {
+// markInexact makes the debts of a message inexact.
+func (msg *message) markInexact() {
 	for _, d := range msg.debts {
 		d.exact = false
 	}
@@ -161,9 +161,9 @@ func (m *Model) disturb(t *topic) {
 	}
 }
 
-// shake is like disturb for something that takes a while to reach all nodes.
-func (m *Model) shake(t *topic) {
-	t.shaken, m.stirred = m.now(), true
+// noteTopicChange is like disturb for something that takes a while to reach all nodes.
+func (m *Model) noteTopicChange(t *topic) {
+	t.lastChange, m.recheckUnanswered = m.now(), true
 	m.disturb(t)
 }
 
@@ -176,7 +176,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 	m.passTime()
 	t := m.topic(topic)
 	t.used = m.now()
-	b := &batch{topic: t, node: node, began: m.now(), delay: delay, heldBy: m.surePause(t, &t.name)}
+	b := &batch{topic: t, node: node, began: m.now(), delay: delay, pausedBy: m.surePause(t, &t.name)}
 	first, number := len(t.messages), len(m.messages)
 	for _, body := range bodies {
 		msg := &message{batch: b, body: body, survives: Wipe, replicas: math.MaxInt, retained: forever,
@@ -193,8 +193,8 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 		b.lacksKey = b.lacksKey || msg.fields.Key == ""
 		b.lacksID = b.lacksID || msg.fields.ID == ""
 		b.lacksJob = b.lacksJob || msg.fields.Job == ""
-		m.queueUp(msg, number)
-		m.weaken(msg)
+		m.assignPlace(msg, number)
+		m.lowerPromises(msg)
 		if msg.fields.Job != "" {
 			m.publishJob(msg)
 		}
@@ -202,22 +202,22 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 		m.messages[body], t.messages = msg, append(t.messages, msg)
 	}
 	messages, due := t.messages[first:], m.mustAccept(b)
-	m.open = append(m.open, messages...)
+	m.unanswered = append(m.unanswered, messages...)
 	return func(o Outcome, answer string) {
 		m.passTime()
-		m.open = slices.DeleteFunc(m.open, func(msg *message) bool { return msg.batch == b })
+		m.unanswered = slices.DeleteFunc(m.unanswered, func(msg *message) bool { return msg.batch == b })
 		b.answered, b.ended, b.acknowledged, b.stored, t.used = true, m.now(), o == OK, b.stored || o == OK, m.now()
 		b.unknown = o == Unknown
 		m.checkRequired(b, o)
 		m.judgeAnswer(b, o, answer, due && m.mustAccept(b))
 		for _, msg := range messages {
 			for _, d := range msg.debts {
-				if o == Refused || (o == Full && !msg.roaming) {
-					d.barred = "its publish was refused"
+				if o == Refused || (o == Full && !msg.mayBeElsewhere) {
+					d.forbidden = "its publish was refused"
 				}
 				d.exact = d.exact && o == OK
 			}
-			m.decide(msg, o)
+			m.noteOutcome(msg, o)
 			if msg.removal != nil {
 				m.endRemoval(msg.removal, o)
 			}
@@ -225,9 +225,9 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 	}
 }
 
-// founds reports whether the node of a message may still be founding its journal, and forwards meanwhile. In a mesh
+// mayBeCreatingJournal reports whether the node of a message may still be founding its journal, and forwards meanwhile. In a mesh
 // with more nodes than replicas it begins that only when it first uses a replicated topic.
-func (m *Model) founds(msg *message, replicas int) bool {
+func (m *Model) mayBeCreatingJournal(msg *message, replicas int) bool {
 	return len(m.up) > replicas && !slices.ContainsFunc(msg.topic.messages, func(earlier *message) bool {
 		return earlier.node == msg.node && earlier.acknowledged && earlier.ended <= msg.began-Settle
 	})
@@ -235,35 +235,35 @@ func (m *Model) founds(msg *message, replicas int) bool {
 
 // mayArriveLate reports whether a message can be stored after its publish has failed: a broken link may hold the
 // forwarded batch until it heals.
-func (msg *message) mayArriveLate() bool { return msg.roaming && msg.unknown }
+func (msg *message) mayArriveLate() bool { return msg.mayBeElsewhere && msg.unknown }
 
-// weaken lowers what is promised for a message to what holds now. A node stores it at any time between the call and the answer.
-func (m *Model) weaken(msg *message) {
+// lowerPromises lowers what is promised for a message to what holds now. A node stores it at any time between the call and the answer.
+func (m *Model) lowerPromises(msg *message) {
 	t := msg.topic
 	for _, p := range m.policiesOn(t, msg.node) {
 		msg.survives, msg.retained = min(msg.survives, p.survives), min(msg.retained, p.retain)
 		msg.replicas = min(msg.replicas, p.replicas)
 		msg.durable = msg.durable || p.survives > Stop
-		msg.roaming = msg.roaming || p.homed() || (p.replicas > 1 && (m.troubled > 0 || t.policy.age(m) < Settle || m.founds(msg, p.replicas)))
+		msg.mayBeElsewhere = msg.mayBeElsewhere || p.homed() || (p.replicas > 1 && (m.lastDisruption > 0 || t.policy.age(m) < Settle || m.mayBeCreatingJournal(msg, p.replicas)))
 	}
-	m.weakenByHome(msg)
+	m.allowForOldHome(msg)
 	p, onePolicy := m.onlyPolicy(t)
-	predictable := !msg.roaming || (p.homed() && (p.key == "" || msg.delay == 0)) // a deferred message that waits for its key may count as either
-	steady := m.steadyFor(Settle)
-	if msg.roaming = msg.roaming || m.ailing(msg.node); msg.roaming && !steady {
-		msg.doubled = true
+	predictable := !msg.mayBeElsewhere || (p.homed() && (p.key == "" || msg.delay == 0)) // a deferred message that waits for its key may count as either
+	steady := m.faultFreeFor(Settle)
+	if msg.mayBeElsewhere = msg.mayBeElsewhere || m.mayBeImpaired(msg.node); msg.mayBeElsewhere && !steady {
+		msg.mayBeDuplicated = true
 	}
-	if m.reports { // it is enough that the message is stored once; sent looks at the time of its delivery
-		steady = !msg.roaming || (m.calm() && !m.within(Settle, t.shaken))
+	if m.hasReports { // it is enough that the message is stored once; sent looks at the time of its delivery
+		steady = !msg.mayBeElsewhere || (m.isStable() && !m.within(Settle, t.lastChange))
 		predictable = p.key == "" || msg.delay == 0
 	}
-	predictable = predictable && (msg.delay == 0 || m.slack(msg) == 0)
+	predictable = predictable && (msg.delay == 0 || m.dueTimeError(msg) == 0)
 	for _, p := range m.policies(t) {
-		if msg.roaming { // the node that stores it may have another config file
+		if msg.mayBeElsewhere { // the node that stores it may have another config file
 			msg.retained = min(msg.retained, p.retain)
 		}
 	}
-	if len(m.short) > 0 {
+	if len(m.shortOfSpace) > 0 {
 		msg.retained = 0
 	}
 	held := slices.Contains(t.paused.possible(m), true) || m.mayMeetStop(msg)
@@ -277,26 +277,26 @@ func (m *Model) weaken(msg *message) {
 		}
 		if d := msg.debts[name]; d != nil {
 			m.noteRevival(msg, c)
-			there := m.sureFor(c, msg) && !m.deletingOn(msg.node, &c.name)
+			there := m.isOnNodeOf(c, msg) && !m.deletingOn(msg.node, &c.name)
 			d.must = d.must && there
-			if d.must && c.on[msg.node] == 0 && m.catchesUpOn(msg.node, c.wanted) {
+			if d.must && c.on[msg.node] == 0 && m.catchesUpOn(msg.node, c.spreading) {
 				invariants.Sometimes("check: a node that starts owes a publish to a channel that it has missed")
 			}
 			d.exact = d.exact && d.must && steady && onePolicy && !held && predictable && !m.deleting(&t.name) && !m.deleting(&c.name)
-			if len(m.operating) > 0 { // the operator's call may reach it
+			if len(m.operatorCalls) > 0 { // the operator's call may reach it
 				d.exact = false
 			}
-			if !m.reports && m.within(transit, c.served) { // the node may deliver it to a consumer that has just left
+			if !m.hasReports && m.within(transit, c.lastConsumerLeft) { // the node may deliver it to a consumer that has just left
 				d.exact = false
 			}
 			placed = placed || there
 		}
 	}
-	if msg.loose = msg.loose || held || !placed; !msg.loose {
+	if msg.mayBeInTopicQueue = msg.mayBeInTopicQueue || held || !placed; !msg.mayBeInTopicQueue {
 		delete(msg.debts, anyChannel)
 	}
 	if m.deletingOn(msg.node, &t.name) {
-		msg.loose = true
+		msg.mayBeInTopicQueue = true
 		msg.remove("", byDelete)
 	}
 }
@@ -305,7 +305,7 @@ func (m *Model) weaken(msg *message) {
 // the publishes that are under way, and durable ones until it has handed its journals over.
 func (m *Model) mayMeetStop(msg *message) bool {
 	for node := range m.up {
-		if msg.mayBeOn(node) && m.faults[ailment("stop", node)] {
+		if msg.mayBeOn(node) && m.faults[nodeFaultName("stop", node)] {
 			return true
 		}
 	}
@@ -322,18 +322,18 @@ func (m *Model) mustAccept(b *batch) bool {
 		switch {
 		case p.noCreate, p.idleDelete, p.maxDefer > 0 && b.delay > p.maxDefer, p.ttl > 0 && b.delay >= p.ttl:
 			return false
-		case m.onlyHistoryFills(b) && len(m.up) >= p.replicas && !t.homeless:
+		case m.onlyHistoryFills(b) && len(m.up) >= p.replicas && !t.homeMayBeLost:
 		case p.replicas <= 1 && p.homed():
-			if !m.calm() || t.homeless {
+			if !m.isStable() || t.homeMayBeLost {
 				return false
 			}
 		case p.replicas <= 1:
-			if !m.steadyFor(Settle) && !m.onlySplit(b.node) {
+			if !m.faultFreeFor(Settle) && !m.onlySplit(b.node) {
 				return false
 			}
-		case len(m.up) < p.replicas || (!m.well && min(t.policy.age(m), m.now()-m.troubled) < Recovery):
+		case len(m.up) < p.replicas || (!m.reportedHealthy && min(t.policy.age(m), m.now()-m.lastDisruption) < Recovery):
 			return false
-		case !m.calm() && !m.spared:
+		case !m.isStable() && !m.mustFailOver:
 			return false
 		case p.homed() && (p.window == 0 || b.lacksID) && len(m.faults) > 0: // a disk may fail one write, and only dedupe lets a node try that again
 			return false
@@ -353,7 +353,7 @@ const Split = "split"
 
 // onlySplit reports whether a node is sound, and a split is the only fault.
 func (m *Model) onlySplit(node int) bool {
-	return m.faults[Split] && len(m.faults) == 1 && !m.ailing(node)
+	return m.faults[Split] && len(m.faults) == 1 && !m.mayBeImpaired(node)
 }
 
 // leastWaiting returns how many messages surely waited in one channel of a node during a whole publish.
@@ -362,7 +362,7 @@ func (m *Model) leastWaiting(b *batch) (most int) {
 		n := 0
 		for _, msg := range b.topic.messages {
 			d := msg.debts[channel]
-			if d != nil && d.exact && d.must && msg.node == b.node && msg.inLine() && msg.acknowledged && msg.ended <= b.began && m.unsent(msg, channel) {
+			if d != nil && d.exact && d.must && msg.node == b.node && msg.keepsPlace() && msg.acknowledged && msg.ended <= b.began && m.unsent(msg, channel) {
 				n++
 			}
 		}
@@ -375,7 +375,7 @@ func (m *Model) leastWaiting(b *batch) (most int) {
 // be any node.
 func (m *Model) mostWaitingWith(b *batch) (most int) {
 	nodes := map[int]bool{b.node: true}
-	if slices.ContainsFunc(b.topic.messages, func(msg *message) bool { return msg.batch == b && msg.roaming }) {
+	if slices.ContainsFunc(b.topic.messages, func(msg *message) bool { return msg.batch == b && msg.mayBeElsewhere }) {
 		for _, msg := range b.topic.messages {
 			nodes[msg.node] = true
 		}
@@ -395,35 +395,35 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	if due {
 		invariants.Sometimes("check: a publish has to succeed")
 	}
-	if due && m.spared {
+	if due && m.mustFailOver {
 		invariants.Sometimes("check: a mesh that was well survives a loss")
 	}
 	if due && m.onlySplit(b.node) {
 		invariants.Sometimes("check: each part of a split goes on")
 	}
-	bounded := one && p.maxDepth > 0 && !p.dropOldest && m.troubled == 0 && len(m.operating) == 0
+	bounded := one && p.maxDepth > 0 && !p.dropOldest && m.lastDisruption == 0 && len(m.operatorCalls) == 0
 	if bounded {
 		invariants.Sometimes("check: max-depth")
 	}
-	if one && p.maxDefer > 0 && b.delay > p.maxDefer && m.calm() {
+	if one && p.maxDefer > 0 && b.delay > p.maxDefer && m.isStable() {
 		invariants.Sometimes("check: max-defer")
 	}
 	mayOnlyReplace := p.replaces && !b.lacksJob
 	switch {
 	case o == OK && bounded && !mayOnlyReplace && m.leastWaiting(b) >= p.maxDepth:
 		m.Broken("limit", "node %d took a message beyond max-depth", b.node)
-	case o == OK && one && p.maxDefer > 0 && b.delay > p.maxDefer && m.calm():
+	case o == OK && one && p.maxDefer > 0 && b.delay > p.maxDefer && m.isStable():
 		m.Broken("limit", "node %d took a message that is deferred by %v, beyond max-defer", b.node, b.delay)
-	case o == OK && one && p.ttl > 0 && b.delay >= p.ttl && m.calm():
+	case o == OK && one && p.ttl > 0 && b.delay >= p.ttl && m.isStable():
 		m.Broken("limit", "node %d took a message that is deferred by %v, beyond message-ttl", b.node, b.delay)
-	case o == Full && one && m.steadyFor(0) && m.mostWaitingWith(b)+min(1, int(b.delay)) <= p.maxDepth: // a deferred one needs room, too
+	case o == Full && one && m.faultFreeFor(0) && m.mostWaitingWith(b)+min(1, int(b.delay)) <= p.maxDepth: // a deferred one needs room, too
 		m.Broken("limit", "node %d refused a publish within max-depth: %s", b.node, answer)
 	case o == OK || o == Full || !due:
 	case m.smallMemory && b.delay > 0 && strings.Contains(answer, "as many deferred messages as"):
 	case m.smallMemory && strings.Contains(answer, "as many unfinished ids as"):
-	case m.shrunk > 0:
+	case m.smallDisksSince > 0:
 		m.Broken("progress", "node %d refuses a publish although only history fills the disks: %s", b.node, answer)
-	case m.spared:
+	case m.mustFailOver:
 		m.Broken("honesty", "all was said to be well, one node was lost, and node %d refuses a publish: %s", b.node, answer)
 	default:
 		m.Broken("progress", "node %d refuses a publish although there is no fault: %s", b.node, answer)

@@ -101,7 +101,7 @@ const AnswerTime = transit
 // apply records a verdict. It returns until when the node surely has the delivery, or 0.
 func (r *Receipt) apply(v Verdict, delay time.Duration) (liveUntil time.Duration) {
 	m, c := r.m, r.consumer
-	d := m.held(c, r.body)
+	d := m.debtOfAnswer(c, r.body)
 	if d != nil && d.deliveries != r.delivery { // the debt's state is that of a later delivery
 		r.doubt()
 	}
@@ -127,7 +127,7 @@ func (r *Receipt) apply(v Verdict, delay time.Duration) (liveUntil time.Duration
 func (r *Receipt) doubt() {
 	if r.msg != nil {
 		d := r.msg.debt(r.consumer.Channel)
-		d.exact, d.turn.late = false, true
+		d.exact, d.delivery.late = false, true
 	}
 }
 
@@ -154,7 +154,7 @@ func (r *Receipt) checkLive(v Verdict, o Outcome, liveUntil time.Duration) {
 func (m *Model) HangUp(c Consumer) func(jobs int) {
 	at := m.now()
 	return func(jobs int) {
-		if !m.calm() || m.troubled > at-Settle {
+		if !m.isStable() || m.lastDisruption > at-Settle {
 			return
 		}
 		invariants.Sometimes("check: a poll that is hung up gets no job")

@@ -23,10 +23,10 @@ type removal struct {
 
 // replaceable is what is known of a message that names a job.
 type replaceable struct {
-	removal   *removal      // its own publish
-	removers  []*removal    // that may have come after it
-	removedBy *removal      // the last that surely has
-	struck    time.Duration // when a crash may last have undone the end of its journal
+	removal     *removal      // its own publish
+	removers    []*removal    // that may have come after it
+	removedBy   *removal      // the last that surely has
+	lastLogLoss time.Duration // when a crash may last have undone the end of its journal
 }
 
 // The answers to a cancel.
@@ -38,21 +38,21 @@ const (
 
 // mayStillAct reports whether a call can have its effect from some time on.
 func (r *removal) mayStillAct(from time.Duration) bool {
-	return r.outcome == Unknown || (r.outcome == OK && r.ended > from) || (r.outcome == OK && r.by != nil && r.by.doubled)
+	return r.outcome == Unknown || (r.outcome == OK && r.ended > from) || (r.outcome == OK && r.by != nil && r.by.mayBeDuplicated)
 }
 
 // beginRemoval records that a publish or a cancel of a job begins on a node.
 func (m *Model) beginRemoval(t *topic, node int, job string, by *message) *removal {
 	r := &removal{by: by, began: m.now()}
 	if e := t.era(); e.holdsOn(node) && e.replaces {
-		r.era, r.gathered = e, m.Settled() && m.steadyFor(2*Settle) && t.policy.age(m) >= 2*Settle
+		r.era, r.gathered = e, m.Settled() && m.faultFreeFor(2*Settle) && t.policy.age(m) >= 2*Settle
 	}
-	if !t.ever(func(p policy) bool { return p.replaces }) {
+	if !t.everHadPolicy(func(p policy) bool { return p.replaces }) {
 		return r
 	}
 	for _, msg := range t.jobs[job] {
 		msg.removers = append(msg.removers, r)
-		msg.blur()
+		msg.markInexact()
 		if msg.okBefore > 0 || (by != nil && msg.batch == by.batch) {
 			r.earlier = append(r.earlier, msg)
 		}
@@ -67,7 +67,7 @@ func (m *Model) publishJob(msg *message) {
 	for _, r := range t.removals[job] {
 		if r.mayStillAct(m.now()) && (r.by == nil || r.by.batch != msg.batch) {
 			msg.removers = append(msg.removers, r)
-			msg.blur()
+			msg.markInexact()
 		}
 	}
 	msg.removal = m.beginRemoval(t, msg.node, job, msg)
@@ -95,19 +95,19 @@ func (m *Model) endRemoval(r *removal, o Outcome) {
 func (r *removal) reaches(msg *message) bool {
 	t := msg.topic
 	// An older message stays where it is while a consumer has it, and if the home is less safe.
-	moved := r.gathered && len(msg.sends) == 0 && !t.ever(func(p policy) bool { return p.survives != msg.survives && p.survives > Stop })
-	return r.era != nil && (r.era == msg.era || moved) && r.era == t.era() && !msg.doubled && !msg.movable && !t.homeless
+	moved := r.gathered && len(msg.sends) == 0 && !t.everHadPolicy(func(p policy) bool { return p.survives != msg.survives && p.survives > Stop })
+	return r.era != nil && (r.era == msg.era || moved) && r.era == t.era() && !msg.mayBeDuplicated && !msg.mayHaveLeftTopic && !t.homeMayBeLost
 }
 
 // isRemoved reports whether a channel surely no longer has a message. A replay brings it back, and so does a new channel
 // that begins in the history.
 func (msg *message) isRemoved(channel string) bool {
 	r, d := msg.removedBy, msg.debts[channel]
-	if r == nil || msg.movable || msg.lost || msg.struck >= r.began {
+	if r == nil || msg.mayHaveLeftTopic || msg.mayBeLost || msg.lastLogLoss >= r.began {
 		return false
 	}
 	c := msg.topic.channel(channel)
-	if (d == nil || !d.must) && msg.topic.ever(func(p policy) bool { return p.newChannelFromPast }) {
+	if (d == nil || !d.must) && msg.topic.everHadPolicy(func(p policy) bool { return p.newChannelFromPast }) {
 		return false
 	}
 	return c.replaying == 0 && c.replayed < r.began
@@ -127,7 +127,7 @@ func (m *Model) checkRemoved(node int, msg *message, channel string, deed invari
 
 // revoked checks the report that a node drops its copy of a message as replaced or cancelled.
 func (m *Model) revoked(node int, msg *message, channel string) {
-	if !msg.mayBeRemoved() && !msg.doubled { // a message that is stored twice replaces itself
+	if !msg.mayBeRemoved() && !msg.mayBeDuplicated { // a message that is stored twice replaces itself
 		m.Broken("dropped", "node %d gives up %s in channel %q, which nothing has replaced or cancelled", node, msg, channel)
 	}
 }
@@ -148,7 +148,7 @@ func (msg *message) hasRemover(channel string, seen map[*message]bool) bool {
 		case by == nil:
 			return true
 		default:
-			return !seen[by] && (!by.owes(channel) || by.movable || by.hasRemover(channel, seen))
+			return !seen[by] && (!by.owes(channel) || by.mayHaveLeftTopic || by.hasRemover(channel, seen))
 		}
 	})
 }
@@ -164,7 +164,7 @@ func (m *Model) Cancel(node int, topic, job string) func(o Outcome, answer strin
 		m.passTime()
 		t.used = m.now()
 		// During a fault, a node may repeat the call, and then finds nothing.
-		if settled && m.Settled() && m.troubled < r.began && r.era != nil && !t.homeless && len(m.operating) == 0 {
+		if settled && m.Settled() && m.lastDisruption < r.began && r.era != nil && !t.homeMayBeLost && len(m.operatorCalls) == 0 {
 			invariants.Sometimes("check: the answer to a cancel")
 			if why := m.objectionToAnswer(t, r, job, o, answer); why != "" {
 				m.Broken("cancel", "node %d answers %q to the cancel of %s in %s, although %s", node, answer, job, topic, why)
@@ -186,7 +186,7 @@ func (m *Model) objectionToAnswer(t *topic, r *removal, job string, o Outcome, a
 		for channel, d := range msg.debts {
 			switch {
 			case !d.must:
-			case answer != Running && d.turn.seen < r.began && m.troubled < d.turn.sent && m.holds(msg, d, d.turn):
+			case answer != Running && d.delivery.seen < r.began && m.lastDisruption < d.delivery.sent && m.holds(msg, d, d.delivery):
 				return "a consumer has " + msg.String()
 			case (o != OK || answer == UnknownJob) && m.unsent(msg, channel):
 				return msg.String() + " waits"
@@ -206,9 +206,9 @@ func (m *Model) objectionToAnswer(t *topic, r *removal, job string, o Outcome, a
 func (msg *message) mayBeUnfinished(cancel *removal) bool {
 	for channel, d := range msg.debts {
 		removed := channel != anyChannel && msg.isRemoved(channel) && msg.removedBy.ended < cancel.began
-		if !removed && d.barred == "" {
+		if !removed && d.forbidden == "" {
 			return true
 		}
 	}
-	return msg.loose || msg.movable || msg.doubled || msg.topic.ever(func(p policy) bool { return p.newChannelFromPast })
+	return msg.mayBeInTopicQueue || msg.mayHaveLeftTopic || msg.mayBeDuplicated || msg.topic.everHadPolicy(func(p policy) bool { return p.newChannelFromPast })
 }

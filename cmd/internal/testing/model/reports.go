@@ -12,7 +12,7 @@ import (
 // every message.
 
 // ExpectReports says that Reported gets all that the queues of all nodes report. Call it before the first message.
-func (m *Model) ExpectReports() { m.reports = true }
+func (m *Model) ExpectReports() { m.hasReports = true }
 
 // Reported judges what a queue of a node has done with a message.
 func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, body string) {
@@ -24,7 +24,7 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 	switch {
 	case t == nil:
 	case deed == invariants.Recalled:
-		m.shake(t)
+		m.noteTopicChange(t)
 	case deed == invariants.Trimmed && body == "":
 		m.trimmedUnread(node, t, q.Channel)
 	case deed == invariants.Expired && body == "":
@@ -52,7 +52,7 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 func (m *Model) spooled(node int, msg *message, channel string) {
 	msg.spooled[channel] = node
 	ch, d := msg.topic.channels[channel], msg.debts[channel]
-	if ch == nil || d == nil || !m.smallMemory || !msg.acknowledged || !msg.offered(channel) {
+	if ch == nil || d == nil || !m.smallMemory || !msg.acknowledged || !msg.mayHaveBeenSent(channel) {
 		return
 	}
 	if !slices.Contains(ch.consumers, node) || slices.Contains(ch.paused.possible(m), true) {
@@ -74,19 +74,19 @@ func (m *Model) sent(node int, msg *message, channel string) {
 	if d.exact && msg.sends[channel] == 1 {
 		m.checkFirstOut(msg, channel)
 	}
-	if !m.steadyFor(Settle) || m.within(Settle, t.shaken) || m.within(transit, t.channel(channel).served) || len(m.operating) > 0 {
+	if !m.faultFreeFor(Settle) || m.within(Settle, t.lastChange) || m.within(transit, t.channel(channel).lastConsumerLeft) || len(m.operatorCalls) > 0 {
 		d.exact = false
 	}
 }
 
 // checkSender checks that a node may have the message that it sends.
 func (m *Model) checkSender(node int, msg *message, channel string) {
-	told := func(c *change) bool { return c != nil && c.told && m.troubled < c.at }
+	told := func(c *change) bool { return c != nil && c.confirmedByAll && m.lastDisruption < c.at }
 	switch {
-	case msg.movable:
+	case msg.mayHaveLeftTopic:
 	case told(msg.deleted) || told(msg.debts[channel].deleted):
 		m.Broken("deleted", "node %d sent %s in %s after a delete had returned", node, msg, channel)
-	case msg.roaming || msg.topic.changesHands():
+	case msg.mayBeElsewhere || msg.topic.mayChangeNodes():
 	case node != msg.node:
 		m.Broken("invented", "node %d sent %s, which node %d took", node, msg, msg.node)
 	}
@@ -94,29 +94,29 @@ func (m *Model) checkSender(node int, msg *message, channel string) {
 
 // unsent reports whether a message has surely never left a channel, so that nothing which befalls deliveries can have touched it.
 func (m *Model) unsent(msg *message, channel string) bool {
-	return m.reports && msg.sends[channel] == 0
+	return m.hasReports && msg.sends[channel] == 0
 }
 
-// inLine reports whether a message has the place on its node that its publish gave it. A stop writes memory behind the disk queue.
-func (msg *message) inLine() bool {
-	return !msg.roaming && !msg.loose && msg.delay == 0 && (!msg.reloaded || msg.survives > Stop)
+// keepsPlace reports whether a message has the place on its node that its publish gave it. A stop writes memory behind the disk queue.
+func (msg *message) keepsPlace() bool {
+	return !msg.mayBeElsewhere && !msg.mayBeInTopicQueue && msg.delay == 0 && (!msg.reloaded || msg.survives > Stop)
 }
 
-// inLineOf is like inLine for the message's place in one channel.
-func (msg *message) inLineOf(channel string) bool {
+// keepsPlaceIn is like keepsPlace for the message's place in one channel.
+func (msg *message) keepsPlaceIn(channel string) bool {
 	d := msg.debts[channel]
-	return msg.inLine() && (d == nil || !d.displaced)
+	return msg.keepsPlace() && (d == nil || !d.displaced)
 }
 
 // checkFirstOut checks the first attempt of a message against the others that its node has taken for the channel.
 func (m *Model) checkFirstOut(msg *message, channel string) {
-	if !msg.inLine() {
+	if !msg.keepsPlace() {
 		return
 	}
 	invariants.Sometimes("check: first in, first out")
 	m.shares.Ordered++
 	for _, other := range msg.topic.messages {
-		if other.node != msg.node || !other.acknowledged || !other.inLineOf(channel) || !other.precedes(msg) {
+		if other.node != msg.node || !other.acknowledged || !other.keepsPlaceIn(channel) || !other.precedes(msg) {
 			continue
 		}
 		if o := other.debts[channel]; o != nil && o.exact && o.must && m.unsent(other, channel) && m.outOfOperatorsReach(other, o) {
@@ -127,15 +127,15 @@ func (m *Model) checkFirstOut(msg *message, channel string) {
 
 // checkStart checks that a node which has just started obeys the pauses and deletes that it has missed.
 func (m *Model) checkStart(node int, msg *message, channel string) {
-	if m.starter != node || m.missed == nil || msg.movable {
+	if m.lastStarted != node || m.missedAtStart == nil || msg.mayHaveLeftTopic {
 		return
 	}
 	invariants.Sometimes("check: a node obeys what it missed")
 	t := msg.topic
-	if slices.Contains(m.missed, t.lastPause(t.named(channel))) {
+	if slices.Contains(m.missedAtStart, t.lastPause(t.named(channel))) {
 		m.Broken("paused", "node %d sent %s in %s, which was paused before its start", node, msg, channel)
 	}
-	if slices.Contains(m.missed, msg.deleted) || slices.Contains(m.missed, msg.debts[channel].deleted) {
+	if slices.Contains(m.missedAtStart, msg.deleted) || slices.Contains(m.missedAtStart, msg.debts[channel].deleted) {
 		m.Broken("deleted", "node %d sent %s in %s, which was deleted before its start", node, msg, channel)
 	}
 }
@@ -181,7 +181,7 @@ func (m *Model) allows(p policy, node int, msg *message, channel string, deed in
 	switch deed {
 	case invariants.Expired:
 		invariants.Sometimes("check: the reason of an expiry")
-		return p.ttl > 0 && m.now()-msg.began+m.falseAge(msg) >= p.ttl
+		return p.ttl > 0 && m.now()-msg.began+m.ageError(msg) >= p.ttl
 	case invariants.Discarded:
 		invariants.Sometimes("check: the reason of a discard")
 		return usedUp && p.deadLetter == ""
@@ -205,7 +205,7 @@ func (m *Model) mayTrim(p policy, node int, msg *message, channel string) bool {
 		return false
 	}
 	keptItsPlace := func(msg *message) bool {
-		return msg.inLineOf(channel) && m.unsent(msg, channel) && len(msg.topic.policy) == 1
+		return msg.keepsPlaceIn(channel) && m.unsent(msg, channel) && len(msg.topic.policy) == 1
 	}
 	behind := 0 // with itself
 	for _, other := range msg.topic.messages {
@@ -221,7 +221,7 @@ func (m *Model) mayTrim(p policy, node int, msg *message, channel string) bool {
 func (m *Model) trimmedUnread(node int, t *topic, channel string) {
 	t.trimmed[channel]++
 	for _, msg := range t.messages {
-		inQueue := channel != "" || len(msg.sends) == 0 || msg.doubled
+		inQueue := channel != "" || len(msg.sends) == 0 || msg.mayBeDuplicated
 		if inQueue && !msg.trimmable[channel] && m.anyPolicy(t, func(p policy) bool { return m.mayTrim(p, node, msg, channel) }) {
 			owed := msg.owes(channel) || (channel == "" && msg.isOwed())
 			m.dropByPolicy(msg, channel)
@@ -240,7 +240,7 @@ func (t *topic) overTrimmed() (n int) {
 		missing := 0
 		for _, msg := range t.messages {
 			unsent := len(msg.sends) == 0 || (channel != "" && msg.sends[channel] == 0)
-			if msg.trimmable[channel] && msg.acknowledged && unsent && !msg.movable && !msg.mayBeRemoved() {
+			if msg.trimmable[channel] && msg.acknowledged && unsent && !msg.mayHaveLeftTopic && !msg.mayBeRemoved() {
 				missing++
 			}
 		}
@@ -279,7 +279,7 @@ func (m *Model) disksFor(msg *message) int {
 	switch {
 	case msg.survives < PowerCut:
 		return 0
-	case msg.survives == Wipe && m.fewest >= msg.replicas: // a mesh that is drained takes its journals down with it
+	case msg.survives == Wipe && m.fewestMembers >= msg.replicas: // a mesh that is drained takes its journals down with it
 		return msg.replicas/2 + 1
 	}
 	return 1

@@ -8,13 +8,13 @@ const recordBytes = 100
 // that all channels are empty, so that only history is left.
 func (m *Model) MostStored(consumed bool) (bytes int64) {
 	for _, t := range m.topics {
-		if consumed && !t.ever(func(p policy) bool { return p.retains }) {
+		if consumed && !t.everHadPolicy(func(p policy) bool { return p.retains }) {
 			continue
 		}
 		for _, msg := range t.messages {
 			bytes += msg.size() * int64(msg.copies()*t.mostReplicas())
 		}
-		for _, msg := range t.letters { // as safe as they were, and one from each channel
+		for _, msg := range t.movedIn { // as safe as they were, and one from each channel
 			bytes += msg.size() * int64(msg.copies()*max(t.mostReplicas(), msg.topic.mostReplicas()))
 		}
 	}
@@ -29,13 +29,13 @@ func (msg *message) copies() int {
 		return 0
 	}
 	n, channels := 1, len(msg.topic.channels)
-	if msg.movable { // a letter that is sent back is a new message of its channel
+	if msg.mayHaveLeftTopic { // a letter that is sent back is a new message of its channel
 		n += channels
 	}
 	if msg.survives <= Stop { // in memory each channel has its own, and a durable policy stores those
 		n += channels
 	}
-	if msg.doubled {
+	if msg.mayBeDuplicated {
 		n++
 	}
 	return n
@@ -43,7 +43,7 @@ func (msg *message) copies() int {
 
 // mostReplicas returns the highest number of replicas that a topic has had, or 0 if it was never durable.
 func (t *topic) mostReplicas() (n int) {
-	for _, p := range t.everHad {
+	for _, p := range t.allPolicies {
 		if p.survives > Stop {
 			n = max(n, p.replicas)
 		}
@@ -58,18 +58,18 @@ func (m *Model) SmallDisks() {
 		m.Disk(node, true, true)
 	}
 	if settled {
-		m.shrunk = m.now()
+		m.smallDisksSince = m.now()
 	}
 }
 
 // onlyHistoryFills reports whether small disks are the only fault, all that they have taken since is history of the
 // batch's topic, and the nodes have had their time to remove that.
 func (m *Model) onlyHistoryFills(b *batch) bool {
-	if m.shrunk == 0 || m.within(Recovery, m.shrunk) {
+	if m.smallDisksSince == 0 || m.within(Recovery, m.smallDisksSince) {
 		return false
 	}
 	for _, msg := range m.messages {
-		if msg.began < m.shrunk || msg.batch == b || !msg.surelyStored() {
+		if msg.began < m.smallDisksSince || msg.batch == b || !msg.surelyStored() {
 			continue
 		}
 		for channel, d := range msg.debts {

@@ -18,8 +18,8 @@ func (m *Model) StopsWithGrace(node int, grace time.Duration) (ended func()) {
 	until, spared := m.now()+grace-transit, map[*debt]*message{}
 	for _, msg := range m.messages {
 		for _, d := range msg.debts {
-			if m.calm() && m.dependsOn(msg, d, node) {
-				d.turn.sparedUntil, spared[d] = until, msg
+			if m.isStable() && m.dependsOn(msg, d, node) {
+				d.delivery.graceUntil, spared[d] = until, msg
 			}
 		}
 	}
@@ -27,7 +27,7 @@ func (m *Model) StopsWithGrace(node int, grace time.Duration) (ended func()) {
 	return func() {
 		for d, msg := range spared {
 			if m.runsInGrace(msg, d) {
-				m.Broken("grace", "node %d has ended within its grace, although a consumer on node %d has %s", node, d.turn.holder.Node, msg)
+				m.Broken("grace", "node %d has ended within its grace, although a consumer on node %d has %s", node, d.delivery.holder.Node, msg)
 			}
 			if m.finishedInGrace(msg, d) {
 				invariants.Sometimes("check: a job that ends during a stop runs once")
@@ -38,31 +38,31 @@ func (m *Model) StopsWithGrace(node int, grace time.Duration) (ended func()) {
 
 // dependsOn reports whether a job is surely running, and would come again if a node ended now.
 func (m *Model) dependsOn(msg *message, d *debt, node int) bool {
-	t := d.turn
-	if !m.reports || !d.exact || !m.holds(msg, d, t) || !m.inTouch(msg, t) || ephemeral(t.holder.Channel) || ephemeral(t.holder.Topic) {
+	t := d.delivery
+	if !m.hasReports || !d.exact || !m.holds(msg, d, t) || !m.isStillConnected(msg, t) || ephemeral(t.holder.Channel) || ephemeral(t.holder.Topic) {
 		return false
 	}
-	return t.holder.Node == node || (msg.node == node && !msg.roaming && !msg.durable)
+	return t.holder.Node == node || (msg.node == node && !msg.mayBeElsewhere && !msg.durable)
 }
 
-// isSpared reports whether the grace covers a delivery, and nothing but clean stops has happened to it.
-func (m *Model) isSpared(msg *message, t turn) bool {
-	storedOnce := !msg.doubled && !msg.lost && !msg.movable && msg.topic.policy.age(m) > m.now()-msg.began
-	return t.sparedUntil > 0 && storedOnce && !t.late && len(m.operating) == 0 && max(m.operated, m.faulted) <= t.sent
+// isCoveredByGrace reports whether the grace covers a delivery, and nothing but clean stops has happened to it.
+func (m *Model) isCoveredByGrace(msg *message, t delivery) bool {
+	storedOnce := !msg.mayBeDuplicated && !msg.mayBeLost && !msg.mayHaveLeftTopic && msg.topic.policy.age(m) > m.now()-msg.began
+	return t.graceUntil > 0 && storedOnce && !t.late && len(m.operatorCalls) == 0 && max(m.lastOperatorCall, m.lastFault) <= t.sent
 }
 
 func (m *Model) runsInGrace(msg *message, d *debt) bool {
-	return m.isSpared(msg, d.turn) && m.now() < d.turn.sparedUntil && m.holds(msg, d, d.turn)
+	return m.isCoveredByGrace(msg, d.delivery) && m.now() < d.delivery.graceUntil && m.holds(msg, d, d.delivery)
 }
 
 func (m *Model) finishedInGrace(msg *message, d *debt) bool {
-	return m.isSpared(msg, d.turn) && d.turn.ended > 0 && d.turn.ended < d.turn.sparedUntil
+	return m.isCoveredByGrace(msg, d.delivery) && d.delivery.ended > 0 && d.delivery.ended < d.delivery.graceUntil
 }
 
 // checkGrace checks a delivery against one that was running when a node began to stop.
 func (m *Model) checkGrace(c Consumer, msg *message, d *debt, attempts int) {
 	if m.runsInGrace(msg, d) || m.finishedInGrace(msg, d) {
 		m.Broken("grace", "%s/%s delivered %s on node %d, attempt %d, although a stop had to let a consumer on node %d finish it",
-			c.Topic, c.Channel, msg, c.Node, attempts, d.turn.holder.Node)
+			c.Topic, c.Channel, msg, c.Node, attempts, d.delivery.holder.Node)
 	}
 }

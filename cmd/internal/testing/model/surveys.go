@@ -26,10 +26,10 @@ func (s Survey) expected(age time.Duration, missing []int) (all []*message) {
 	if s.topic.policy.age(s.m) < Settle+s.m.now()-s.began { // they may be on their way to another store
 		return nil
 	}
-	replicated := s.topic.changesHands()
+	replicated := s.topic.mayChangeNodes()
 	for _, msg := range s.topic.messages {
-		named := slices.Contains(missing, msg.node) || (len(missing) > 0 && (msg.roaming || replicated))
-		if !named && msg.acknowledged && msg.ended+age < s.began && msg.isOwed() && len(msg.sends) == 0 && !msg.movable && !msg.mayBeRemoved() {
+		named := slices.Contains(missing, msg.node) || (len(missing) > 0 && (msg.mayBeElsewhere || replicated))
+		if !named && msg.acknowledged && msg.ended+age < s.began && msg.isOwed() && len(msg.sends) == 0 && !msg.mayHaveLeftTopic && !msg.mayBeRemoved() {
 			all = append(all, msg)
 		}
 	}
@@ -57,10 +57,10 @@ func (s Survey) Expiring(ttl time.Duration, count int, missing []int) {
 	}
 }
 
-// Producers checks the nodes that a lookup lists. It cannot name what it lacks, so it is judged only in a calm mesh.
+// Producers checks the nodes that a lookup lists. It cannot name what it lacks, so it is judged only in a stable mesh.
 func (s Survey) Producers(listed []int) {
 	for _, msg := range s.expected(transit, nil) {
-		if !s.m.calm() || msg.roaming || s.topic.changesHands() {
+		if !s.m.isStable() || msg.mayBeElsewhere || s.topic.mayChangeNodes() {
 			continue
 		}
 		invariants.Sometimes("check: a lookup leads to every message")

@@ -36,9 +36,9 @@ func (m *Model) SetSchedule(node int, every time.Duration, replicated bool) func
 }
 
 // wipe records that a node has lost its disk.
-func (t *ticks) wipe(vouched bool) {
+func (t *ticks) wipe(redundant bool) {
 	onOneDisk := slices.ContainsFunc(t.schedule, func(v version[interval]) bool { return !v.value.replicated })
-	t.wiped = t.wiped || onOneDisk || !vouched
+	t.wiped = t.wiped || onOneDisk || !redundant
 }
 
 // ExpectTicks is called every second. A sound mesh owes the latest tick, even if that fell into an outage.
@@ -79,7 +79,7 @@ func (m *Model) Ticked(tick time.Duration, id string, stamped time.Duration) {
 		m.Broken("early", "the tick of %v came before its time", tick)
 	case again && first != id && !t.wiped:
 		m.Broken("duplicate", "the tick of %v came as %s and as %s", tick, first, id)
-	case stamped > tick+longest+m.skew+transit && m.faulted < tick-m.skew: // a fault may hold a write up
+	case stamped > tick+longest+m.skew+transit && m.lastFault < tick-m.skew: // a fault may hold a write up
 		m.Broken("limit", "the tick of %v was published at %v, when a later one was due", tick, stamped)
 	}
 	t.seen[tick] = id
@@ -88,7 +88,7 @@ func (m *Model) Ticked(tick time.Duration, id string, stamped time.Duration) {
 // endedBefore reports whether all nodes had replaced a version of the schedule before a tick.
 func (m *Model) endedBefore(index int, tick time.Duration) bool {
 	return slices.ContainsFunc(m.ticks.schedule[index+1:], func(v version[interval]) bool {
-		return m.everywhere(v.change) && !v.contested && m.calm() && max(v.at, m.troubled)+Settle+m.skew < tick
+		return m.isKnownEverywhere(v.change) && !v.mayBeOverruled && m.isStable() && max(v.at, m.lastDisruption)+Settle+m.skew < tick
 	})
 }
 

@@ -42,8 +42,8 @@ func (p channelPolicy) weightOf(key string) int {
 func (m *Model) checkKeyTurns(c Consumer, msg *message, p channelPolicy) {
 	t, e := msg.topic, msg.era
 	u := &t.channel(c.Channel).keyUsage
-	keyed := e != nil && e == t.era() && e.key != "" && !ephemeral(c.Channel) && !msg.movable && !msg.lost
-	if !keyed || !m.calm() || !m.steadyFor(2*m.timeout) || m.within(Settle, m.lagged) {
+	keyed := e != nil && e == t.era() && e.key != "" && !ephemeral(c.Channel) && !msg.mayHaveLeftTopic && !msg.mayBeLost
+	if !keyed || !m.isStable() || !m.faultFreeFor(2*m.timeout) || m.within(Settle, m.lastLag) {
 		*u = keyUsage{}
 		return
 	}
@@ -72,9 +72,9 @@ func (m *Model) checkWeights(c Consumer, msg *message, p channelPolicy) {
 	t := msg.topic
 	ch := t.channel(c.Channel)
 	u := &ch.keyUsage
-	oneByOne := len(ch.consumers) == 1 && ch.usage.ready == 1 && msg.debts[c.Channel].turn.attempt == 1 && msg.delay == 0
-	changed := max(m.troubled, m.operated, t.shaken, ch.used, ch.served)
-	if u.turns == nil || !oneByOne || m.now() < u.last+unhurried || u.since < changed+transit || len(m.operating) > 0 {
+	oneByOne := len(ch.consumers) == 1 && ch.usage.ready == 1 && msg.debts[c.Channel].delivery.attempt == 1 && msg.delay == 0
+	changed := max(m.lastDisruption, m.lastOperatorCall, t.lastChange, ch.used, ch.lastConsumerLeft)
+	if u.turns == nil || !oneByOne || m.now() < u.last+unhurried || u.since < changed+transit || len(m.operatorCalls) > 0 {
 		u.since, u.last, u.turns = m.now(), m.now(), map[string]int{}
 		return
 	}

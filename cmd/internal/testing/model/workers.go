@@ -31,7 +31,7 @@ const (
 type Worker struct {
 	Consumer
 	m        *Model
-	crew     *crew
+	pool     *workerPool
 	prefetch int
 	joined   time.Duration
 	arrivals []arrival
@@ -54,15 +54,15 @@ type sharing struct {
 	detour time.Duration // that a job may take to a worker on another node
 	news   time.Duration // in which all nodes learn that a worker is busy or idle
 	zone   func(node int) int
-	crews  map[*channel]*crew
+	pools  map[*channel]*workerPool
 	doubts []doubt // the oldest first
 
 	// misjudged is the first breach that a known misjudgement explains, or nil.
 	misjudged *Breach
 }
 
-// crew holds the workers of a channel.
-type crew struct {
+// workerPool holds the workers of a channel.
+type workerPool struct {
 	workers   []*Worker
 	shortest  time.Duration           // of the jobs that they have run
 	passed    map[int]overtaking      // by node, since it last sent a job
@@ -88,25 +88,25 @@ type doubt struct {
 // Layout tells the model how long a step between two nodes can take without a fault, with the waits for disks and processors, and in
 // which zone each node is. Call it before the first Employ.
 func (m *Model) Layout(step time.Duration, zone func(node int) int) {
-	m.sharing = sharing{detour: 4 * step, news: 25*time.Millisecond + 6*step, zone: zone, crews: map[*channel]*crew{}}
+	m.sharing = sharing{detour: 4 * step, news: 25*time.Millisecond + 6*step, zone: zone, pools: map[*channel]*workerPool{}}
 }
 
 // Employ says that a consumer which has subscribed is a worker, and sends its RDY. It needs ExpectReports and Layout.
 func (m *Model) Employ(c Consumer, prefetch int) *Worker {
 	m.passTime()
-	ch, crews := m.topic(c.Topic).channel(c.Channel), m.sharing.crews
-	if crews[ch] == nil {
-		crews[ch] = &crew{shortest: forever, passed: map[int]overtaking{}, delivered: map[int][]time.Duration{}, filtered: map[int]time.Duration{}}
+	ch, pools := m.topic(c.Topic).channel(c.Channel), m.sharing.pools
+	if pools[ch] == nil {
+		pools[ch] = &workerPool{shortest: forever, passed: map[int]overtaking{}, delivered: map[int][]time.Duration{}, filtered: map[int]time.Duration{}}
 	}
-	w := &Worker{Consumer: c, m: m, crew: crews[ch], prefetch: prefetch, joined: m.now(), moved: m.now()}
-	w.crew.workers = append(w.crew.workers, w)
+	w := &Worker{Consumer: c, m: m, pool: pools[ch], prefetch: prefetch, joined: m.now(), moved: m.now()}
+	w.pool.workers = append(w.pool.workers, w)
 	return w
 }
 
 // Leave says that the worker wants no more jobs. It may be called again.
 func (w *Worker) Leave() {
 	w.m.passTime()
-	w.crew.workers = slices.DeleteFunc(w.crew.workers, func(other *Worker) bool { return other == w })
+	w.pool.workers = slices.DeleteFunc(w.pool.workers, func(other *Worker) bool { return other == w })
 }
 
 // Got checks that a job has come to the right worker at the right time. Call it after Delivered.
@@ -140,12 +140,12 @@ func (w *Worker) Answered(finished bool) {
 	if m.now()-w.moved <= quick {
 		w.quick = m.now()
 	}
-	w.crew.shortest = min(w.crew.shortest, m.now()-w.moved)
+	w.pool.shortest = min(w.pool.shortest, m.now()-w.moved)
 	job.answered, w.moved = m.now(), m.now()
 	w.answered++
 }
 
-func (w *Worker) present() bool { return slices.Contains(w.crew.workers, w) }
+func (w *Worker) present() bool { return slices.Contains(w.pool.workers, w) }
 
 // sharesFreely reports whether nothing but the workers decides when and where the jobs of a channel go.
 func (m *Model) sharesFreely(c Consumer) bool {
@@ -156,7 +156,7 @@ func (m *Model) sharesFreely(c Consumer) bool {
 		return p.maxInFlight > 0 || p.maxRate > 0 || p.keyInFlight > 1
 	})
 	paused := slices.Contains(t.paused.possible(m), true) || slices.Contains(ch.paused.possible(m), true)
-	return m.recovered() && onePolicy && !limited && !paused && !m.within(Settle, t.shaken) && len(m.operating) == 0
+	return m.hasRecovered() && onePolicy && !limited && !paused && !m.within(Settle, t.lastChange) && len(m.operatorCalls) == 0
 }
 
 // availableTo returns since when a node has had to count on the worker, or forever. A worker that has failed gets less for a while.
@@ -201,8 +201,8 @@ func (w *Worker) checkChoice(job *message, sender int) {
 	}
 	// A short wait may be shorter than the way to another node. Two nodes may also count on the same idle worker at once, and its node
 	// then has to give one of their jobs to a busy one.
-	mayStay := (moves && w.crew.shortest <= m.sharing.detour/time.Duration(ahead)) || w.nodeGotFromOthers(sender, known)
-	for _, other := range w.crew.workers {
+	mayStay := (moves && w.pool.shortest <= m.sharing.detour/time.Duration(ahead)) || w.nodeGotFromOthers(sender, known)
+	for _, other := range w.pool.workers {
 		near := other.Node == w.Node || (!mayStay && m.sharing.zone(other.Node) == m.sharing.zone(w.Node))
 		if other != w && near && other.idleAt(known) && other.availableTo(sender) <= known {
 			m.sharing.doubts = append(m.sharing.doubts, doubt{job, sender, m.now(), w, other, ahead})
@@ -212,20 +212,20 @@ func (w *Worker) checkChoice(job *message, sender int) {
 
 // nodeGotFromOthers reports whether a worker of this one's node has got a job from another node than the sender after a time.
 func (w *Worker) nodeGotFromOthers(sender int, after time.Duration) bool {
-	return slices.ContainsFunc(w.crew.workers, func(near *Worker) bool {
+	return slices.ContainsFunc(w.pool.workers, func(near *Worker) bool {
 		return near.Node == w.Node && slices.ContainsFunc(near.since(after), func(a arrival) bool { return a.sender != sender })
 	})
 }
 
 // noteDelivery records that a consumer has got a job, whether it is a worker or not.
 func (s *sharing) noteDelivery(ch *channel, node int, now time.Duration) {
-	if c := s.crews[ch]; c != nil {
+	if c := s.pools[ch]; c != nil {
 		c.delivered[node] = append(c.delivered[node], now)
 	}
 }
 
 // gotByOutsiders counts the jobs that have arrived after a time at those consumers of a node that are no workers.
-func (c *crew) gotByOutsiders(node int, after time.Duration) int {
+func (c *workerPool) gotByOutsiders(node int, after time.Duration) int {
 	earlier, _ := slices.BinarySearch(c.delivered[node], after+1)
 	n := len(c.delivered[node]) - earlier
 	for _, w := range c.workers {
@@ -246,7 +246,7 @@ func (w *Worker) answerTimes(by time.Duration) (all []time.Duration) {
 	return all
 }
 
-// slowness returns how many times as long as the crew's median even the worker's quickest answer
+// slowness returns how many times as long as the pool's median even the worker's quickest answer
 // had taken by a time, and at least 1. A worker that is slower than usual counts as busier, so its
 // share of a batch is that much smaller. While it is idle, it must still get a job.
 func (w *Worker) slowness(by time.Duration) float64 {
@@ -255,7 +255,7 @@ func (w *Worker) slowness(by time.Duration) float64 {
 		return 1
 	}
 	var all []time.Duration
-	for _, member := range w.crew.workers {
+	for _, member := range w.pool.workers {
 		all = append(all, member.answerTimes(by)...)
 	}
 	slices.Sort(all)
@@ -273,7 +273,7 @@ func (m *Model) resolveDoubts() {
 		invariants.Sometimes("check: an idle worker gets its share")
 		got, room := len(d.idle.since(d.at-s.news)), d.idle.prefetch
 		if d.idle.Node != d.busy.Node { // the sender fills the room of a node, and that node chooses among all its consumers
-			room -= d.idle.crew.gotByOutsiders(d.idle.Node, d.at-s.news)
+			room -= d.idle.pool.gotByOutsiders(d.idle.Node, d.at-s.news)
 		}
 		if got < room && float64(got*uneven)*d.idle.slowness(d.at) < float64(d.ahead) {
 			m.reportWrongChoice(d, got, room)
@@ -284,15 +284,15 @@ func (m *Model) resolveDoubts() {
 // waitingSince returns since when a node has surely been able to send a job that it has not sent before, or forever.
 func (m *Model) waitingSince(job *message, channel string) time.Duration {
 	d := job.debts[channel]
-	if d == nil || !d.exact || !job.acknowledged || !job.inLine() || m.anyPolicy(job.topic, policy.homed) { // it may wait for its key
+	if d == nil || !d.exact || !job.acknowledged || !job.keepsPlace() || m.anyPolicy(job.topic, policy.homed) { // it may wait for its key
 		return forever
 	}
 	since := job.ended
-	if job.topic.shaken > 0 {
-		since = max(since, job.topic.shaken+Settle)
+	if job.topic.lastChange > 0 {
+		since = max(since, job.topic.lastChange+Settle)
 	}
-	if m.troubled > 0 {
-		since = max(since, m.troubled+Recovery)
+	if m.lastDisruption > 0 {
+		since = max(since, m.lastDisruption+Recovery)
 	}
 	return since
 }
@@ -300,7 +300,7 @@ func (m *Model) waitingSince(job *message, channel string) time.Duration {
 // serves reports whether a node has no worker in its zone that it may prefer to this one.
 func (w *Worker) serves(node int) bool {
 	zone := w.m.sharing.zone
-	return zone(w.Node) == zone(node) || !slices.ContainsFunc(w.crew.workers, func(other *Worker) bool { return zone(other.Node) == zone(node) })
+	return zone(w.Node) == zone(node) || !slices.ContainsFunc(w.pool.workers, func(other *Worker) bool { return zone(other.Node) == zone(node) })
 }
 
 // checkDelay checks that a job was not held back from this worker while it was idle.
@@ -322,9 +322,9 @@ func (w *Worker) checkDelay(job *message, sender int) {
 // checkTurns counts a job against each node whose oldest one has waited more than twice as long, and a second. Such a node gets turns;
 // it need not come first.
 func (w *Worker) checkTurns(job *message) {
-	m, crew := w.m, w.crew
+	m, pool := w.m, w.pool
 	allowed := turnsEach * len(m.up)
-	for _, other := range crew.workers {
+	for _, other := range pool.workers {
 		allowed += other.prefetch // these may have been on their way
 	}
 	older := m.now() - 2*(m.now()-job.began) - time.Second
@@ -340,11 +340,11 @@ func (w *Worker) checkTurns(job *message) {
 			continue
 		}
 		invariants.Sometimes("check: a node with older jobs gets turns")
-		passed := crew.passed[old.node]
+		passed := pool.passed[old.node]
 		if passed.jobs++; passed.jobs == 1 {
 			passed.since = m.now()
 		}
-		if crew.passed[old.node] = passed; passed.jobs > allowed && m.now()-passed.since > transit+m.sharing.news {
+		if pool.passed[old.node] = passed; passed.jobs > allowed && m.now()-passed.since > transit+m.sharing.news {
 			m.Broken("starved", "%s/%s has kept %s waiting on node %d for %v, and sent nothing from there while workers got %d younger jobs",
 				w.Topic, w.Channel, old, old.node, m.now()-old.ended, passed.jobs)
 		}
@@ -353,8 +353,8 @@ func (w *Worker) checkTurns(job *message) {
 
 // tookTurn records that a node has sent a job, which it may have taken over from another node.
 func (s *sharing) tookTurn(c *channel, node int, job *message) {
-	if crew := s.crews[c]; crew != nil {
-		delete(crew.passed, node)
-		delete(crew.passed, job.node)
+	if pool := s.pools[c]; pool != nil {
+		delete(pool.passed, node)
+		delete(pool.passed, job.node)
 	}
 }
