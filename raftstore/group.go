@@ -28,6 +28,7 @@ type group struct {
 	disk      *guardedDisk
 	snapshots *watchedSnapshots
 	transport *transport
+	pace      electionPace
 
 	// hasTransport is closed once transport is set. Streams are accepted before that, and wait for
 	// it.
@@ -74,7 +75,8 @@ var errHung = errors.New("the disk of raft's log does not answer")
 // startGroup starts a raft server on the stores in o.disk. If that fails, it closes the stores.
 func startGroup(o groupOptions) (*group, error) {
 	g := &group{o: o, disk: &guardedDisk{LogStore: o.disk.logs, StableStore: o.disk.stable, snaps: o.disk.snaps, changed: o.Changed}}
-	g.disk.raft, g.disk.room = &g.started, o.Room
+	g.pace.group = g
+	g.disk.raft, g.disk.room, g.disk.voteTakes = &g.started, o.Room, g.pace.allowFor
 	last, err := o.disk.logs.LastIndex()
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("read raft's log: %w", err), o.disk.close())
@@ -115,6 +117,7 @@ func startGroup(o groupOptions) (*group, error) {
 	g.started.Store(g.raft)
 	// The filter serves as a callback. It lets nothing through, so the observer needs no channel.
 	g.raft.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
+		g.pace.allowFor(0) // there may be a leader now
 		o.Changed()
 		return false
 	}))

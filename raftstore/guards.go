@@ -38,7 +38,16 @@ type guardedDisk struct {
 	// room reports whether this member should store some more bytes from its leader. Nil means yes.
 	room func(bytes int64) bool
 
-	// writeBegan is when the current write to the log began, or nil if there is none. A write that
+	// voteTakes is told how long a vote would take, judging by the last write of one. It may be nil.
+	voteTakes func(time.Duration)
+
+	// voting is set while a term or a vote is written.
+	voting atomic.Bool
+
+	// term is the term that this run has last stored, or is storing. Raft adopts it only afterwards.
+	term atomic.Uint64
+
+	// writeBegan is when the current write of entries or a vote began, or else nil. A write that
 	// lasts too long keeps this server out of the group (group.hung). While a failed write is retried
 	// it is the zero time, which has that effect at once.
 	writeBegan atomic.Pointer[time.Time]
@@ -232,11 +241,36 @@ func (d *guardedDisk) SetUint64(key []byte, value uint64) error {
 	if d.closed {
 		runtime.Goexit()
 	}
-	if err := d.StableStore.SetUint64(key, value); err != nil {
+	if string(key) == termKey && d.term.Swap(value) == value && value > 0 {
+		return nil // a candidate that finds a leader stores its term again, and would answer nobody meanwhile
+	}
+	if err := d.writeVote(func() error { return d.StableStore.SetUint64(key, value) }); err != nil {
 		d.fail(fmt.Errorf("save raft's term: %w", err))
 		runtime.Goexit()
 	}
 	return nil
+}
+
+// termKey is the key under which raft stores its term.
+const termKey = "CurrentTerm"
+
+// Set stores the candidate of a vote.
+func (d *guardedDisk) Set(key, value []byte) error {
+	return d.writeVote(func() error { return d.StableStore.Set(key, value) })
+}
+
+// writeVote runs and measures one of the writes of an election.
+func (d *guardedDisk) writeVote(write func() error) error {
+	began := time.Now()
+	d.writeBegan.Store(&began)
+	defer d.writeBegan.Store(nil)
+	d.voting.Store(true)
+	defer d.voting.Store(false)
+	err := write()
+	if d.voteTakes != nil {
+		d.voteTakes(writesPerVote * time.Since(began))
+	}
+	return err
 }
 
 // close waits for a write of raft's term that is under way, and prevents later ones, so that the

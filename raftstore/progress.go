@@ -31,6 +31,10 @@ type progress struct {
 	// refuses is set if the member could not write the last entries, or had no room for a snapshot.
 	refuses bool
 
+	// slow is set if the member answers heartbeats, but took longer than a timeout for the last
+	// entries. Requests then wait longer, or each would fail and raft would retry less and less often.
+	slow bool
+
 	// logIsPrefix is set while the member is known to have no entries that the leader lacks.
 	logIsPrefix bool
 

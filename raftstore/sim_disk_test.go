@@ -6,6 +6,7 @@ import (
 	"errors"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/go-hclog"
@@ -22,6 +23,8 @@ type simDisk struct {
 	keys   map[string][]byte
 	clock  time.Duration // by how much the clock of its node is wrong
 	broken error         // of writes of terms and votes
+
+	writeTime atomic.Int64 // nanoseconds
 }
 
 func newSimDisk() *simDisk { return &simDisk{logs: map[uint64]raft.Log{}, keys: map[string][]byte{}} }
@@ -104,6 +107,7 @@ var errCrashed = errors.New("the node of this disk has crashed")
 
 func (l diskHandle) write(f func()) error {
 	l.gate.wait()
+	time.Sleep(time.Duration(l.writeTime.Load()))
 	l.gate.mu.Lock()
 	defer l.gate.mu.Unlock()
 	if l.gate.closed {

@@ -40,7 +40,7 @@ func (s streams) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	return &requestStream{Conn: stream{c, s.group}, timeout: timeout}, nil
+	return &requestStream{stream: stream{c, s.group}, to: raft.ServerID(to), timeout: timeout}, nil
 }
 
 // stream sends nothing while this server must stay out of the group.
@@ -112,13 +112,17 @@ func (s *acceptedStream) Read(b []byte) (int, error) {
 // requestStream carries this server's requests, one at a time. Its deadline follows their progress. Raft gives each request a fixed
 // time, in which a large one may never get through a slow link, and a snapshot so much that a server that hangs holds it for hours.
 type requestStream struct {
-	net.Conn
+	stream
+	to raft.ServerID
 
 	// timeout is what each read or write may take beyond the time for its bytes.
 	timeout time.Duration
 
 	// sent counts the bytes of the current request so far. A larger request gets longer deadlines.
 	sent int64
+
+	// patient is set if the answer to the current request may have to wait for a slow disk.
+	patient bool
 }
 
 const (
@@ -146,18 +150,39 @@ func (s *requestStream) SetDeadline(time.Time) error {
 // extendDeadline sets the deadline to s.timeout from now, plus the time that the given number of
 // bytes takes at the rate slowestLink.
 func (s *requestStream) extendDeadline(bytes int64) error {
-	return s.Conn.SetDeadline(time.Now().Add(s.timeout + time.Duration(bytes/(slowestLink/1000))*time.Millisecond))
+	timeout := s.timeout
+	if s.patient {
+		timeout += diskPatience
+	}
+	return s.Conn.SetDeadline(time.Now().Add(timeout + time.Duration(bytes/(slowestLink/1000))*time.Millisecond))
+}
+
+// awaitsSlowDisk reports whether the request with that first byte goes to a slow follower, or asks for a
+// vote. Even a vote that comes too late is of use (election.go).
+func (s *requestStream) awaitsSlowDisk(first byte) bool {
+	r := s.group.started.Load()
+	if r == nil {
+		return false
+	}
+	if r.State() == raft.Candidate {
+		return first == voteRequestByte
+	}
+	p := s.group.transport.progress(s.to, r.CurrentTerm())
+	return p.slow && p.silence() < s.group.o.Timeout
 }
 
 // Write writes in pieces and extends the deadline for each, so that a large request gets through a slow link.
 func (s *requestStream) Write(b []byte) (written int, err error) {
+	if s.sent == 0 && len(b) > 0 {
+		s.patient = s.awaitsSlowDisk(b[0])
+	}
 	for written < len(b) && err == nil {
 		piece := b[written:min(written+pieceBytes, len(b))]
 		s.sent += int64(len(piece))
 		buffered := min(s.sent, bufferBytes) // the socket may have to send this much before it accepts the piece
 		if err = s.extendDeadline(buffered); err == nil {
 			var n int
-			n, err = s.Conn.Write(piece)
+			n, err = s.stream.Write(piece)
 			written += n
 		}
 	}
@@ -168,6 +193,10 @@ func (s *requestStream) Write(b []byte) (written int, err error) {
 func (s *requestStream) Read(b []byte) (int, error) {
 	if err := s.extendDeadline(s.sent); err != nil {
 		return 0, err
+	}
+	if s.patient { // raft's shutdown waits for this request
+		stopWatching := context.AfterFunc(s.group.ctx, func() { _ = s.Close() })
+		defer stopWatching()
 	}
 	return s.Conn.Read(b)
 }

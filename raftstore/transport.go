@@ -24,10 +24,6 @@ const (
 	// entryOverhead is added to the size of each entry, so that requestBytes also bounds their
 	// number.
 	entryOverhead = 256
-
-	// staleConnWithin is how soon a request fails on a stale connection. A slower failure has another
-	// cause, and is not retried.
-	staleConnWithin = 100 * time.Millisecond
 )
 
 // transport wraps raft's transport and tracks the progress of other members, which raft does not expose. It also changes requests and
@@ -88,7 +84,9 @@ func (t *transport) receive() {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
-			t.admit(rpc)
+			if !t.refusePreVote(rpc) {
+				t.admit(rpc)
+			}
 		case rpc := <-t.heartbeats:
 			t.pass(rpc)
 		case <-t.group.ctx.Done():
@@ -186,6 +184,9 @@ func (t *transport) send(id raft.ServerID, at raft.ServerAddress, req *raft.Appe
 	t.update(id, req.Term, func(p *progress) {
 		if delayNext {
 			p.delayedUntil = sent.Add(batchDelay)
+		}
+		if len(req.Entries) > 0 {
+			p.slow = time.Since(sent) > t.group.o.Timeout && p.silence() < t.group.o.Timeout
 		}
 		if err == nil {
 			p.record(sent, req, resp)
@@ -304,31 +305,6 @@ func notWritten(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse
 // errNotWritten replaces the answer of a server that could not write the entries to its disk. Raft would take that answer to mean that
 // the logs differ: the leader would go back an entry each time, and replace the other's log by an old snapshot in the end.
 var errNotWritten = errors.New("that server could not write to its log")
-
-// RequestPreVote fails while this server cannot write to its log: it would be elected and step down at once.
-func (t *transport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := t.group.disk.probe(); err != nil {
-		return err
-	}
-	return retryStale(func() error { return t.NetworkTransport.RequestPreVote(id, at, req, resp) })
-}
-
-// RequestVote asks again if it fails at once. Raft's connections may lead to an earlier run of that server, and fail when they are
-// used; raft itself would not ask again before the next election.
-func (t *transport) RequestVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	return retryStale(func() error { return t.NetworkTransport.RequestVote(id, at, req, resp) })
-}
-
-// retryStale repeats a request that fails at once, until all pooled connections, which may be stale, are used up.
-func retryStale(ask func() error) (err error) {
-	for range pooledConns + 1 {
-		begin := time.Now()
-		if err = ask(); err == nil || time.Since(begin) > staleConnWithin {
-			break
-		}
-	}
-	return err
-}
 
 // progress returns another server's progress, as this one has seen it while leading a term.
 func (t *transport) progress(id raft.ServerID, term uint64) progress {

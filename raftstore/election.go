@@ -1,0 +1,124 @@
+package raftstore
+
+import (
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+)
+
+// A vote takes four syncs in a journal and six in the catalog, first at the candidate and then at the
+// voter. On a slow disk that is longer than raft's election timeout, so every election would fail.
+//
+// So a server measures the votes, including those that come too late, and gives its next elections
+// the time that they need, until it knows a leader. Elections that fail for another reason, such as a
+// split vote or a partition, get no more time.
+
+const (
+	// diskPatience is the longest that a request waits for another server's disk, beyond its usual time.
+	diskPatience = 15 * time.Second
+
+	// writesPerVote is how many values raft stores for a vote: the term, the vote's term and the candidate.
+	writesPerVote = 3
+
+	// voteRequestByte is the first byte of raft's RequestVote on the wire.
+	voteRequestByte = 1
+
+	// staleConnWithin is how soon a request fails on a stale connection. A slower failure has another
+	// cause, and is not retried.
+	staleConnWithin = 100 * time.Millisecond
+)
+
+// electionPace adapts raft's election timeout to the time that votes take.
+type electionPace struct {
+	group *group
+
+	// mu is held while the timeout is changed.
+	mu sync.Mutex
+}
+
+// allowFor makes the next elections long enough for votes of that duration. It restores the usual
+// timeout instead if there is a leader.
+func (p *electionPace) allowFor(vote time.Duration) {
+	r := p.group.started.Load()
+	if r == nil {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	c := r.ReloadableConfig()
+	c.ElectionTimeout = max(c.ElectionTimeout, 2*min(vote, diskPatience)) // raft waits up to twice as long
+	if _, leader := r.LeaderWithID(); leader != "" {
+		c.ElectionTimeout = p.group.o.Timeout
+	}
+	_ = r.ReloadConfig(c) // it refuses only a timeout below that of heartbeats
+}
+
+// canvass calls ask, which reports whether it has a final answer. Raft asks only once in an election,
+// and a long one would stand still after a passing failure. So canvass repeats the call for as long
+// as the election has been extended.
+func (p *electionPace) canvass(ask func() (final bool)) {
+	g, r := p.group, p.group.started.Load()
+	if r == nil {
+		ask()
+		return
+	}
+	extension := r.ReloadableConfig().ElectionTimeout - g.o.Timeout
+	term, end := r.CurrentTerm(), time.Now().Add(2*extension)
+	for !ask() && time.Now().Before(end) {
+		pause := g.o.Timeout/2 + rand.N(g.o.Timeout/2) // at random, so that two candidates do not split the vote
+		if !sleep.For(g.ctx, pause) || r.State() != raft.Candidate || r.CurrentTerm() != term {
+			return
+		}
+	}
+}
+
+// RequestPreVote fails while this server cannot write to its log: it would be elected and step down at once.
+func (t *transport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) (err error) {
+	t.group.pace.canvass(func() bool {
+		if err = t.group.disk.probe(); err == nil {
+			err = retryStale(func() error { return t.NetworkTransport.RequestPreVote(id, at, req, resp) })
+		}
+		return err == nil && (resp.Granted || resp.Term > req.Term)
+	})
+	return err
+}
+
+// RequestVote asks for a vote, and measures how long the voter takes.
+func (t *transport) RequestVote(id raft.ServerID, at raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) (err error) {
+	t.group.pace.canvass(func() bool {
+		began := time.Now()
+		err = retryStale(func() error { return t.NetworkTransport.RequestVote(id, at, req, resp) })
+		if err == nil && resp.Granted {
+			t.group.pace.allowFor(time.Since(began))
+		}
+		return err == nil && (resp.Granted || resp.Term > req.Term)
+	})
+	return err
+}
+
+// retryStale repeats a request that fails at once, until all pooled connections are used up. They may
+// lead to an earlier run of the other server, and raft would not ask again before the next election.
+func retryStale(ask func() error) (err error) {
+	for range pooledConns + 1 {
+		begin := time.Now()
+		if err = ask(); err == nil || time.Since(begin) > staleConnWithin {
+			break
+		}
+	}
+	return err
+}
+
+// refusePreVote answers a pre-vote that comes while this server stores a vote, and reports whether
+// it has. Raft would grant it afterwards, and so spoil the election that is just about to end.
+func (t *transport) refusePreVote(rpc raft.RPC) bool {
+	req, is := rpc.Command.(*raft.RequestPreVoteRequest)
+	if !is || !t.group.disk.voting.Load() {
+		return false
+	}
+	rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: t.header(), Term: req.Term}, nil)
+	return true
+}

@@ -1,0 +1,123 @@
+package raftstore
+
+import (
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
+)
+
+const slowSync = 2 * time.Second
+
+// commits reports whether some member leads, and has committed an entry.
+func (c *memberSim) commits() bool {
+	l := c.leader()
+	return l != nil && l.takeOver() == nil
+}
+
+func (h *memberHost) crash() {
+	h.host.Crash()
+	h.close()
+}
+
+func TestMajorityWithSlowDisksElectsALeader(t *testing.T) {
+	for _, test := range []struct {
+		syncs []time.Duration
+		dead  int
+	}{
+		{[]time.Duration{0, 0, slowSync / 4}, 1},
+		{[]time.Duration{0, 0, slowSync}, 1},
+		{[]time.Duration{0, slowSync, 0}, 1},
+		{[]time.Duration{0, slowSync, slowSync}, 1},
+		{[]time.Duration{0, 0, 0, 0, slowSync}, 2},
+		{[]time.Duration{0, 0, slowSync, slowSync, slowSync}, 2},
+		{[]time.Duration{0, slowSync, slowSync, slowSync, slowSync}, 1},
+	} {
+		t.Run(fmt.Sprint(test.syncs), func(t *testing.T) {
+			simulateMembers(t, func(c *memberSim) {
+				all := c.withSyncTimes(test.syncs...)
+				for _, h := range all[:test.dead] {
+					h.crash()
+				}
+				began := time.Now()
+				testkit.WaitWithin(c.t, 300*slices.Max(test.syncs), "a new leader commits", c.commits)
+				t.Log("TOOK", t.Name(), time.Since(began).Seconds())
+				c.leader().append(numbers(1, 5)...)
+				if got := c.leader().raft.ReloadableConfig().ElectionTimeout; got != memberTimeout {
+					t.Errorf("the next election gets %v, want the usual %v", got, memberTimeout)
+				}
+			})
+		})
+	}
+}
+
+func TestCatalogWithSlowDisksElectsALeader(t *testing.T) {
+	for slow := 1; slow <= 2; slow++ {
+		simulate(t, 1, func(s *sim) {
+			for i := range 3 {
+				s.start(i, 3)
+			}
+			s.formed(3, 0)
+			s.waitAgreed()
+			s.leader().crash()
+			for _, n := range s.running()[:slow] {
+				n.disk.writeTime.Store(int64(2 * slowSync)) // bbolt syncs twice
+			}
+			took := s.within(300*slowSync, "a new leader commits", func() bool {
+				l := s.leader()
+				return l != nil && l.Status().CommitIndex == l.Status().LastIndex && l.group.Load().Confirmed()
+			})
+			t.Log("TOOK", slow, took.Seconds())
+			for _, n := range s.running() {
+				n.disk.writeTime.Store(0)
+			}
+			time.Sleep(2 * slowSync) // raft never answers a request that waits for a write while it stops
+		})
+	}
+}
+
+func TestLongElectionEndsSoonAfterAPartition(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.withSyncTimes(0, 0, 0)
+		all[2].close()
+		all[0].append("1") // so that only one member can win
+		all[0].crash()
+		time.Sleep(5 * memberTimeout)
+		all[1].pace.allowFor(diskPatience)
+		time.Sleep(5 * memberTimeout)
+		all[2].open()
+		testkit.WaitWithin(c.t, 5*memberTimeout, "a new leader commits", c.commits)
+	})
+}
+
+func TestNewLeaderKeepsAFollowerThatStillStoresItsVote(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.withSyncTimes(10*time.Millisecond, 0, slowSync)
+		if err := all[0].Transfer(c.t.Context(), all[1].id); err != nil {
+			c.t.Fatal(err)
+		}
+		term := c.newLeader(all[0]).Status().Term
+		all[0].crash()
+		time.Sleep(10 * slowSync)
+		if got := all[1].Status().Term; !all[1].Leads() || got != term {
+			t.Errorf("the term is %d, want the leader of term %d to stay", got, term)
+		}
+	})
+}
+
+func TestLeaderWaitsForAFollowerWithASlowDisk(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		const sync = 2 * slowSync
+		all := c.withSyncTimes(0, 0, sync)
+		for _, entry := range numbers(1, 60) {
+			all[0].append(entry)
+			time.Sleep(time.Second)
+		}
+		all[1].crash()
+		if took := all[0].timeOf([]string{"60"}); took > 2*sync {
+			t.Errorf("an entry takes %v without the quick follower, want two syncs of %v at most", took, sync)
+		}
+	})
+}
