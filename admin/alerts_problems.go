@@ -68,6 +68,9 @@ var meshProblems = []problem{
 		next: "Free or replace its disk; its log names the file and the error."},
 	{kind: "disk", ofNode: lacksDiskSpace,
 		next: "Consume its largest topics, which `nsqmesh node disk` names, or enlarge the disk."},
+	// A restart elsewhere is slower meanwhile, but safe. And a single stall must not hold up a rollout.
+	{kind: "slow-disk", label: "slow disk", ofNode: hasSlowDisk,
+		next: "If that lasts, run `nsqmesh node drain --stay {node}`, and repair or replace the disk."},
 	{kind: "memory", ofNode: lacksMemory,
 		next: "Find the channels that fill it with `nsqmesh channel lag`: consume their backlogs, and repair their consumers if those fail. " +
 			"Or give the node more memory."},
@@ -252,6 +255,25 @@ func lacksDiskSpace(_ *MeshState, m *member) Alert {
 		}
 	}
 	return Alert{}
+}
+
+// hasSlowDisk raises an alert if a member's disk is slow or hangs, or lately did. It advises no drain
+// unless most permanent nodes have better disks.
+func hasSlowDisk(s *MeshState, m *member) (a Alert) {
+	if a.Text = m.DiskTrouble(); a.Text == "" {
+		return a
+	}
+	permanent, well := 0, 0
+	for _, o := range s.members.withoutStock() {
+		if !o.Sidecar && o.Status != "left" {
+			permanent++
+			well += oneIf(o.Answers && o.DiskTrouble() == "")
+		}
+	}
+	if m.Sidecar || m.Draining || 2*well <= permanent {
+		a.Next = "If that lasts, raise the limits of its volume, lower the load, or replace the disk."
+	}
+	return a
 }
 
 // lacksMemory raises an alert if a member's memory budget holds somebody back. Overflow to disk alone is no problem.

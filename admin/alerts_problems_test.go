@@ -154,3 +154,21 @@ func TestMemoryIsAProblemOnlyIfItHoldsSomebodyBack(t *testing.T) {
 		}
 	}
 }
+
+func TestSlowDiskWarnsAndAdvisesADrainUnlessMostAreSlow(t *testing.T) {
+	for slow, drain := range map[int]bool{1: true, 2: false} {
+		synctest.Test(t, func(t *testing.T) {
+			s := laterState(t, newFakeFleet(3, encodeTopics()).admin())
+			for _, m := range s.members[:slow] {
+				m.Vitals = &api.Vitals{SlowDisk: &api.SlowDisk{SyncMs: 500}}
+			}
+			got := s.Alerts()
+			if len(got) != slow || got[0].Grave || strings.Contains(got[0].Next, "drain --stay n1") != drain {
+				t.Errorf("got %+v, want %d warnings, and the advice to drain: %t", got, slow, drain)
+			}
+			if _, err := s.Overview().Check(); err != nil {
+				t.Errorf("the check fails: %v", err)
+			}
+		})
+	}
+}

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -97,6 +98,22 @@ func (n *NodeRow) Release() string {
 		return n.Version
 	}
 	return "" // it does not answer
+}
+
+// DiskTrouble says how the node's disk is slow or hangs, or lately did. It returns "" for a disk that is well.
+func (n *NodeRow) DiskTrouble() string {
+	if n.Vitals == nil || n.Vitals.SlowDisk == nil {
+		return ""
+	}
+	d := n.Vitals.SlowDisk
+	took := fmt.Sprintf("%.1f s", float64(d.SyncMs)/1000)
+	switch {
+	case d.Hangs:
+		return "its disk hangs: no fsync has ended for " + took
+	case d.Recovering:
+		return "its disk was slow within the last two minutes: an fsync took " + took
+	}
+	return "its disk is slow: an fsync takes " + took
 }
 
 // NodeList is all nodes, sorted by name.

@@ -6,8 +6,11 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/diskuse"
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace"
+	"github.com/nsqmesh/nsqmesh/node/internal/diskspeed"
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // Disk is the manager of a node's disk, which decides who may write when free space is short.
@@ -21,6 +24,19 @@ func KeepDisk(measure func() (free, total int64), log *slog.Logger) *Disk {
 
 // NewDisk is KeepDisk without a log.
 func NewDisk(measure func() (free, total int64)) *Disk { return KeepDisk(measure, nil) }
+
+// DiskMonitor decides whether a node's disk is slow.
+type DiskMonitor = diskspeed.Monitor
+
+// MonitorDisk returns a DiskMonitor for the disk with the data directory dir. A nil disk is the real one.
+func MonitorDisk(disk files.System, dir string, log *slog.Logger) *DiskMonitor {
+	return diskspeed.New(disk, dir, log)
+}
+
+// DiskSpeedOf returns what the DiskMonitor of a member has announced.
+func DiskSpeedOf(r *registry.Registry, member string) diskspeed.Speed {
+	return diskspeed.Speed(r.NoteOf(member, registry.DiskNote))
+}
 
 // DiskUse returns the response of GET /disk.
 func (n *Node) DiskUse(topic string) (api.Disk, error) {

@@ -106,7 +106,7 @@ func (rn *Replication) nodes() (all []replicas.Node) {
 	for _, m := range rn.peers.Members() {
 		n := replicas.Node{
 			ID: m.ID, Name: m.Name, Zone: m.Region + "/" + m.Zone, Draining: m.Draining, Stopping: m.Stopping,
-			Note: rn.o.Registry.NoteOf(m.ID, registry.JournalNote),
+			Note: rn.o.Registry.NoteOf(m.ID, registry.JournalNote), Speed: DiskSpeedOf(rn.o.Registry, m.ID),
 		}
 		if m.Gossip != nil {
 			n.Instance, n.Alive = m.Gossip.Instance, m.Alive
@@ -190,7 +190,7 @@ func (rn *Replication) open(o replicas.Opening) (replicas.Member, replicas.Repli
 					}
 					return rn.o.Mesh.DialStream(ctx, replicas.NodeOf(to), journalPurpose(to))
 				},
-				Changed: o.Changed, Room: diskspace.ForFollower(rn.o.Disk, o.Room), Log: rn.o.Log,
+				Changed: o.Changed, Room: diskspace.ForFollower(rn.o.Disk, o.Room), Declines: o.Declines, Log: rn.o.Log,
 			})
 			if err != nil {
 				return nil, errors.Join(err, listener.Close())

@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"errors"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -15,7 +16,7 @@ import (
 //
 // So a server measures the votes, including those that come too late, and gives its next elections
 // the time that they need, until it knows a leader. Elections that fail for another reason, such as a
-// split vote or a partition, get no more time.
+// split vote or a partition, get no more time. While votes are being stored, pre-votes are refused.
 
 const (
 	// diskPatience is the longest that a request waits for another server's disk, beyond its usual time.
@@ -31,6 +32,24 @@ const (
 	// cause, and is not retried.
 	staleConnWithin = 100 * time.Millisecond
 )
+
+// voteTime estimates how long a vote takes, from one of its writes that has just ended.
+func voteTime(began time.Time) time.Duration {
+	return min(writesPerVote*time.Since(began), diskPatience)
+}
+
+// vote is one that this server has given.
+type vote struct {
+	candidate string
+
+	// countedAt is when voters with disks like this one should have stored theirs.
+	countedAt time.Time
+}
+
+// excludes reports whether another candidate must wait, because it would spoil an election that may still succeed.
+func (v *vote) excludes(candidate string) bool {
+	return v != nil && candidate != v.candidate && time.Now().Before(v.countedAt)
+}
 
 // electionPace adapts raft's election timeout to the time that votes take.
 type electionPace struct {
@@ -92,7 +111,7 @@ func (t *transport) RequestVote(id raft.ServerID, at raft.ServerAddress, req *ra
 	t.group.pace.canvass(func() bool {
 		began := time.Now()
 		err = retryStale(func() error { return t.NetworkTransport.RequestVote(id, at, req, resp) })
-		if err == nil && resp.Granted {
+		if err == nil {
 			t.group.pace.allowFor(time.Since(began))
 		}
 		return err == nil && (resp.Granted || resp.Term > req.Term)
@@ -112,13 +131,22 @@ func retryStale(ask func() error) (err error) {
 	return err
 }
 
-// refusePreVote answers a pre-vote that comes while this server stores a vote, and reports whether
-// it has. Raft would grant it afterwards, and so spoil the election that is just about to end.
-func (t *transport) refusePreVote(rpc raft.RPC) bool {
-	req, is := rpc.Command.(*raft.RequestPreVoteRequest)
-	if !is || !t.group.disk.voting.Load() {
-		return false
+// receivePreVote passes a pre-vote to raft, unless another election is under way.
+func (t *transport) receivePreVote(rpc raft.RPC, req *raft.RequestPreVoteRequest) {
+	if d := t.group.disk; d.voting.Load() || d.lastVote.Load().excludes(string(req.ID)) {
+		rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: t.header(), Term: req.Term}, nil)
+		return
 	}
-	rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: t.header(), Term: req.Term}, nil)
-	return true
+	t.pass(rpc)
+}
+
+var errDeclined = errors.New("that server declines the leadership, because its disk is slow")
+
+// receiveTransfer passes a leader's offer of its place to raft, unless this server declines it.
+func (t *transport) receiveTransfer(rpc raft.RPC, req *raft.TimeoutNowRequest) {
+	if declines := t.group.o.Declines; declines != nil && declines(string(req.ID)) {
+		rpc.Respond(&raft.TimeoutNowResponse{RPCHeader: t.header()}, errDeclined)
+		return
+	}
+	t.pass(rpc)
 }

@@ -41,9 +41,7 @@ func TestMajorityWithSlowDisksElectsALeader(t *testing.T) {
 				for _, h := range all[:test.dead] {
 					h.crash()
 				}
-				began := time.Now()
-				testkit.WaitWithin(c.t, 300*slices.Max(test.syncs), "a new leader commits", c.commits)
-				t.Log("TOOK", t.Name(), time.Since(began).Seconds())
+				testkit.WaitWithin(c.t, 100*slices.Max(test.syncs), "a new leader commits", c.commits)
 				c.leader().append(numbers(1, 5)...)
 				if got := c.leader().raft.ReloadableConfig().ElectionTimeout; got != memberTimeout {
 					t.Errorf("the next election gets %v, want the usual %v", got, memberTimeout)
@@ -65,11 +63,10 @@ func TestCatalogWithSlowDisksElectsALeader(t *testing.T) {
 			for _, n := range s.running()[:slow] {
 				n.disk.writeTime.Store(int64(2 * slowSync)) // bbolt syncs twice
 			}
-			took := s.within(300*slowSync, "a new leader commits", func() bool {
+			s.within(100*slowSync, "a new leader commits", func() bool {
 				l := s.leader()
 				return l != nil && l.Status().CommitIndex == l.Status().LastIndex && l.group.Load().Confirmed()
 			})
-			t.Log("TOOK", slow, took.Seconds())
 			for _, n := range s.running() {
 				n.disk.writeTime.Store(0)
 			}
@@ -95,6 +92,7 @@ func TestLongElectionEndsSoonAfterAPartition(t *testing.T) {
 func TestNewLeaderKeepsAFollowerThatStillStoresItsVote(t *testing.T) {
 	simulateMembers(t, func(c *memberSim) {
 		all := c.withSyncTimes(10*time.Millisecond, 0, slowSync)
+		all[0].append("1") // which the slow follower is still writing
 		if err := all[0].Transfer(c.t.Context(), all[1].id); err != nil {
 			c.t.Fatal(err)
 		}
@@ -118,6 +116,34 @@ func TestLeaderWaitsForAFollowerWithASlowDisk(t *testing.T) {
 		all[1].crash()
 		if took := all[0].timeOf([]string{"60"}); took > 2*sync {
 			t.Errorf("an entry takes %v without the quick follower, want two syncs of %v at most", took, sync)
+		}
+	})
+}
+
+func TestMemberDeclinesALeadership(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		c.all["m1"].declines = func(from string) bool { return from == "m0" }
+		all := c.withSyncTimes(0, 0, 0)
+		if err := all[0].Transfer(c.t.Context(), "m1"); err == nil || !all[0].Leads() {
+			t.Errorf("got %v, want a failed transfer and the same leader", err)
+		}
+	})
+}
+
+func TestCatalogLeavesASlowDiskOnlyForAQuickMajority(t *testing.T) {
+	simulate(t, 1, func(s *sim) {
+		for i := range 3 {
+			s.start(i, 3)
+		}
+		s.formed(3, 0)
+		slow := s.leader()
+		slow.slowDisk.Store(true)
+		for i, n := range slices.DeleteFunc(s.running(), func(n *simNode) bool { return n == slow }) {
+			n.quickDisk.Store(true)
+			time.Sleep(5 * time.Second)
+			if moved, want := s.leader() != slow, i == 1; moved != want {
+				t.Errorf("with %d quick disks the leadership has moved: %t, want %t", i+1, moved, want)
+			}
 		}
 	})
 }

@@ -44,6 +44,9 @@ type guardedDisk struct {
 	// voting is set while a term or a vote is written.
 	voting atomic.Bool
 
+	// lastVote is nil until this run has voted.
+	lastVote atomic.Pointer[vote]
+
 	// term is the term that this run has last stored, or is storing. Raft adopts it only afterwards.
 	term atomic.Uint64
 
@@ -256,7 +259,12 @@ const termKey = "CurrentTerm"
 
 // Set stores the candidate of a vote.
 func (d *guardedDisk) Set(key, value []byte) error {
-	return d.writeVote(func() error { return d.StableStore.Set(key, value) })
+	began := time.Now()
+	return d.writeVote(func() error {
+		err := d.StableStore.Set(key, value)
+		d.lastVote.Store(&vote{string(value), time.Now().Add(voteTime(began))})
+		return err
+	})
 }
 
 // writeVote runs and measures one of the writes of an election.
@@ -268,7 +276,7 @@ func (d *guardedDisk) writeVote(write func() error) error {
 	defer d.voting.Store(false)
 	err := write()
 	if d.voteTakes != nil {
-		d.voteTakes(writesPerVote * time.Since(began))
+		d.voteTakes(voteTime(began))
 	}
 	return err
 }

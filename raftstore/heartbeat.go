@@ -64,11 +64,13 @@ func (t *transport) SetHeartbeatHandler(func(raft.RPC)) {
 }
 
 // receiveHeartbeat passes a heartbeat to the main loop. If it changes neither term nor role it is answered at once, so that a follower's slow
-// disk does not cost the leader its majority. That includes a term that is still being stored: the answer says only that this server knows
+// disk does not cost the leader its majority. That includes a new term that waits for the disk: the answer says only that this server knows
 // no later one.
 func (t *transport) receiveHeartbeat(rpc raft.RPC) {
 	r, term := t.group.started.Load(), rpc.Command.(*raft.AppendEntriesRequest).Term
-	if r == nil || r.State() != raft.Follower || t.group.disk.term.Load() != term {
+	known, writing := t.group.disk.term.Load(), t.group.disk.writeBegan.Load() != nil
+	follows := term == known || (term > known && writing)
+	if r == nil || r.State() != raft.Follower || !follows {
 		t.pass(rpc)
 		return
 	}

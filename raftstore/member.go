@@ -37,7 +37,7 @@ type LogMachine interface {
 	Whole(index uint64) (size int64, whole io.ReadCloser, err error)
 }
 
-// MemberOptions configure a Member. All but Room are required, and none has a default.
+// MemberOptions configure a Member. All but Room and Declines are required, and none has a default.
 type MemberOptions struct {
 	// Files holds the log, the votes and the snapshots, which are kept or lost together. The caller
 	// closes it.
@@ -64,6 +64,9 @@ type MemberOptions struct {
 
 	// Room reports whether this member should store some more bytes from its leader. Nil means yes.
 	Room func(bytes int64) bool
+
+	// Declines reports whether this member should refuse the leadership that another one offers. Nil means no.
+	Declines func(from string) bool
 }
 
 // Member is this node's replica of a log. A group of members elects one that leads: only it appends.
@@ -272,9 +275,9 @@ func (g *group) Status() MemberStatus {
 
 // Elect starts an election now, without waiting for the leader to time out, as raft does in a leadership transfer. The caller must
 // have proof that the leader is dead, and that a majority would vote: the new term deposes a live leader, also one that is reached
-// only later.
+// only later. Elect does nothing while this member stores a vote, because an election is under way.
 func (g *group) Elect() {
-	if !g.hasVoter(g.o.Server) || g.raft.State() == raft.Leader {
+	if !g.hasVoter(g.o.Server) || g.raft.State() == raft.Leader || g.disk.voting.Load() {
 		return
 	}
 	q := &raft.TimeoutNowRequest{RPCHeader: g.transport.header()}

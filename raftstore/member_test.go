@@ -142,6 +142,7 @@ type memberHost struct {
 	distance atomic.Int64 // nanoseconds that its answers take
 	syncTime atomic.Int64 // nanoseconds, with a disk
 	syncs    atomic.Int64
+	declines func(from string) bool
 }
 
 const memberTimeout = time.Second
@@ -202,7 +203,7 @@ func (h *memberHost) start() error {
 	}
 	h.Member, err = OpenMember(MemberOptions{
 		Files: h.log, Server: h.id, Machine: h.state, Timeout: memberTimeout, Listener: l, Log: log, Changed: func() {},
-		Room: func(int64) bool { return !h.full.Load() },
+		Room: func(int64) bool { return !h.full.Load() }, Declines: h.declines,
 		Dial: func(server string, timeout time.Duration) (net.Conn, error) {
 			to := h.crew.all[server]
 			if to == nil {

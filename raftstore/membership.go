@@ -32,6 +32,9 @@ type MeshNode struct {
 	Alive bool
 	Self  bool
 
+	// SlowDisk is set if the node should not lead, and QuickDisk if it would do clearly better.
+	SlowDisk, QuickDisk bool
+
 	// Note is what the node last gave to Membership.Announce, or nil.
 	Note []byte
 }

@@ -125,14 +125,24 @@ func (s *Store) TransferLeadership() {
 	s.Look()
 }
 
-// successor chooses the voter that should take over the leadership: of those that are alive, caught
-// up and not leaving, the one that accepted the latest request. It returns "" if there is none. Raft
-// by itself might choose a dead voter that had every entry when it died.
+// successors returns the other voters that are alive, caught up and not leaving.
+func (s *Store) successors(g *group) []peer {
+	return slices.DeleteFunc(s.peers(), func(p peer) bool {
+		return !g.hasVoter(p.Server) || !p.Alive || p.Self || p.Leaving || !g.inStep(p.Server)
+	})
+}
+
+// successor chooses the voter that should take over the leadership: the one that accepted the latest
+// request, on a quick disk if one is known. It returns "" if there is none. Raft by itself might
+// choose a dead voter that had every entry when it died.
 func (s *Store) successor(g *group) (server string) {
+	choice := s.successors(g)
+	if quick := onQuickDisks(choice); len(quick) > 0 {
+		choice = quick
+	}
 	var latest time.Time
-	for _, p := range s.peers() {
-		answered := g.transport.progress(raft.ServerID(p.Server), g.raft.CurrentTerm()).acceptedAt
-		if g.hasVoter(p.Server) && p.Alive && !p.Self && !p.Leaving && g.inStep(p.Server) && answered.After(latest) {
+	for _, p := range choice {
+		if answered := g.transport.progress(raft.ServerID(p.Server), g.raft.CurrentTerm()).acceptedAt; answered.After(latest) {
 			server, latest = p.Server, answered
 		}
 	}

@@ -129,7 +129,9 @@ func (m simMesh) Members() (all []MeshNode) {
 			m.seen[n.name] = n.note
 		}
 		if note, known := m.seen[n.name]; known {
-			all = append(all, MeshNode{Node: n.name, Name: n.label, Alive: alive, Self: self, Note: note})
+			all = append(all, MeshNode{
+				Node: n.name, Name: n.label, Alive: alive, Self: self, Note: note, SlowDisk: n.slowDisk.Load(), QuickDisk: n.quickDisk.Load(),
+			})
 		}
 	}
 	return all

@@ -70,6 +70,8 @@ type simNode struct {
 	note       []byte
 	seen       map[string][]byte // notes of others, as last received
 	stop       context.CancelFunc
+
+	slowDisk, quickDisk atomic.Bool // as gossiped
 }
 
 func simulate(t *testing.T, seed uint64, f func(s *sim)) {

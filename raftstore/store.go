@@ -45,6 +45,9 @@ type Options struct {
 
 	Disk files.System // nil is the real one
 
+	// Measure runs each write to raft's log, which bypasses Disk, so that the caller can time it. It may be nil.
+	Measure func(write func() error) error
+
 	// Spares is the number of candidates that keep a replica without a vote. It may be 0.
 	Spares int
 
@@ -118,6 +121,9 @@ type Store struct {
 	// since records, while this node leads, since when each server has been dead or caught up. That
 	// decides when a voter is replaced, and when a spare may get a vote.
 	since Times
+
+	// nextTransfer is the earliest time at which this node tries again to leave the leadership to a quicker disk.
+	nextTransfer time.Time
 
 	// loggedForeign is the set of the nodes of other groups that were logged, by node id and cluster.
 	loggedForeign map[string]bool
@@ -245,6 +251,7 @@ func (s *Store) reconcile() {
 		s.maybeFormGroup(g, peers)
 	case g.Leads():
 		s.lead(g, peers)
+		s.leaveSlowDisk(g, peers)
 	default:
 		clear(s.since) // only a leader tracks how long servers have been dead or caught up
 	}
@@ -255,6 +262,9 @@ func (s *Store) join() error {
 	d, server, err := s.o.open()
 	if err != nil {
 		return err
+	}
+	if s.o.Measure != nil {
+		d.logs = measuredLog{d.logs, s.o.Measure}
 	}
 	g, err := startGroup(groupOptions{
 		MemberOptions: MemberOptions{

@@ -73,6 +73,7 @@ func newTransport(c *raft.NetworkTransportConfig, g *group) *transport {
 		express: express{group: g, idle: map[raft.ServerAddress]*expressStream{}},
 	}
 	go t.receive()
+	go t.passHeartbeats()
 	return t
 }
 
@@ -84,9 +85,24 @@ func (t *transport) receive() {
 	for {
 		select {
 		case rpc := <-t.NetworkTransport.Consumer():
-			if !t.refusePreVote(rpc) {
+			switch req := rpc.Command.(type) {
+			case *raft.RequestPreVoteRequest:
+				go t.receivePreVote(rpc, req) // one that waits for raft must not hold up the refusal of later ones
+			case *raft.TimeoutNowRequest:
+				t.receiveTransfer(rpc, req)
+			default:
 				t.admit(rpc)
 			}
+		case <-t.group.ctx.Done():
+			return
+		}
+	}
+}
+
+// passHeartbeats waits for raft apart from receive, which must stay free to refuse pre-votes during a slow write.
+func (t *transport) passHeartbeats() {
+	for {
+		select {
 		case rpc := <-t.heartbeats:
 			t.pass(rpc)
 		case <-t.group.ctx.Done():

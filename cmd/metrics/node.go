@@ -22,6 +22,7 @@ func (s *scrape) build(b Build) {
 
 func (s *scrape) node(n Node) {
 	gauge(s, "healthy", "1 if the last disk write succeeded, as /ping reports.", oneIf(n.Healthy))
+	gauge(s, "disk_slow", "1 if the disk has been slow or has hung within the last two minutes.", oneIf(n.DiskSlow))
 	gauge(s, "ready", "1 if the node serves clients, as /health/ready reports.", oneIf(n.Ready))
 	gauge(s, "draining", "1 if the node is draining, and forwards publishes to other nodes.", oneIf(n.Draining))
 	gauge(s, "connections", "Open TCP connections of publishers and consumers.", n.Connections)

@@ -182,7 +182,7 @@ func (o *Options) sections() []section {
 			{name: "raft-dead-voter-grace", field: &o.RaftGrace, check: checkPositive, nsqmeshOnly: true,
 				help: "replace a voter that has been down this long with a spare, if one is ready"},
 			{name: "raft-timeout", field: &o.RaftTimeout, check: checkRaftTimeout, nsqmeshOnly: true,
-				help: "replace a leader of replicas or of the catalog that is silent this long; set it longer for slow disks, and the same on all nodes"},
+				help: "replace a leader of replicas or of the catalog that is silent this long; set it longer for distant nodes, and the same on all"},
 		}},
 		{"Identity", []option{
 			{name: "node-name", field: &o.NodeName, kind: "name", defaultText: "node- and the beginning of the id in the data directory",

@@ -116,6 +116,7 @@ func (s *Server) vitals() api.Vitals {
 	v.Refusing = &api.Refusing{ByDisk: s.disk.Largest(topicsToName)}
 	v.StuckJournals, v.MissingCopies = s.node.Replication.Troubles()
 	v.MemoryBudget = s.broker.Memory()
+	v.SlowDisk = s.diskMonitor.Trouble()
 	v.ReloadFails = s.policyReloads.failing.Load()
 	if s.mesh != nil {
 		v.Links = s.linkVitals()
@@ -156,10 +157,11 @@ func (s *Server) metrics() http.Handler {
 func (s *Server) nodeMetrics() metrics.Node {
 	free, total := s.diskSpace()
 	_, reserve := s.disk.Space()
+	ready := !s.ready.probe.hangs() && len(s.notReady()) == 0 // a scrape must get through, to report such a disk
 	return metrics.Node{
-		Healthy: s.broker.Health() == nil, Ready: len(s.notReady()) == 0,
+		Healthy: s.broker.Health() == nil, Ready: ready,
 		Draining:    s.drainer.Draining(),
-		Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total,
+		Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total, DiskSlow: s.diskMonitor.Trouble() != nil,
 		DiskReserve: reserve, DiskRefusals: s.disk.Refusals(), RemovedEarly: s.disk.Removed(), Budgets: s.disk.Budgets(),
 		Journals: s.node.JournalStats(), Replicated: s.node.Replication.Status(),
 		DeadLetterTopics: s.node.Policies().DeadLetterTopics(), Refusals: s.gate.Refusals(), BackupAge: s.node.LastBackup.Age(),

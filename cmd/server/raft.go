@@ -38,7 +38,7 @@ func (s *Server) openRaft() error {
 	}
 	store, err := raftstore.New(raftstore.Options{
 		Expect: o.RaftExpect, Dir: s.file(raftDir), Cache: s.file(catalogCache), Disk: s.volume,
-		Spares: o.RaftSpares, Grace: o.RaftGrace, Timeout: o.RaftTimeout,
+		Spares: o.RaftSpares, Grace: o.RaftGrace, Timeout: o.RaftTimeout, Measure: s.diskMonitor.Measure,
 		Machine: s.registry.Catalog(), Network: m, Peers: raftMembership{m, s.registry}, Log: s.log,
 	})
 	if err != nil {
@@ -119,8 +119,10 @@ func (p raftMembership) Announce(note []byte) { p.registry.SetNote(registry.Cata
 func (p raftMembership) Members() []raftstore.MeshNode {
 	var all []raftstore.MeshNode
 	for _, n := range p.registry.Notes(registry.CatalogNote) {
+		speed := node.DiskSpeedOf(p.registry, n.Owner)
 		all = append(all, raftstore.MeshNode{
 			Node: n.Owner, Name: n.Node.Name, Alive: p.mesh.Alive(n.Owner), Self: n.Owner == p.registry.ID(), Note: []byte(n.Text),
+			SlowDisk: speed.IsSlow(), QuickDisk: speed.IsQuick(),
 		})
 	}
 	return all

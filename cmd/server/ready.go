@@ -76,6 +76,15 @@ type diskProbe struct {
 	// during the write.
 	at  time.Time
 	err error
+
+	// began is when the current test write began, or nil if there is none.
+	began atomic.Pointer[time.Time]
+}
+
+// hangs reports whether check would have to wait for a disk that does not answer.
+func (p *diskProbe) hangs() bool {
+	began := p.began.Load()
+	return began != nil && time.Since(*began) > probeEvery
 }
 
 // check returns the result of a test write to the data directory, which it repeats at most once per probeEvery.
@@ -83,6 +92,8 @@ func (p *diskProbe) check(disk files.Volume, file string) error {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if time.Since(p.at) >= probeEvery {
+		p.began.Store(new(time.Now()))
+		defer p.began.Store(nil)
 		if p.err = disk.Overwrite(file, []byte("x")); p.err == nil {
 			p.err = disk.Remove(file)
 		}

@@ -60,7 +60,7 @@ type Server struct {
 	host string
 
 	// network, volume and clock replace the operating system's sockets, data directory and clock in
-	// tests. They are nil otherwise.
+	// tests. They are nil otherwise, until measureDisk wraps volume.
 	network gossip.Network
 	volume  files.System
 	clock   *message.Clock
@@ -108,6 +108,8 @@ type Server struct {
 
 	// nodeIDOrigin says whether Options.NodeID was given or chosen.
 	nodeIDOrigin registry.NodeIDOrigin
+
+	diskMonitor *node.DiskMonitor
 
 	disk     *node.Disk
 	broker   *node.Queues
@@ -241,10 +243,12 @@ func (s *Server) start(ctx context.Context) error {
 	for _, step := range []func() error{
 		s.prepare,
 		s.guardMesh,
+		s.measureDisk,
 		s.openQueues,
 		s.listen,
 		s.openRegistry,
 		s.openMesh,
+		s.startDiskMonitor,
 		s.openRaft,
 		s.startNode,
 		s.newAdmin,

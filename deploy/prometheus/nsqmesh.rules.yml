@@ -187,6 +187,14 @@ groups:
           summary: "{{ $labels.instance }} cannot write to its disk"
           description: "Its log names the file and the error."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#writes-fail
+      - alert: NsqmeshDiskSlow
+        expr: nsqmesh_disk_slow == 1
+        for: 3m # longer than a single stall is remembered
+        labels: {severity: warning}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} is slow or hangs"
+          description: "Unless most disks are slow, run nsqmesh node drain --stay for that node."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-slow
       - alert: NsqmeshDiskAlmostFull
         expr: nsqmesh_disk_free_bytes / nsqmesh_disk_size_bytes < 0.1
         for: 5m

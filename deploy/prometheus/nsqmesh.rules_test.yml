@@ -442,6 +442,14 @@ tests:
       - {expr: *firing, eval_time: 1m, exp_samples: []}
       - {expr: *firing, eval_time: 4m, exp_samples: [{labels: '{alertname="NsqmeshPolicyReloadFails"}', value: 1}]}
 
+  - name: a disk stalls once, and later stays slow
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_disk_slow{job="mq",instance="a"}', values: 0 1 1 1 0 1 1 1 1 1}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 3m, exp_samples: []}
+      - {expr: *firing, eval_time: 9m, exp_samples: [{labels: '{alertname="NsqmeshDiskSlow"}', value: 1}]}
+
   - name: memory slows a channel for a moment, and later for long
     interval: 1m
     input_series:

@@ -498,11 +498,26 @@ type Vitals struct {
 	// ReloadFails is set if the node reloads its config file, and cannot read it now.
 	ReloadFails bool `json:"reload_fails,omitempty"`
 
+	// SlowDisk is absent unless the disk has been slow or has hung within the last two minutes.
+	SlowDisk *SlowDisk `json:"slow_disk,omitempty"`
+
 	// Links is absent on a node without a mesh.
 	Links *Links `json:"links,omitempty"`
 
 	// MemoryBudget is absent if the node knows no limit of its memory.
 	MemoryBudget *MemoryBudget `json:"memory_budget,omitempty"`
+}
+
+// SlowDisk describes a disk that is slow or hangs, or lately did.
+type SlowDisk struct {
+	// SyncMs is how long an fsync took when the disk was last found slow, or for how long it has hung.
+	SyncMs int64 `json:"sync_ms"`
+
+	// Hangs is set while writes wait, and no fsync ends.
+	Hangs bool `json:"hangs,omitempty"`
+
+	// Recovering is set if the disk has been well for some seconds.
+	Recovering bool `json:"recovering,omitempty"`
 }
 
 // MemoryBudget describes the memory that all queues of a node share. Sizes are in bytes.

@@ -248,7 +248,7 @@ func (v Volume) canReadAny(dir string) bool {
 // Uncache makes the next reads of a file come from the disk, where the operating system allows that.
 func (v Volume) Uncache(path string) error {
 	return v.withFile(path, os.O_RDONLY, func(f Handle) error {
-		if real, ok := f.(handle); ok {
+		if real, ok := osHandle(f); ok {
 			return uncache(real.File)
 		}
 		return nil

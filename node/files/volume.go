@@ -62,6 +62,15 @@ func (v Volume) withFile(path string, flags int, use func(Handle) error) error {
 	return errors.Join(use(f), f.Close())
 }
 
+// osHandle returns the operating system's file behind f, if it has one.
+func osHandle(f Handle) (handle, bool) {
+	if wrapper, ok := f.(interface{ Unwrap() Handle }); ok {
+		f = wrapper.Unwrap()
+	}
+	h, ok := f.(handle)
+	return h, ok
+}
+
 // ReadFile returns the content of a file.
 func (v Volume) ReadFile(path string) (content []byte, err error) {
 	err = v.withFile(path, os.O_RDONLY, func(f Handle) error {
@@ -76,7 +85,7 @@ func (v Volume) ReadFile(path string) (content []byte, err error) {
 func (v Volume) Replace(path string, content []byte) error {
 	temporary := fmt.Sprintf("%s.%d.tmp", path, rand.Uint32())
 	err := v.withFile(temporary, os.O_RDWR|os.O_CREATE|os.O_EXCL, func(f Handle) error {
-		if real, ok := f.(handle); ok {
+		if real, ok := osHandle(f); ok {
 			if err := setModeAndOwner(real.File, path); err != nil {
 				return err
 			}

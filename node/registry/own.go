@@ -195,6 +195,7 @@ const (
 	UsersNote      NoteKind = "u" // node/internal/users
 	ReplicatedNote NoteKind = "e" // node/internal/inspect
 	EpochNote      NoteKind = "i" // node/internal/fence
+	DiskNote       NoteKind = "s" // node/internal/diskspeed
 )
 
 func signalsNotesChanged(k string) bool {

@@ -80,19 +80,6 @@ func (r *Replicas) shortage() int64 {
 	return (max(reserve-free, 0) + step - 1) / step * step
 }
 
-// successorWithSpace returns a member that could take the publishes which this one's full disk refuses, or "".
-func (g *group) successorWithSpace(st raftstore.MemberStatus, nodes map[string]Node) string {
-	if !nodes[g.o.Node].isFull() || isLowOnDisk(st, nodes) { // without a quorum of disks with space, another leader would do no better
-		return ""
-	}
-	for _, m := range st.Members {
-		if mayLead(m, nodes) && !nodes[NodeOf(m.Server)].isFull() {
-			return m.Server
-		}
-	}
-	return ""
-}
-
 // isLowOnDisk reports whether at least half of a journal's voters are on nearly full disks.
 func isLowOnDisk(st raftstore.MemberStatus, nodes map[string]Node) bool {
 	return !hasQuorumOn(st, func(node string) bool { return !nodes[node].isFull() })

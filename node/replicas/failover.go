@@ -72,6 +72,9 @@ func (f *failover) check(ctx context.Context, m Member, nodes map[string]Node) t
 	if f.lastElection.instance == f.instance && time.Since(f.lastElection.at) < electionInterval {
 		return 0 // this member has recently tried to replace the same process, which may not be dead after all
 	}
+	if nodes[f.g.o.Node].Speed.IsSlow() {
+		return 0 // its election would outlast its turn, and split the vote with the next candidate's
+	}
 	if f.deadAt.IsZero() {
 		f.deadAt = time.Now()
 	}

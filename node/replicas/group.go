@@ -285,6 +285,7 @@ func (g *group) serve(ctx context.Context) error {
 	member, replica, err := g.o.Open(Opening{
 		Server: s.Server, Dir: g.memberDir(), Disk: g.o.Disk, Counters: &g.r.counters, Recovered: s.isRecovered(), Overruled: s.Overruled,
 		Suspects: &g.suspects, Changed: g.wake, Admit: g.admit, Room: g.mayStore, Shortage: OtherDisks{g}.Lacking, Others: OtherDisks{g},
+		Declines: g.declinesLeadership,
 	})
 	if err != nil {
 		return err

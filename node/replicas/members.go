@@ -131,9 +131,19 @@ func (mg *manager) checkMembership(ctx context.Context) {
 		mg.g.leave(server)
 	case st.Leader == "" && !mg.warned:
 		mg.warned = true
-		mg.g.log.Warn("a replicated journal has no majority, so its messages wait for the nodes with the other replicas; " +
-			"nsqmesh journal status names them")
+		mg.warnOfNoLeader(st)
 	}
+}
+
+func (mg *manager) warnOfNoLeader(st raftstore.MemberStatus) {
+	nodes := mg.g.r.nodes()
+	mostAlive := hasQuorumOn(st, func(id string) bool { return nodes[id].Alive })
+	if mostAlive && votersOn(st, func(id string) bool { return nodes[id].Alive && nodes[id].Speed.IsSuspect() }) > 0 {
+		mg.g.log.Warn("the election of a replicated journal waits for a slow disk; nsqmesh status names it")
+		return
+	}
+	mg.g.log.Warn("a replicated journal has no majority, so its messages wait for the nodes with the other replicas; " +
+		"nsqmesh journal status names them")
 }
 
 // lead transfers the leadership if another member should have it. Otherwise it adjusts the members, and ends a journal
@@ -274,46 +284,6 @@ func (mg *manager) invite(ctx context.Context, candidates []Node) error {
 		return fmt.Errorf("no node accepted a replica: %s", strings.Join(failed, "; "))
 	}
 	return nil
-}
-
-// successor returns the member that should lead instead of this one: the owner, when it has been back for a while, or
-// one with free space if this disk is full.
-func (mg *manager) successor(st raftstore.MemberStatus, nodes map[string]Node) string {
-	s := mg.g.membership()
-	i := slices.IndexFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == s.Owner })
-	ownerIsBack := i >= 0 && !s.isOwner() && mayLead(st.Members[i], nodes) && !nodes[NodeOf(s.Owner)].isFull()
-	mayTry := !time.Now().Before(mg.nextTransfer)
-	if mg.since.Lasts("owner is back", ownerIsBack) > gossipDelay && mayTry {
-		return s.Owner
-	}
-	if mayTry || mg.g.r.isHome(s.ID) { // no other journal can take a home's publishes
-		return mg.g.successorWithSpace(st, nodes)
-	}
-	return ""
-}
-
-// mayLead reports whether a member could take over from this one.
-func mayLead(m raftstore.ReplicaStatus, nodes map[string]Node) bool {
-	return m.Voter && nodes[NodeOf(m.Server)].stays() && m.InStep
-}
-
-// drainSuccessor returns the member that should lead if this node stops, drains or is a sidecar: the owner, or else the one least behind.
-func (g *group) drainSuccessor(st raftstore.MemberStatus, nodes map[string]Node) string {
-	if self := nodes[g.o.Node]; !g.r.yielding.Load() && !self.Draining && !self.Sidecar {
-		return ""
-	}
-	s := g.membership()
-	var found raftstore.ReplicaStatus
-	for _, m := range st.Members {
-		switch {
-		case m.Server == s.Server || !mayLead(m, nodes):
-		case m.Server == s.Owner:
-			return m.Server
-		case found.Server == "" || m.Behind < found.Behind:
-			found = m
-		}
-	}
-	return found.Server
 }
 
 // canYield reports whether this member leads and another one could.

@@ -15,7 +15,8 @@
 //	publish.go     which of the journals that this node leads take its publishes
 //	home.go        journals that are the home of a topic
 //	failover.go    the election after a leader has died
-//	members.go     the leader's tasks: invite and remove members, return the leadership to the owner
+//	members.go     the leader's tasks: invite and remove members, transfer the leadership
+//	successor.go   which member should lead instead: the owner, or one with a better disk
 //	placement.go   where replicas belong, and how they move there
 //	bystanders.go  which nodes keep none
 //	sizes.go       how much history the replicas on this node have together
@@ -52,6 +53,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/diskspeed"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -77,6 +79,9 @@ type Node struct {
 
 	// Note is what the node gossips about its disk and its replicas, in the format of note.go.
 	Note string
+
+	// Speed says whether its disk is slow.
+	Speed diskspeed.Speed
 
 	// onlyNamed is set for a member that has announced nothing, so that only ID and Name are known
 	// (namedNodes).
@@ -201,6 +206,9 @@ type Opening struct {
 	// Room must be asked before bytes from the leader are stored. It reports whether the disk should
 	// take them.
 	Room func(bytes int64) bool
+
+	// Declines must be asked when another member offers its leadership.
+	Declines func(from string) bool
 
 	// Others describes the disks of the other replicas, for the manager of this node's disk space.
 	Others OtherDisks

@@ -1,0 +1,40 @@
+package server
+
+import (
+	"context"
+
+	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/registry"
+)
+
+// measureDisk makes all later steps of the start write through the monitor of the disk's speed.
+func (s *Server) measureDisk() error {
+	s.diskMonitor = node.MonitorDisk(s.volume, s.opts.DataPath, s.log)
+	s.volume = s.diskMonitor.Disk()
+	return nil
+}
+
+func (s *Server) startDiskMonitor() error {
+	s.life.run("disk monitor", func(ctx context.Context) error { return s.diskMonitor.Run(ctx, diskNotes{s}) })
+	return nil
+}
+
+// diskNotes gossips the speed of disks through the registry. Sidecars take no part, because they lead nothing.
+type diskNotes struct{ s *Server }
+
+func (d diskNotes) takesPart() bool { return d.s.mesh != nil && !d.s.opts.Sidecar }
+
+func (d diskNotes) Announce(speed string) {
+	if d.takesPart() {
+		d.s.registry.SetNote(registry.DiskNote, []byte(speed))
+	}
+}
+
+func (d diskNotes) Speeds() (all []string) {
+	for _, n := range d.s.registry.Notes(registry.DiskNote) {
+		if d.takesPart() && d.s.mesh.Alive(n.Owner) {
+			all = append(all, n.Text)
+		}
+	}
+	return all
+}
