@@ -71,6 +71,9 @@ func (t *torture) newNode(index int, name string) (*node, error) {
 		}
 		return seeds
 	}
+	t.mu.Lock()
+	t.created = append(t.created, n)
+	t.mu.Unlock()
 	return n, errors.Join(t.mount(n), t.giveClock(n))
 }
 

@@ -131,10 +131,10 @@ func (b *bulk) check(v *verdict) {
 		lost, excused = 0, lost
 	}
 	if lost > 0 {
-		v.addViolation("%d messages of the bulk load are lost", lost)
+		v.addViolation("%d messages of the bulk load are %s", lost, v.missing())
 	}
 	if n := b.foreign.Load(); n > 0 && !l.mayAlter() {
 		v.addViolation("%d messages of the bulk load are not as they were sent", n)
 	}
-	v.bulk = fmt.Sprintf("bulk load: %d acknowledged, %d lost, %d lost as may be, %d duplicates", acked, lost, excused, twice)
+	v.bulk = fmt.Sprintf("bulk load: %d acknowledged, %d %s, %d lost as may be, %d duplicates", acked, lost, v.missing(), excused, twice)
 }

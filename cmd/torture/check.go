@@ -35,7 +35,7 @@ func (v *verdict) check() {
 		v.addViolation("%v", b)
 	}
 	if owed := m.Owed(); len(owed) > 0 {
-		v.addViolation("%d messages lost, such as %s", len(owed), owed[0])
+		v.addViolation("%d messages %s, such as %s", len(owed), v.missing(), owed[0])
 	}
 	v.checkDiskQueues()
 	v.checkAvailability()
@@ -59,13 +59,24 @@ func (v *verdict) addViolation(format string, args ...any) {
 	v.violations = append(v.violations, fmt.Sprintf(format, args...))
 }
 
+// drained reports whether all nodes answer, all journals have leaders and all queues are empty.
+func (v *verdict) drained() bool { return len(v.left) == 0 }
+
+// missing returns the word for messages that never came. A mesh that has not recovered may still have them.
+func (v *verdict) missing() string {
+	if v.drained() {
+		return "lost"
+	}
+	return "undelivered"
+}
+
 func (v *verdict) good() bool { return len(v.violations) == 0 }
 
 // checkDiskQueues holds topics that overflow to docs/appendix/storage.md. The model lets a kill lose any of their messages, but it may lose only those
 // in memory: the memory queue, deferred messages, and those that have left the disk for consumers.
 func (v *verdict) checkDiskQueues() {
 	l := v.run.ledger
-	if !l.setting.overflows || l.blows[model.Wipe] > 0 {
+	if !l.setting.overflows || l.blows[model.Wipe] > 0 || !v.drained() {
 		return
 	}
 	inFlight := consumersOfAKind*(ready+10*v.run.cfg.nodes) + 5*100 // the RDY of all consumers of a channel, those of strikeSlow included

@@ -2,6 +2,8 @@ package main
 
 import (
 	"context"
+	"path"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -13,10 +15,9 @@ import (
 
 // disk is a FUSE file system on top of a directory, which fails on demand.
 type disk struct {
-	server *fuse.Server
 	where  string        // the mount point
 	broken atomic.Uint32 // breakages
-	lies   bool          // syncs do nothing
+	lies   bool          // syncs of a journal's log do nothing. If all lied, no node would start again to show its loss
 
 	cuts  bool // the power can be cut
 	mu    sync.Mutex
@@ -35,15 +36,13 @@ func mountDisk(folder, where string) (*disk, error) {
 	d := &disk{where: where, files: map[uint64]*unsynced{}}
 	top := &diskNode{LoopbackNode: fs.LoopbackNode{RootData: plain.RootData}, disk: d}
 	plain.RootData.RootNode = top
-	d.server, err = fs.Mount(where, top, &fs.Options{MountOptions: fuse.MountOptions{FsName: "torture", DirectMountStrict: true}})
+	_, err = fs.Mount(where, top, &fs.Options{MountOptions: fuse.MountOptions{FsName: "torture", DirectMountStrict: true}})
 	return d, err
 }
 
-func (d *disk) unmount() {
-	if d.server.Unmount() != nil { // busy: it gives up after a moment, and any process of the machine may be looking at the disk
-		_ = syscall.Unmount(d.where, syscall.MNT_DETACH)
-	}
-}
+// unmount does not wait for the disk's server, which runs for as long as any process of the machine has the disk open or in
+// its mount namespace.
+func (d *disk) unmount() { _ = syscall.Unmount(d.where, syscall.MNT_DETACH) }
 
 func (d *disk) set(b breakage) { d.broken.Store(uint32(b)) }
 
@@ -75,13 +74,13 @@ func (n *diskNode) WrapChild(_ context.Context, child fs.InodeEmbedder) fs.Inode
 // Open opens an existing file.
 func (n *diskNode) Open(ctx context.Context, flags uint32) (fs.FileHandle, uint32, syscall.Errno) {
 	h, flags, errno := n.LoopbackNode.Open(ctx, flags)
-	return n.handle(h, errno), flags, errno
+	return n.handle(n.Path(nil), h, errno), flags, errno
 }
 
 // Create creates and opens a file.
 func (n *diskNode) Create(ctx context.Context, name string, flags, mode uint32, out *fuse.EntryOut) (*fs.Inode, fs.FileHandle, uint32, syscall.Errno) {
 	inode, h, flags, errno := n.LoopbackNode.Create(ctx, name, flags, mode, out)
-	return inode, n.handle(h, errno), flags, errno
+	return inode, n.handle(name, h, errno), flags, errno
 }
 
 // Unlink removes a file.
@@ -90,17 +89,18 @@ func (n *diskNode) Unlink(ctx context.Context, name string) syscall.Errno {
 	return n.LoopbackNode.Unlink(ctx, name)
 }
 
-func (n *diskNode) handle(h fs.FileHandle, errno syscall.Errno) fs.FileHandle {
+func (n *diskNode) handle(name string, h fs.FileHandle, errno syscall.Errno) fs.FileHandle {
 	if errno != 0 {
 		return nil
 	}
-	return &diskFile{LoopbackFile: h.(*fs.LoopbackFile), disk: n.disk}
+	return &diskFile{LoopbackFile: h.(*fs.LoopbackFile), disk: n.disk, isLog: path.Ext(name) == ".log" && !strings.Contains(name, "registry")}
 }
 
 // diskFile is an open file of a disk.
 type diskFile struct {
 	*fs.LoopbackFile
-	disk *disk
+	disk  *disk
+	isLog bool // of a journal
 }
 
 // PassthroughFd prevents the kernel from bypassing this file system.
@@ -143,7 +143,7 @@ func (f *diskFile) Fsync(ctx context.Context, flags uint32) syscall.Errno {
 	if f.disk.fails(syncs) {
 		return syscall.EIO
 	}
-	if f.disk.lies {
+	if f.disk.lies && f.isLog {
 		return 0
 	}
 	return f.sync(func() syscall.Errno { return f.LoopbackFile.Fsync(ctx, flags) })

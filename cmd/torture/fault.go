@@ -182,6 +182,8 @@ func strikeJoin(t *torture, _ context.Context, _ *node, _ time.Duration, _ *rand
 	if len(t.members()) >= t.cfg.nodes+3 {
 		return nil
 	}
+	t.resourceLock("keys").Lock() // a rotation reaches only members, and would lock the new node out
+	defer t.resourceLock("keys").Unlock()
 	n, err := t.add()
 	if err == nil {
 		t.ledger.up(n)

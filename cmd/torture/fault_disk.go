@@ -112,6 +112,7 @@ func (n *node) unmount() {
 	if n.small != "" {
 		_ = exec.Command("umount", "--lazy", n.small).Run()
 	}
+	n.disk, n.small = nil, ""
 }
 
 // breakage is the set of disk operations that fail with an I/O error.

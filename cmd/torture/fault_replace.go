@@ -51,15 +51,11 @@ func (t *torture) replace(ctx context.Context, n *node) error {
 	t.awaitReady(ctx, fresh)
 	ended := t.ledger.drain(n)
 	defer ended()
-	gone := &node{small: n.small, disk: n.disk}
 	if err = n.drainAway(ctx); err == nil {
 		n.replaceWith(fresh)
 	} else {
-		gone, err = fresh, errors.Join(err, fresh.stop())
+		err = errors.Join(err, fresh.stop())
 	}
-	t.mu.Lock()
-	t.replaced = append(t.replaced, gone)
-	t.mu.Unlock()
 	if err == nil && settings[t.cfg.setting].raft {
 		t.awaitVoters(ctx)
 	}
@@ -85,7 +81,8 @@ func (n *node) drainAway(ctx context.Context) error {
 func (n *node) replaceWith(fresh *node) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.dir, n.flags, n.env, n.clock, n.small, n.disk = fresh.dir, fresh.flags, fresh.env, fresh.clock, fresh.small, fresh.disk
+	n.dir, n.flags, n.env, n.clock = fresh.dir, fresh.flags, fresh.env, fresh.clock
+	n.small, n.disk, fresh.small, fresh.disk = fresh.small, fresh.disk, n.small, n.disk // so that each is unmounted once
 	n.cmd, n.exited, n.other = fresh.cmd, fresh.exited, fresh.other
 	n.address.Store(fresh.where())
 }

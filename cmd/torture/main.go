@@ -30,7 +30,7 @@ type config struct {
 	env     []string // added to the environment of the nodes
 	keyFile string   // keys of gossip, if it is encrypted
 	quiet   bool
-	liar    bool          // disks report successful fsyncs without syncing
+	liar    bool          // disks report successful fsyncs of journals without syncing
 	equal   time.Duration // how long nodes may take to converge
 	drain   time.Duration // how long consumers may take for the remaining messages
 }

@@ -49,7 +49,7 @@ func (n *node) where() *address { return n.address.Load() }
 
 func (n *node) String() string { return fmt.Sprint("node ", n.index) }
 
-// launch starts the process and returns when it serves.
+// launch starts the process and returns when it serves. After an error no process is left.
 func (n *node) launch() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -81,7 +81,11 @@ func (n *node) launch() error {
 		_ = cmd.Wait()
 		close(exited)
 	}(n.cmd, n.exited)
-	return n.await()
+	if err = n.await(); err != nil {
+		_ = n.cmd.Process.Kill()
+		<-n.exited
+	}
+	return err
 }
 
 func (n *node) logFile() string { return filepath.Join(n.cfg.dir, fmt.Sprintf("node%d.log", n.index)) }
@@ -124,6 +128,12 @@ func (n *node) signal(s syscall.Signal) {
 func (n *node) kill() {
 	n.signal(syscall.SIGKILL)
 	<-n.exited
+}
+
+func (n *node) killIfRunning() {
+	if n.exited != nil && n.running() {
+		n.kill()
+	}
 }
 
 // stop stops the node cleanly, and returns an error unless it exits in time with status 0.

@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strings"
 	"text/tabwriter"
 	"time"
 )
@@ -14,7 +15,7 @@ const maxViolations = 20
 // print writes the table of results and the violations.
 func (v *verdict) print(out io.Writer) {
 	w := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
-	fmt.Fprintln(w, "topic\tchannel\tacked\tdelivered\tredelivered\tlost: may be\tLOST\t")
+	fmt.Fprintln(w, "topic\tchannel\tacked\tdelivered\tredelivered\tlost: may be\t"+strings.ToUpper(v.missing())+"\t")
 	var all [5]int
 	for topic := range topics {
 		for channel := range channels {

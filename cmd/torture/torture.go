@@ -42,11 +42,11 @@ type torture struct {
 
 	mu    sync.Mutex
 	nodes []*node
-	// replaced holds the disks of replaced nodes. They stay mounted until the end, because other nodes may have them in their mount
-	// namespaces.
-	replaced []*node
-	errors   map[string]int // failed calls, counted by node and error text
-	broken   []error        // forbidden behaviour of nodes
+	// created holds every node of newNode, also those that failed to start or were replaced. Their disks stay mounted until the end,
+	// because other nodes may have them in their mount namespaces.
+	created []*node
+	errors  map[string]int // failed calls, counted by node and error text
+	broken  []error        // forbidden behaviour of nodes
 }
 
 // run builds a mesh, puts it under load, injects faults, heals it, drains it, and checks the result.
@@ -161,12 +161,18 @@ func (t *torture) build(ctx context.Context) error {
 }
 
 // add starts one more node and creates all topics and channels on it.
-func (t *torture) add() (*node, error) {
+func (t *torture) add() (_ *node, err error) {
 	index := len(t.members())
 	n, err := t.newNode(index, fmt.Sprint("node", index))
 	if err != nil {
 		return nil, err
 	}
+	defer func() {
+		if err != nil {
+			n.killIfRunning() // the next node gets its address and directory
+			n.unmount()
+		}
+	}()
 	if t.onlyUpgrades() {
 		n.other = t.cfg.other
 	}
@@ -289,12 +295,10 @@ func (t *torture) stopAll() {
 
 // end kills the remaining nodes and unmounts their disks, however the run ended.
 func (t *torture) end() {
-	for _, n := range t.members() {
-		if n.cmd != nil && n.exited != nil && n.running() {
-			n.kill()
-		}
+	for _, n := range t.created {
+		n.killIfRunning()
 	}
-	for _, n := range slices.Concat(t.members(), t.replaced) {
+	for _, n := range t.created {
 		n.unmount()
 	}
 }

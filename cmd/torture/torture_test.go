@@ -131,7 +131,7 @@ func TestSeededBugsAreDetected(t *testing.T) {
 		seeded.ForgetRetained:  "history: ",
 		seeded.StoreLocally:    "key-",
 		"upgrade":              "messages lost", // to a node that keeps nothing at a stop
-		"a disk that lies":     "",              // under a correct node
+		"a disk that lies":     "messages lost", // under a correct node
 	} {
 		t.Run(string(fault), func(t *testing.T) {
 			t.Parallel()
@@ -162,7 +162,7 @@ func TestSeededBugsAreDetected(t *testing.T) {
 				if os.Geteuid() != 0 {
 					t.Skip("it needs root")
 				}
-				cfg.setting, cfg.faults, cfg.liar, cfg.drain, cfg.equal = "fsync", []string{"powercut"}, true, 5*time.Second, 3*time.Second
+				cfg.setting, cfg.faults, cfg.liar = "fsync", []string{"powercut"}, true
 			case seeded.DropDeferred, seeded.SkipFlush:
 				cfg.faults = []string{"restart"}
 			case seeded.SkipApply:
@@ -208,6 +208,40 @@ func TestKillsLoseOnlyWhatDiskQueuesHaveInMemory(t *testing.T) {
 				t.Errorf("got verdict %q, want %q", got, c.want)
 			}
 		})
+	}
+}
+
+func TestMessagesOfAJournalWithoutLeaderAreNotCalledLost(t *testing.T) {
+	run := &torture{cfg: &config{setting: "replicas", nodes: 3}, ledger: newLedger(3, settings["replicas"])}
+	_, end := run.ledger.publish(0, 0, 1, 0, func() int { return 0 })
+	end(model.OK, "OK")
+	v := &verdict{run: run, equal: true, healed: -1, left: []string{"journal 1 has no leader"}}
+	v.check()
+	if got := strings.Join(v.violations, "\n"); !strings.Contains(got, "messages undelivered") || strings.Contains(got, "lost") {
+		t.Errorf("got verdict %q, want undelivered messages and no lost ones", got)
+	}
+}
+
+func TestNodeThatFailsToJoinIsNotLeftRunning(t *testing.T) {
+	settings["one channel"] = setting{flags: []string{"--max-topic-channels=1"}}
+	defer delete(settings, "one channel")
+	run := &torture{cfg: &config{bin: program(t, "nsqmesh"), setting: "one channel", dir: t.TempDir()}}
+	defer run.end()
+	if _, err := run.add(); !strings.Contains(fmt.Sprint(err), "create a channel") || run.created[0].running() {
+		t.Errorf("got %v, want a refused channel and an ended process", err)
+	}
+}
+
+func TestNoNodeJoinsDuringARotationOfKeys(t *testing.T) {
+	run := &torture{cfg: &config{dir: os.DevNull}} // a join fails at once
+	rotation, joined := run.resourceLock(faultNamed("keys").alone), make(chan error, 1)
+	rotation.Lock()
+	defer rotation.Unlock()
+	go func() { joined <- strikeJoin(run, t.Context(), nil, 0, nil) }()
+	select {
+	case <-joined:
+		t.Error("the join has not waited")
+	case <-time.After(100 * time.Millisecond):
 	}
 }
 
