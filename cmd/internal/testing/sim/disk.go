@@ -32,6 +32,8 @@ type disk struct {
 	dir      string
 	capacity atomic.Int64 // for its journals, while it is a smallDisk
 
+	throttledSync atomic.Int64 // nanoseconds, while it is throttled
+
 	mu      sync.Mutex
 	rng     *rand.Rand
 	fault   string   // see the step "disk"
@@ -168,6 +170,9 @@ const votesFile = "state"
 func (d *disk) nextSyncTime(f *diskFile) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
+	if d.fault == throttled {
+		return time.Duration(d.throttledSync.Load())
+	}
 	if log := filepath.Dir(f.path); d.fault == "stall" && filepath.Base(f.path) != votesFile && !slices.Contains(d.stalled, log) {
 		invariants.Sometimes("fault: a log stalls once")
 		d.stalled = append(d.stalled, log)

@@ -5,6 +5,7 @@ import (
 	"io"
 	"maps"
 	"sort"
+	"strings"
 	"syscall"
 	"time"
 
@@ -19,7 +20,7 @@ type diskFile struct {
 	*fileState
 	disk  *disk
 	path  string
-	inLog bool // of a journal. Only their syncs take time: the writers of others hold a sync.Mutex, which would stop the clock
+	inLog bool // of a journal. Only their syncs and syncProbe's take time: the writers of others hold a sync.Mutex, which would stop the clock
 }
 
 // sectorsOf returns the offsets of the sectors that some bytes touch.
@@ -138,7 +139,7 @@ func (f *diskFile) Sync() error {
 	if f.hasMessages() && d.spring(atMessage, f.path) {
 		invariants.Sometimes("fault: a crash between writing a message and passing it on")
 	}
-	if f.inLog {
+	if f.inLog || strings.HasSuffix(f.path, syncProbe) {
 		time.Sleep(d.nextSyncTime(f))
 	}
 	defer d.spring(atSynced, f.path)

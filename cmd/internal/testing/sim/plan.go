@@ -95,6 +95,9 @@ func Plan(seed uint64) Script {
 	if p.nodes <= 5 && p.IntN(25) == 0 {
 		p.letExpire()
 	}
+	if p.replicated() && p.nodes <= 5 && seed%5 == 2 {
+		p.throttleOneDisk()
+	}
 	p.wearOutDisk()
 	if p.suitsSmallDisks() && p.IntN(5) == 0 {
 		p.outgrowDisks()

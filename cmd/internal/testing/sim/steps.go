@@ -88,6 +88,9 @@ var verbs = map[string]verb{
 	"sector":       {(*world).badSector, "node=N file=S for=D"},
 	"silence":      {(*world).silence, "node=N"},
 
+	"throttle":       {(*world).throttle, "node=N sync=D"},
+	"await-progress": {(*world).awaitProgress, "topic=S channel=S"},
+
 	"sidecars": {(*world).passSidecars, sidecarArgs},
 
 	"restore":      {(*world).restore, ""},

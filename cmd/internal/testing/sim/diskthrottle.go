@@ -1,0 +1,97 @@
+package sim
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+)
+
+// throttled is the fault of a disk on which each sync of a log, of a vote and of syncProbe takes the same long time.
+const throttled = "throttled"
+
+// syncProbe is the file with which a node tests the speed of its disk.
+const syncProbe = "nsqmesh.sync-probe"
+
+// throttleOneDisk slows a disk down for minutes, and then mostly ends another node, so that elections need the slow
+// one. Progress is judged on a topic of its own, which nothing pauses or fills.
+func (p *planner) throttleOneDisk() {
+	nodes := some(p, p.members(), 3)
+	slow, lost, healthy := nodes[0], nodes[1], nodes[2]
+	p.add("restore")
+	p.add("await-whole")
+	p.add("policy node=%d topic=events replicas=3 {,key=topic home=%s,key=topic home=%s}", healthy, nodeName(slow), nodeName(lost))
+	p.add("create topic=events channel=billing")
+	p.add("wait for=6s")
+	p.add("publish node=%d topic=events", slow)
+	p.add("consume id=9 node=%d topic=events ready=50", healthy)
+	p.add("await-whole")
+	p.add("throttle node=%d sync={600ms,1s,2s}", slow)
+	p.add("traffic node=%d topic=events count=10 every=1s", slow)
+	if p.IntN(3) > 0 {
+		p.add("await-progress topic=events")
+		p.take(pick(p, p.moves...))
+	}
+	if p.IntN(4) > 0 {
+		p.add("stop node=%d %s", lost, p.blow())
+	}
+	p.add("await-progress topic=events")
+	p.add("heal")
+	p.add("restore")
+}
+
+// throttle makes a disk slow until "heal".
+func (w *world) throttle(s Step) {
+	if n := w.nodes[s.node()]; n != nil && n.process != nil {
+		invariants.Sometimes("fault: a disk stays slow")
+		n.disk.throttledSync.Store(int64(s.duration("sync", time.Second)))
+		w.breakDisk(stepf("disk node=%d fault=%s", n.number, throttled))
+	}
+}
+
+// awaitProgress demands what the model does not during a fault: that all journals have leaders, and that the healthy
+// nodes take and deliver the messages of a topic. That must hold with one throttled disk and one node down.
+func (w *world) awaitProgress(s Step) {
+	invariants.Sometimes("check: progress beside a slow disk")
+	for began := time.Now(); ; time.Sleep(2 * time.Second) {
+		obstacle := w.obstacleToProgress(s.topic())
+		if obstacle == "" {
+			w.awaitEmpty(s)
+			return
+		}
+		if time.Since(began) > patience {
+			w.broken("progress", "after %v beside a slow disk, %s", patience, obstacle)
+			return
+		}
+	}
+}
+
+// obstacleToProgress returns the first thing that awaitProgress still waits for, or "".
+func (w *world) obstacleToProgress(topic string) string {
+	var all []api.Journal
+	slow := ""
+	for _, n := range w.running() {
+		if n.disk.currentFault() == throttled {
+			slow = nodeName(n.number)
+		}
+		p := publication{topic: topic, by: "tcp"}
+		w.tell(func(*model.Model) { p.bodies = []string{w.newBody(0)} })
+		if !w.publishOnce(n.number, p) && !n.disk.faulty() {
+			return fmt.Sprintf("node %d refuses a publish", n.number)
+		}
+		var some api.Journals
+		w.call(n.number, nsqdPort, "GET /journals", "").into(&some)
+		all = append(all, some.Journals...)
+	}
+	for _, j := range api.MergeJournals(all) {
+		switch {
+		case j.Role != "leader":
+			return fmt.Sprintf("journal %s has no leader", j.ID)
+		case j.Leader == slow && len(w.running()) == len(w.nodes):
+			return fmt.Sprintf("%s still leads journal %s", slow, j.ID)
+		}
+	}
+	return ""
+}
