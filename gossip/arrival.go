@@ -71,12 +71,13 @@ const (
 )
 
 // failedAttempt classifies an error of memberlist's Join by its text, because memberlist does not wrap the cause.
+// The words for the errors of sockets come from nameCause.
 func failedAttempt(t target, err error) attempt {
 	why := fmt.Sprint(err)
 	if _, after, ok := strings.Cut(why, "failed to join "+t.addr.String()+": "); ok {
 		why = strings.TrimSpace(after)
 	}
-	hungUp := strings.HasSuffix(why, "EOF") || strings.HasSuffix(why, "connection reset by peer")
+	hungUp := strings.HasSuffix(why, "EOF") || strings.Contains(why, errReset.Error())
 	switch {
 	case hungUp && t.id != "":
 		return attempt{unanswered, "it hung up: the address may belong to another node now"}
@@ -84,7 +85,7 @@ func failedAttempt(t target, err error) attempt {
 		return attempt{unanswered, "it hung up: it may be a proxy without backends"}
 	case strings.Contains(why, errOtherCluster.Error()):
 		return attempt{rejected, "it has another --cluster-name"}
-	case strings.Contains(why, errNotForUs.Error()), strings.HasSuffix(why, "connection refused"):
+	case strings.Contains(why, errNotForUs.Error()), strings.Contains(why, errNotListening.Error()):
 		return attempt{notListening, why}
 	case strings.Contains(why, errOtherMesh.Error()), strings.Contains(why, "crypt"): // "encrypt" or "decrypt"
 		return attempt{rejected, why}

@@ -7,8 +7,9 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"syscall"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 // acceptLink takes a connection to the link port, and runs its handshake in a new goroutine, so that
@@ -33,8 +34,8 @@ func (k *linker) answerHandshake(membership *membership, raw net.Conn) {
 	conn, peer, err := k.authenticate(context.Background(), membership, raw, asListener, anyNode, purposeLink)
 	stop()
 	if err != nil {
-		tooEarly := errors.Is(err, errRefused{refusedPurpose})                        // normal for a new replica that does not listen yet
-		hungUp := errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE) // as a load balancer's probe does
+		tooEarly := errors.Is(err, errRefused{refusedPurpose}) // normal for a new replica that does not listen yet
+		hungUp := syserr.Reset(err)                            // as a load balancer's probe does
 		if !tooEarly && !hungUp {
 			k.warnOnce("failed to accept link", "", raw.RemoteAddr().String(), err)
 		}

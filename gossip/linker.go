@@ -8,10 +8,10 @@ import (
 	"net"
 	"slices"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 	"golang.org/x/sync/singleflight"
 )
 
@@ -212,7 +212,7 @@ func (k *linker) tryLink(ms *membership, member Member) {
 		return
 	}
 	time.AfterFunc(maxBackoff/4, func() { sleep.Signal(k.wakeLinker) }) // for the retry
-	if errors.Is(err, syscall.ECONNREFUSED) && member.Status.Alive() && !k.prober.answersUDP(ms, member.ID) {
+	if syserr.Refused(err) && member.Status.Alive() && !k.prober.answersUDP(ms, member.ID) {
 		k.prober.confirmDead(member.meta, member.LinkAddr)
 		return
 	}

@@ -7,7 +7,6 @@ import (
 	"log/slog"
 	"regexp"
 	"strings"
-	"syscall"
 
 	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
@@ -69,7 +68,7 @@ func (w *logWriter) Write(line []byte) (int, error) {
 
 // isAboutProbe reports whether a line is about a connection that named no cluster, such as a load balancer's probe.
 func isAboutProbe(text string) bool {
-	wasReset := strings.Contains(text, "stream label header") && strings.Contains(text, syscall.ECONNRESET.Error())
+	wasReset := strings.Contains(text, "stream label header") && strings.Contains(text, errReset.Error())
 	return wasReset || strings.Contains(text, `stream with unacceptable label ""`)
 }
 

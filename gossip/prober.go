@@ -3,16 +3,15 @@ package gossip
 import (
 	"context"
 	"encoding/binary"
-	"errors"
 	"math/rand/v2"
 	"net"
 	"os"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 // prober finds out whether a silent member is dead. Its probes also carry memberlist's queued updates.
@@ -71,9 +70,9 @@ func (p *prober) refuses(ctx context.Context, address string) bool {
 	for again := probeRetry; ctx.Err() == nil; again = min(2*again, probeWait) {
 		conn, err := p.cfg.Network.Dial(ctx, address)
 		switch {
-		case errors.Is(err, syscall.ECONNREFUSED):
+		case syserr.Refused(err):
 			return true
-		case errors.Is(err, syscall.ECONNRESET): // the listener was closed with our connection in its queue
+		case syserr.Reset(err): // the listener was closed with our connection in its queue
 		case err != nil, !closesAtOnce(conn):
 			return false
 		}

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 const (
@@ -169,9 +171,26 @@ func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, e
 	defer cancel()
 	conn, err := t.cfg.Network.Dial(ctx, addr)
 	if err != nil {
-		return nil, err
+		return nil, nameCause(err)
 	}
 	return t.track(conn), nil
+}
+
+var (
+	errNotListening = errors.New("nothing listens there")
+	errReset        = errors.New("the other side dropped the connection")
+)
+
+// nameCause puts our own words before an error of a socket. memberlist passes on only the text of an
+// error, and each system has other words.
+func nameCause(err error) error {
+	switch {
+	case syserr.Refused(err):
+		return fmt.Errorf("%w: %w", errNotListening, err)
+	case syserr.Reset(err):
+		return fmt.Errorf("%w: %w", errReset, err)
+	}
+	return err
 }
 
 // DialAddressTimeout dials, and sends the member's id first, so that another node at that address hangs up.
@@ -226,7 +245,7 @@ func (c *memberlistConn) Read(b []byte) (int, error) {
 	if c.guard.cluster != "" && errors.Is(err, errOtherCluster) {
 		c.reject()
 	}
-	return n, err
+	return n, nameCause(err)
 }
 
 // reject tells a node of another cluster why it is refused. It then reads until that node hangs up or memberlist's
@@ -239,7 +258,7 @@ func (c *memberlistConn) reject() {
 func (c *memberlistConn) Write(b []byte) (int, error) {
 	n, err := c.Conn.Write(b)
 	c.transport.stats.streamOut.Add(uint64(n))
-	return n, err
+	return n, nameCause(err)
 }
 
 // SetDeadline extends memberlist's deadline, so that a slow member is not taken for a dead one.

@@ -61,6 +61,7 @@ var allowedImports = map[string][]string{
 	"node/files":      {"node/internal/timing"},
 	"node/loglimit":   {},
 	"node/sleep":      {},
+	"node/syserr":     {},
 	"node/typed":      {},
 	"node/plaintext":  {},
 	"node/field":      {},
@@ -148,7 +149,7 @@ var allowedImports = map[string][]string{
 }
 
 // anywhere are the packages that all others may import.
-var anywhere = []string{"node/internal/dirty", "node/invariants", "node/loglimit", "node/sleep", "node/typed", "node/field", "node/plaintext", "node/proxyheader"}
+var anywhere = []string{"node/internal/dirty", "node/invariants", "node/loglimit", "node/sleep", "node/syserr", "node/typed", "node/field", "node/plaintext", "node/proxyheader"}
 
 // libraryOwners says which package alone may import a third-party library.
 var libraryOwners = map[string]string{
@@ -193,6 +194,7 @@ func TestArchitecture(t *testing.T) {
 		checkImports(t, rel, f)
 		if !strings.HasSuffix(rel, "_test.go") {
 			checkFileUse(t, rel, source)
+			checkSystemErrors(t, file, rel, source)
 			comments[path.Dir(rel)] += 0
 			if f.Doc != nil {
 				comments[path.Dir(rel)]++

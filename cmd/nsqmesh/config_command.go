@@ -8,10 +8,10 @@ import (
 	"io/fs"
 	"net"
 	"strings"
-	"syscall"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 const configManual = `nsqmesh config shows the options of a running node and checks config files.
@@ -178,7 +178,7 @@ func (s *settings) demoteHostErrors(err error) error {
 	}
 	lookup, _ := errors.AsType[*net.DNSError](err)
 	unknownHost := lookup != nil && !strings.Contains(lookup.Name, "/") // the name of an unknown port is "tcp/PORT"
-	if !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.EADDRNOTAVAIL) && !unknownHost {
+	if !errors.Is(err, fs.ErrNotExist) && !syserr.AddressNotLocal(err) && !unknownHost {
 		return err
 	}
 	s.notices = append(s.notices, "warning: a start on this host would fail: "+err.Error())

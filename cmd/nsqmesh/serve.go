@@ -23,6 +23,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/metrics/process"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/httpapi"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 func runServe(args []string, std cli.Stdio) int { return serve(parseServe, args, std) }
@@ -107,7 +108,7 @@ func explainDataError(err error, dir string) error {
 	case !filepath.IsLocal(within): // the file is outside the data directory
 	case dir == filepath.Dir(dir): // the root directory, where services start by default, must not be chowned
 		return fmt.Errorf("%w (the data directory is %s: name another with --data-path)", err, dir)
-	case errors.Is(pathErr, syscall.EROFS):
+	case syserr.ReadOnly(pathErr):
 		return fmt.Errorf("%w (mount the data directory for writing; under systemd, add ReadWritePaths=%s to the service)", err, dir)
 	case errors.Is(pathErr, fs.ErrPermission) && os.Getuid() >= 0: // Windows has no such ids
 		return fmt.Errorf("%w (the data must belong to the node's user: run chown -R %d:%d %s, for a container on the host's "+

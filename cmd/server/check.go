@@ -8,9 +8,9 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"syscall"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 // CheckFiles reads the certificates, keys and users that the options name, as a start does.
@@ -83,7 +83,7 @@ func (r *dryRunNetwork) Listen(address string) (net.Listener, error) {
 		return nil, err
 	}
 	if slices.ContainsFunc(r.ports, func(taken *net.TCPAddr) bool { return overlap(taken, wanted) }) {
-		return nil, fmt.Errorf("another option has port %d: %w", wanted.Port, syscall.EADDRINUSE)
+		return nil, fmt.Errorf("another option has port %d: %w", wanted.Port, syserr.ErrAddressInUse)
 	}
 	r.ports = append(r.ports, wanted)
 	anyPort := net.TCPAddr{IP: wanted.IP, Zone: wanted.Zone}
@@ -101,7 +101,7 @@ func (r *dryRunNetwork) listenUnix(path string) (net.Listener, error) {
 	info, err := os.Lstat(path)
 	fileInTheWay := err == nil && info.Mode().Type() != os.ModeSocket
 	if slices.Contains(r.sockets, path) || fileInTheWay {
-		return nil, syscall.EADDRINUSE
+		return nil, syserr.ErrAddressInUse
 	}
 	r.sockets = append(r.sockets, path)
 	if path[0] == '@' { // an abstract socket has no file

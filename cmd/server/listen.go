@@ -2,16 +2,15 @@ package server
 
 import (
 	"cmp"
-	"errors"
 	"fmt"
 	"io/fs"
 	"net"
 	"os"
 	"slices"
-	"syscall"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/statsd"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 // AddressFile is a JSON file with the node's listen addresses, for scripts and tests. It exists from when the node is ready until it
@@ -53,7 +52,7 @@ func (s *Server) listen() error {
 		}
 		socket, err := listenAt(s.network, port.address, port.tcpOnly)
 		isDefault := slices.Contains(opts.OptionalAddresses, port.address)
-		if errors.Is(err, syscall.EADDRINUSE) && isDefault {
+		if syserr.AddressInUse(err) && isDefault {
 			s.log.Warn("port is in use, running without it: give the option another address, or an empty one", "option", port.option, "address", port.address)
 			continue
 		}
@@ -82,7 +81,7 @@ func listenAt(network gossip.Network, address string, tcpOnly bool) (net.Listene
 		return net.Listen("tcp", address)
 	}
 	l, err := net.Listen("unix", address)
-	if !errors.Is(err, syscall.EADDRINUSE) || !isStaleSocket(address) {
+	if !syserr.AddressInUse(err) || !isStaleSocket(address) {
 		return l, err
 	}
 	if err := os.Remove(address); err != nil {
@@ -98,7 +97,7 @@ func isStaleSocket(path string) bool {
 		conn.Close()
 	}
 	info, err := os.Lstat(path)
-	return errors.Is(dialErr, syscall.ECONNREFUSED) && err == nil && info.Mode().Type() == fs.ModeSocket
+	return syserr.Refused(dialErr) && err == nil && info.Mode().Type() == fs.ModeSocket
 }
 
 func (l *listeners) close() {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/keyring"
@@ -13,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 const meshFile = "nsqmesh.mesh"
@@ -65,11 +65,11 @@ func (s *Server) meshConfig() gossip.Config {
 func (s *Server) bindMesh(mesh *gossip.Mesh) error {
 	s.ipsAtStart = hostIPs()
 	switch err := mesh.Listen(); {
-	case errors.Is(err, syscall.EADDRINUSE) && s.standalone: // a second stock nsqd on this host would start too
+	case syserr.AddressInUse(err) && s.standalone: // a second stock nsqd on this host would start too
 		s.log.Warn("port is in use, running without a mesh: give --gossip-address and --cluster-address other ports", "err", err)
 		s.opts.GossipAddress = ""
 		return nil
-	case errors.Is(err, syscall.EADDRINUSE):
+	case syserr.AddressInUse(err):
 		return fmt.Errorf("%w (set by --gossip-address and --cluster-address)", err)
 	case err != nil:
 		return err

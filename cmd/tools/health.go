@@ -3,16 +3,15 @@ package tools
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net"
 	"slices"
-	"syscall"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 const healthManual = `nsqmesh node health checks whether a node is ready for messages. It exits with
@@ -74,7 +73,7 @@ func (t *healthTool) run(ctx context.Context, _ []string, std cli.Stdio) error {
 	var answer api.Health
 	interrupted := cluster.Await(ctx, t.wait, func() bool {
 		err = t.node.Get(ctx, client, path, &answer)
-		if errors.Is(err, syscall.ECONNREFUSED) && slices.ContainsFunc(t.daemons, listens) {
+		if syserr.Refused(err) && slices.ContainsFunc(t.daemons, listens) {
 			answer.Status, err = "ready", nil
 		}
 		return err == nil

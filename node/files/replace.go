@@ -10,7 +10,8 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
-	"syscall"
+
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 // Replace is Volume.Replace for a file of the operating system, such as one that a command writes.
@@ -29,15 +30,7 @@ func setModeAndOwner(f *os.File, path string) error {
 }
 
 // NoSpace reports whether an error says that a disk, or a quota on it, is full.
-func NoSpace(err error) bool {
-	const windowsDiskFull = syscall.Errno(112)
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT) || (runtime.GOOS == "windows" && errors.Is(err, windowsDiskFull))
-}
-
-// cannotSync reports whether an error says that a file system never syncs directories, as those that Windows shares with other systems.
-func cannotSync(err error) bool {
-	return errors.Is(err, errors.ErrUnsupported) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.EACCES)
-}
+func NoSpace(err error) bool { return syserr.NoSpace(err) }
 
 // SyncDir makes renamed, new and removed files of a directory survive a power cut.
 func SyncDir(path string) error {
@@ -49,7 +42,7 @@ func SyncDir(path string) error {
 		return err
 	}
 	defer d.Close()
-	if err := d.Sync(); err != nil && !cannotSync(err) {
+	if err := d.Sync(); err != nil && !syserr.CannotSyncDir(err) {
 		return fmt.Errorf("sync directory %s: %w", path, err)
 	}
 	return nil

@@ -7,11 +7,11 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 // Disks, btrfs and ZFS report damage as an I/O error. So does a disk that is away for a while, and that must cost no message. A sector
@@ -38,10 +38,7 @@ var ErrBadSector = fmt.Errorf("%w: the disk cannot read a sector", ErrDamaged)
 var errSuspect = errors.New("a sector may be bad")
 
 // IOError reports whether an error is one with which a disk reports a bad sector, among other troubles.
-func IOError(err error) bool {
-	const windowsCRC = syscall.Errno(23)
-	return errors.Is(err, syscall.EIO) || (runtime.GOOS == "windows" && errors.Is(err, windowsCRC))
-}
+func IOError(err error) bool { return syserr.IO(err) }
 
 // Suspects remembers the sectors whose last read has failed. The zero value is ready.
 type Suspects struct {

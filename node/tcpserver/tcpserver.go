@@ -13,10 +13,10 @@ import (
 	"net"
 	"slices"
 	"sync"
-	"syscall"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 // Session speaks a protocol on one connection.
@@ -73,7 +73,7 @@ func (s *Server[S]) Serve(l net.Listener) error {
 			s.Start(conn)
 		case errors.Is(err, net.ErrClosed) || s.ctx.Err() != nil:
 			return nil
-		case !temporary(err):
+		case !syserr.AcceptMayRecover(err):
 			return fmt.Errorf("accept on %s: %w", l.Addr(), err)
 		default:
 			pause = min(max(2*pause, 5*time.Millisecond), time.Second)
@@ -81,13 +81,6 @@ func (s *Server[S]) Serve(l net.Listener) error {
 			sleep.For(s.ctx, pause)
 		}
 	}
-}
-
-// temporary reports whether accepting may work again after a while. Linux reports errors of the new connection and of the
-// network here, beside a lack of descriptors or memory, so only an error of the listener itself is final.
-func temporary(err error) bool {
-	errno, ok := errors.AsType[syscall.Errno](err)
-	return ok && !slices.Contains([]syscall.Errno{syscall.EBADF, syscall.EINVAL, syscall.ENOTSOCK, syscall.EFAULT}, errno)
 }
 
 // Start serves a connection that was made elsewhere. After a stop it closes the connection.
