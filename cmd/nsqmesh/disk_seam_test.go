@@ -13,11 +13,11 @@ import (
 
 // directFileUse matches the expressions that reach files without the node's files.System.
 var directFileUse = regexp.MustCompile(`^(os\.(Open|Create|Read|Write|Remove|Rename|Mkdir|Stat|Lstat|Truncate|Link|Symlink|Ch|DirFS|CopyFS)\w*` +
-	`|filepath\.(Walk|WalkDir|Glob)|(syscall|unix)\.(Open|Statfs|Flock)|files\.(OS|Replace|Append|Sync|SyncDir|On\(nil\)))$`)
+	`|filepath\.(Walk|WalkDir|Glob)|(syscall|unix)\.(Open|Statfs|Flock)|files\.(OS|NodeOS|Replace|Append|Sync|SyncDir|On\(nil\)))$`)
 
 // directFileUsers gives the paths that may do so, by their beginning and under their reason.
 var directFileUsers = map[string][]string{
-	"the System itself, and its default":  {"node/files/", "raftstore/wal/store.go"},
+	"the System itself, and its default":  {"node/files/", "raftstore/wal/store.go", "cmd/internal/sockets/"},
 	"commands":                            {"cmd/nsqmesh/", "cmd/cli/", "cmd/cluster/", "cmd/keyring/", "cmd/tools/", "cmd/bench/", "cmd/internal/contexts/"},
 	"commands for a stopped node":         {"raftstore/recover.go", "node/registry/statefiles.go", "cmd/server/discard.go"},
 	"test rigs":                           {"cmd/server/servertest/", "cmd/torture/", "cmd/conformance/", "cmd/internal/testing/sim/", "node/seeded/", "node/testkit/", "cmd/internal/testing/certtest/"},

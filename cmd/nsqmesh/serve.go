@@ -111,7 +111,7 @@ func explainDataError(err error, dir string) error {
 	case syserr.ReadOnly(pathErr):
 		return fmt.Errorf("%w (mount the data directory for writing; under systemd, add ReadWritePaths=%s to the service)", err, dir)
 	case errors.Is(pathErr, fs.ErrPermission) && os.Getuid() >= 0: // Windows has no such ids
-		return fmt.Errorf("%w (the data must belong to the node's user: run chown -R %d:%d %s, for a container on the host's "+
+		return fmt.Errorf("%w (the node's user must be able to write the data: run chown -R %d:%d %s, for a container on the host's "+
 			"directory, or start the node as the owner of the data)", err, os.Getuid(), os.Getgid(), dir)
 	}
 	return err

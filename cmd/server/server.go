@@ -60,7 +60,7 @@ type Server struct {
 	host string
 
 	// network, volume and clock replace the operating system's sockets, data directory and clock in
-	// tests. They are nil otherwise, until measureDisk wraps volume.
+	// tests. Otherwise network and clock are nil. measureDisk wraps volume.
 	network gossip.Network
 	volume  files.System
 	clock   *message.Clock

@@ -10,6 +10,9 @@ import (
 // keepOwner has nothing to do where files have no owner that a program could keep.
 func keepOwner(*os.File, fs.FileInfo) error { return nil }
 
+// keepWhatIsAllowed has nothing to do either: a new file gets its rights from the directory.
+func keepWhatIsAllowed(*os.File, fs.FileInfo) {}
+
 // Exposed returns false: on these systems the file mode does not show who may read a file.
 func Exposed(string) bool { return false }
 

@@ -17,6 +17,22 @@ func keepOwner(f *os.File, old fs.FileInfo) error {
 	return f.Chown(int(owner.Uid), int(owner.Gid))
 }
 
+// keepWhatIsAllowed gives a new, private file the group, mode and owner of an old one, as far as
+// this user may. Without the group it stays private, because the old mode would open it to another.
+func keepWhatIsAllowed(f *os.File, old fs.FileInfo) {
+	created, err := f.Stat()
+	if err != nil {
+		return
+	}
+	has, wants := created.Sys().(*syscall.Stat_t), old.Sys().(*syscall.Stat_t)
+	if has.Gid == wants.Gid || f.Chown(-1, int(wants.Gid)) == nil {
+		_ = f.Chmod(old.Mode().Perm())
+	}
+	if has.Uid != wants.Uid {
+		_ = f.Chown(int(wants.Uid), -1)
+	}
+}
+
 // Exposed reports whether others than its owner may read a key file. A file that another user shares with this process through the
 // process's own group is not exposed: Kubernetes mounts secrets that way.
 func Exposed(path string) bool {

@@ -23,10 +23,24 @@ func setModeAndOwner(f *os.File, path string) error {
 	if old, err := os.Stat(path); err == nil {
 		return errors.Join(f.Chmod(old.Mode().Perm()), keepOwner(f, old))
 	}
+	giveToDirectoryOwner(f, path)
+	return nil
+}
+
+// tryModeAndOwner is setModeAndOwner as far as this user may. It never fails.
+func tryModeAndOwner(f *os.File, path string) error {
+	if old, err := os.Stat(path); err == nil {
+		keepWhatIsAllowed(f, old)
+	} else {
+		giveToDirectoryOwner(f, path)
+	}
+	return nil
+}
+
+func giveToDirectoryOwner(f *os.File, path string) {
 	if dir, err := os.Stat(filepath.Dir(path)); err == nil && os.Geteuid() == 0 {
 		_ = keepOwner(f, dir) // fails if root lacks the privilege to chown
 	}
-	return nil
 }
 
 // NoSpace reports whether an error says that a disk, or a quota on it, is full.

@@ -59,15 +59,30 @@ type Entry struct {
 type OS struct{}
 
 // Open implements System.
-func (OS) Open(path string, flags int) (Handle, error) {
+func (OS) Open(path string, flags int) (Handle, error) { return open(path, flags, setModeAndOwner) }
+
+// NodeOS is OS for a running node, which may write files that it does not own, as on an SMB share or
+// with Kubernetes' fsGroup. Volume.Replace succeeds there even if a file cannot keep its mode or
+// owner. Commands use OS, because a file that became theirs would lock the node out.
+type NodeOS struct{ OS }
+
+// Open implements System.
+func (NodeOS) Open(path string, flags int) (Handle, error) { return open(path, flags, tryModeAndOwner) }
+
+func open(path string, flags int, inherit func(*os.File, string) error) (Handle, error) {
 	f, err := os.OpenFile(path, flags, 0o600)
 	if err != nil {
 		return nil, err
 	}
-	return handle{f}, nil
+	return handle{f, inherit}, nil
 }
 
-type handle struct{ *os.File }
+type handle struct {
+	*os.File
+
+	// inherit gives a new file the mode and owner of the one at path, which it will replace.
+	inherit func(f *os.File, path string) error
+}
 
 func (h handle) Reserve(offset, length int64) error { return reserve(h.File, offset, length) }
 

@@ -80,13 +80,13 @@ func (v Volume) ReadFile(path string) (content []byte, err error) {
 	return content, err
 }
 
-// Replace writes a file in one step and returns when it is safe on disk. An existing file keeps its mode and owner; a new one has mode
-// 0600 and, if root creates it, the directory's owner. A crash may leave PATH.<digits>.tmp behind.
+// Replace writes a file in one step and returns when it is safe on disk. An existing file keeps its mode and owner (but see NodeOS);
+// a new one has mode 0600 and, if root creates it, the directory's owner. A crash may leave PATH.<digits>.tmp behind.
 func (v Volume) Replace(path string, content []byte) error {
 	temporary := fmt.Sprintf("%s.%d.tmp", path, rand.Uint32())
 	err := v.withFile(temporary, os.O_RDWR|os.O_CREATE|os.O_EXCL, func(f Handle) error {
 		if real, ok := osHandle(f); ok {
-			if err := setModeAndOwner(real.File, path); err != nil {
+			if err := real.inherit(real.File, path); err != nil {
 				return err
 			}
 		}

@@ -32,10 +32,14 @@ func WithClock(ctx context.Context, clock *message.Clock) context.Context {
 	return context.WithValue(ctx, clockKey{}, clock)
 }
 
-// Of returns the network, the disk and the clock of a context. Nil stands for that of the operating system.
+// Of returns the network, the disk and the clock of a context. By default they are those of the operating system,
+// for which a nil network or clock stands.
 func Of(ctx context.Context) (gossip.Network, files.System, *message.Clock) {
 	network, _ := ctx.Value(key{}).(gossip.Network)
-	disk, _ := ctx.Value(diskKey{}).(files.System)
+	disk, ok := ctx.Value(diskKey{}).(files.System)
+	if !ok {
+		disk = files.NodeOS{}
+	}
 	clock, _ := ctx.Value(clockKey{}).(*message.Clock)
 	return network, disk, clock
 }
