@@ -188,3 +188,11 @@ func TestANodeKnowsThatItIsNamedNsqd(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyProgramsForWindowsIgnoreTheCaseOfTheirName(t *testing.T) {
+	for path, want := range map[string]string{"bin/nsqd": "nsqd", "bin/nsqd.exe": "nsqd", "NSQD.EXE": "nsqd", "NSQD": "NSQD"} {
+		if got := programName(path); got != want {
+			t.Errorf("%s is called %s, want %s", path, got, want)
+		}
+	}
+}

@@ -19,6 +19,7 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/logbuffer"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/service"
 	"github.com/nsqmesh/nsqmesh/cmd/metrics"
 	"github.com/nsqmesh/nsqmesh/cmd/metrics/process"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
@@ -28,8 +29,16 @@ import (
 
 func runServe(args []string, std cli.Stdio) int { return serve(parseServe, args, std) }
 
-// serve runs a node until it gets a stop signal, is drained or fails.
-func serve(parse func(args, environ []string, stderr io.Writer) (*Options, error), args []string, std cli.Stdio) int {
+// optionParser reads a node's options from its command line, its environment and its config file.
+type optionParser func(args, environ []string, stderr io.Writer) (*Options, error)
+
+// serve runs a node, also as a service of Windows.
+func serve(parse optionParser, args []string, std cli.Stdio) int {
+	return service.Run(context.Background(), func(ctx context.Context) int { return runNode(ctx, parse, args, std) })
+}
+
+// runNode runs a node until ctx is done, or it gets a stop signal, is drained or fails.
+func runNode(ctx context.Context, parse optionParser, args []string, std cli.Stdio) int {
 	// From here on only a stop signal ends the process, since a killed node loses its messages in memory. A closed terminal also
 	// sends SIGHUP.
 	signals := make(chan os.Signal, 8)
@@ -57,7 +66,7 @@ func serve(parse func(args, environ []string, stderr io.Writer) (*Options, error
 	}
 	settings.OnState = notifySystemdOfNode(std.Environ, settings.StopGrace, settings.Log)
 	node := server.New(settings)
-	ctx, stop := context.WithCancel(context.Background())
+	ctx, stop := context.WithCancel(ctx)
 	ended := make(chan struct{})
 	defer close(ended)
 	go handleSignals(signals, ended, node, stop, stderr)
@@ -67,7 +76,8 @@ func serve(parse func(args, environ []string, stderr io.Writer) (*Options, error
 // limitMemory sets Go's memory limit to 90% of the container's, unless GOMEMLIMIT is set. It returns the bytes that the node may use:
 // the lowest of Go's limit, and of 90% of the container's and the machine's memory. The program's code is subtracted first.
 func limitMemory(log *slog.Logger) int64 {
-	if _, err := memlimit.Set(memlimit.WithProvider(withoutCode(memlimit.FromCgroup))); err != nil && !errors.Is(err, memlimit.ErrNoCgroup) {
+	_, err := memlimit.Set(memlimit.WithProvider(withoutCode(memlimit.FromCgroup)))
+	if err != nil && !errors.Is(err, memlimit.ErrNoCgroup) && !errors.Is(err, memlimit.ErrCgroupsNotSupported) {
 		log.Warn("failed to read the memory limit of the container", "err", err)
 	}
 	limit := debug.SetMemoryLimit(-1) // only reads it

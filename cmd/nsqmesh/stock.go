@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/service"
 )
 
 // A node must start wherever an nsqd did: under its name, with an old config file, and beside the other two daemons.
@@ -30,7 +31,7 @@ Or use nsqmesh %[2]s, which differs a little: see nsqmesh help %[2]s.
 // what to run instead. ran is false for any other word.
 func runAsDaemon(line []string, std cli.Stdio) (status int, ran bool) {
 	var d daemon
-	switch name := strings.TrimSuffix(filepath.Base(line[0]), ".exe"); name {
+	switch name := programName(line[0]); name {
 	case "nsqd":
 		return serve(parseNsqd, line[1:], std), true
 	case "nsqlookupd":
@@ -44,7 +45,17 @@ func runAsDaemon(line []string, std cli.Stdio) (status int, ran bool) {
 		}
 		return 0, false
 	}
-	return cli.UntilSignal(func(ctx context.Context) int { return d.serve(ctx, line[1:], std) }), true
+	run := func(ctx context.Context) int { return d.serve(ctx, line[1:], std) }
+	return cli.UntilSignal(func(ctx context.Context) int { return service.Run(ctx, run) }), true
+}
+
+// programName returns the name of the program at a path. On Windows, NSQD.EXE starts nsqd.exe.
+func programName(path string) string {
+	base := filepath.Base(path)
+	if name, isExe := strings.CutSuffix(strings.ToLower(base), ".exe"); isExe {
+		return name
+	}
+	return base
 }
 
 // portsOfOtherDaemons returns, by option, the addresses whose defaults an nsqlookupd or nsqadmin on the same host also wants.
