@@ -48,6 +48,28 @@ jobs:
         with:
           name: torture-${{ matrix.setting }}
           path: /tmp/torture/*.log
+  smoke:
+    strategy:
+      fail-fast: false
+      matrix: {os: [windows-latest, macos-latest, ubuntu-24.04-arm]}
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", check-latest: true}
+      - run: go test -count=1 -run TestSmoke ./cmd/nsqmesh
+      - run: go test -count=1 ./node/syserr ./cmd/internal/service
+  macos:
+    runs-on: macos-latest
+    timeout-minutes: 120
+    steps:
+      - uses: actions/checkout@v4
+        with: {persist-credentials: false}
+      - uses: actions/setup-go@v5
+        with: {go-version: "1.26", check-latest: true}
+      - run: make test
   others:
     strategy:
       fail-fast: false
