@@ -206,7 +206,6 @@ func New(o Options) *Node {
 	}
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
 	n.LastBackup = lastbackup.Load(o.Queues.volume, o.Queues.dir, n.broker.Clock().Time, o.Log)
-	n.twins = twins.New(files.On(o.Queues.volume), o.Queues.dir, n.broker, o.Registry, o.Log)
 	n.peers = peers.New(o.Mesh, o.Registry)
 	n.limits = n.newLimits()
 	n.Witnesses = witnesses.New(n.peers, o.Registry.ID())
@@ -219,6 +218,7 @@ func New(o Options) *Node {
 		OwnJournal: n.o.ownJournal, MaxTopics: o.MaxTopics, MaxTopicChannels: o.MaxTopicChannels, Log: o.Log,
 		Now: func() time.Time { return n.clocks.Agreed() },
 	}, o.Policies)
+	n.twins = twins.New(files.On(o.Queues.volume), o.Queues.dir, n.broker, o.Registry, n.policies.For, o.Log)
 	n.fences = fence.New(epochBoard{o.Registry})
 	n.sender = transfer.New(transfer.Options{
 		Broker: n.broker, Registry: n.registry, Peers: n.peers, PolicyOf: n.policies.For, MaxMsgSize: o.MaxMsgSize, Log: o.Log,

@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
@@ -107,5 +108,14 @@ func TestOnlyATwinWaitsForTheFirstSync(t *testing.T) {
 		syncRegistries(t, n, other)
 		close(synced)
 		must(t, <-result)
+	})
+}
+
+func TestARestoreMayCreateTwins(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodeOn(t, caseBlindDisk{}, 1, t.TempDir(), nil)
+		_, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "*", Set: policy.Policy{"restoring": "backup"}})
+		must(t, err)
+		must(t, errors.Join(n.CreateTopic(t.Context(), "t"), n.CreateTopic(t.Context(), "T")))
 	})
 }

@@ -129,7 +129,7 @@ var allowedImports = map[string][]string{
 	"node/internal/receiver":   {"httpapi/api", "node/internal/peers", "node/message", "node/names", "node/queue"},
 	"node/internal/witnesses":  {"node/internal/peers"},
 	"node/internal/fence":      {"node/message", "node/policy", "node/queue"},
-	"node/internal/twins":      {"node/files", "node/names", "node/queue", "node/registry"},
+	"node/internal/twins":      {"node/files", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/lastbackup": {"node/files"},
 
 	"node/queue/internal/keyed":      {"httpapi/api", "node/message", "node/policy", "node/queue/internal/delivery"},

@@ -2,8 +2,8 @@
 // after it, as in a stock nsqd, so on the usual file systems of Windows and macOS such twins share
 // their files, and destroy each other's messages.
 //
-// Only a client's new name is refused. A twin that is on disk or comes from another node may have
-// messages already, so it gets a warning.
+// Only a client's new name is refused. A twin that is on disk or comes from another node or a backup
+// may have messages already, so it gets a warning.
 package twins
 
 import (
@@ -16,6 +16,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
@@ -46,6 +47,7 @@ func (n name) isTwinOf(other name) bool {
 type Guard struct {
 	broker   *queue.Broker
 	registry *registry.Registry
+	policyOf func(topic string) policy.Limits
 	log      *slog.Logger
 
 	mu sync.Mutex
@@ -57,11 +59,11 @@ type Guard struct {
 
 // New returns a Guard for a broker that is loaded from dir, and warns of the twins that it has. It
 // returns nil if the directory tells upper from lower case.
-func New(disk files.Volume, dir string, b *queue.Broker, r *registry.Registry, log *slog.Logger) *Guard {
+func New(disk files.Volume, dir string, b *queue.Broker, r *registry.Registry, policyOf func(string) policy.Limits, log *slog.Logger) *Guard {
 	if !ignoresCase(disk, dir) {
 		return nil
 	}
-	g := &Guard{broker: b, registry: r, log: log}
+	g := &Guard{broker: b, registry: r, policyOf: policyOf, log: log}
 	seen := map[string]name{}
 	visit := func(n name) {
 		key := strings.ToLower(n.String())
@@ -125,7 +127,8 @@ func (g *Guard) reserve(wanted name) (release func(), err error) {
 // check returns an error if a queue is new and has a twin. A twin on another node counts, because
 // it comes here with its next client. The caller holds g.mu.
 func (g *Guard) check(n name) error {
-	if !n.hasFiles() || g.isHere(n) || g.registry.Known(n.topic, n.channel) {
+	exists := g.isHere(n) || g.registry.Known(n.topic, n.channel) || g.policyOf(n.topic).Restoring
+	if exists || !n.hasFiles() {
 		return nil
 	}
 	others := slices.Concat(g.twinsHere(n), g.twinsInMesh(n))
