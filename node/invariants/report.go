@@ -6,6 +6,7 @@ import "sync/atomic"
 type Deed string
 
 const (
+	Stored    Deed = "stored"    // taken from a client or from another node
 	Sent      Deed = "sent"      // to a consumer or a relay, which counts as an attempt
 	Recalled  Deed = "recalled"  // a journal takes back what it has lent, because another node will lead it
 	Expired   Deed = "expired"   // dropped by message-ttl

@@ -543,6 +543,13 @@ func (q *contents) onWallClock(batch []message.Message) []message.Message {
 	return batch
 }
 
+// traceStored tells a simulation that this node has some messages, so that only its own crash excuses them.
+func (q *contents) traceStored(batch []message.Message) {
+	for i := 0; invariants.Listening() && i < len(batch); i++ {
+		q.trace().Report(invariants.Stored, batch[i].Body)
+	}
+}
+
 // trace returns the log in which a simulation sees what the queue does to messages. Elsewhere it
 // records nothing.
 func (q *contents) trace() *invariants.Queue {

@@ -175,6 +175,7 @@ func (q *contents) transfer(sel selection, send func([]message.Message) error) (
 // messages that come back, they may exceed max-depth.
 func (c *Channel) Accept(batch []message.Message) error {
 	batch = withoutOrigins(batch)
+	c.contents.traceStored(batch)
 	c.recovery.expectClaimed(batch)
 	stored, err := c.durable.PublishFor(c, batch)
 	if !stored && err == nil {

@@ -364,6 +364,7 @@ func (t *Topic) publish(batch []message.Message, req request) error {
 
 // published counts a batch that is stored, and gives copies to the channels that only observe the topic.
 func (t *Topic) published(r *route, batch []message.Message, bytes int, out *fanOut) {
+	t.queue.traceStored(batch)
 	t.messages.Add(uint64(len(batch)))
 	t.bytes.Add(uint64(bytes))
 	out.blocks = nil // they were for the consuming channels

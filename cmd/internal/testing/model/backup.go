@@ -20,7 +20,7 @@ func (m *Model) Backup() func(saved map[string][]Saved) {
 	owed := map[*message][]string{}
 	for _, msg := range m.messages {
 		for channel, d := range msg.debts {
-			if d.must && msg.acknowledged {
+			if d.isOwed() && msg.acknowledged {
 				owed[msg] = append(owed[msg], channel)
 			}
 		}
@@ -40,8 +40,9 @@ func (m *Model) Backup() func(saved map[string][]Saved) {
 		}
 		for msg, channels := range owed {
 			for _, channel := range channels {
-				if d := msg.debts[channel]; d != nil && d.must && msg.survives > Stop && !m.savedFor(msg, channel, saved[msg.body]) &&
-					!msg.mayBeRemoved() && (len(m.operatorCalls) == 0 || m.outOfOperatorsReach(msg, d)) {
+				d := msg.debts[channel]
+				isLacking := d.isOwed() && msg.survives > Stop && !m.savedFor(msg, channel, saved[msg.body])
+				if isLacking && !msg.mayBeRemoved() && (len(m.operatorCalls) == 0 || m.outOfOperatorsReach(msg, d)) {
 					m.Broken("backup", "a backup lacks %s for channel %q, which node %d took at %v; it has it in %v", msg, channel, msg.node, msg.ended, saved[msg.body])
 				}
 			}
@@ -95,7 +96,7 @@ func (m *Model) checkNoGap(msg *message, p Saved, saved map[string][]Saved, bega
 // isOrderedIn reports whether a channel has to deliver a message in the order of its key.
 func (m *Model) isOrderedIn(msg *message, p Saved) bool {
 	t, e := msg.topic, msg.era
-	ordered := e != nil && e == t.era() && e.key != "" && m.topics[p.Topic] == t && !msg.mayHaveLeftTopic && msg.excused == ""
+	ordered := e != nil && e == t.era() && e.key != "" && m.topics[p.Topic] == t && !msg.mayHaveLeftTopic && !msg.mayBeDropped
 	return ordered && p.Channel != "" && m.keyInFlight(t.channel(p.Channel), msg) <= 1
 }
 

@@ -32,7 +32,7 @@ func (m *Model) ClockSet(node int) {
 
 // dueTimeError returns by how much a due time of a message may be off: it is read from a disk by another clock than the one that wrote it.
 func (m *Model) dueTimeError(msg *message) time.Duration {
-	journaled := msg.durable || msg.topic.everHadPolicy(func(p policy) bool { return p.survives > Stop })
+	journaled := msg.durable || msg.topic.everHadPolicy(policy.isDurable)
 	stepped := msg.clockJumps > 0 && (msg.clockJumpedOnDisk || msg.reloaded || msg.mayBeInTopicQueue || journaled)
 	switch {
 	case stepped && m.skew == 0:

@@ -7,57 +7,82 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// applyCrash excuses a message as far as the table of guarantees lets a blow to a node take it.
-func (m *Model) applyCrash(msg *message, node int, blow Blow, redundant bool) {
+// applyCrash records what the crash of a node may have done to a message that it may have had.
+func (m *Model) applyCrash(msg *message, node int, blow Blow) {
 	for _, d := range msg.debts {
 		d.delivery.recorded = d.delivery.recorded && m.now()-d.delivery.seen >= lazySync
 		d.delivery.graceUntil = 0 // the node may not have stored the last answers of the one that stopped
 	}
-	rested := msg.synced && !msg.mayHaveLeftTopic
+	m.forgive(msg, event{kind: crashed, node: node, blow: blow})
 	switch {
-	case blow <= msg.survives && (blow < Wipe || redundant):
-	case blow == PowerCut && msg.survives == Kill && rested:
+	case blow <= msg.survives:
+	case blow == PowerCut && m.isSyncedFor(msg, blow):
 		invariants.Sometimes("check: durability=disk survives a power cut")
 		msg.lastLogLoss = m.now()
 		for _, d := range msg.debts {
 			d.delivery = delivery{} // the deliveries and FINs of the last second are not safe either
 		}
-	case blow == Kill && m.noMemory && rested && !msg.mayBeDuplicated && !msg.mayBeInTopicQueue && msg.delay == 0 && !msg.mayHaveBeenSent(anyChannel):
+	case m.isSyncedFor(msg, blow):
 		invariants.Sometimes("check: a disk queue survives a kill")
 		msg.mayBeLost = true // its neighbours in the file may come again, and so may it
 		msg.markInexact()
 	default:
-		msg.lose(node, blow)
-	}
-}
-
-// lose excuses the debts of a message that need not survive a blow, except those in a disk queue that the blow spares.
-func (msg *message) lose(node int, blow Blow) {
-	msg.mayBeLost, msg.retained = true, 0
-	msg.markInexact()
-	for channel, d := range msg.debts {
-		if d.must && msg.safeInDiskQueue(channel, node, blow) {
-			invariants.Sometimes("check: a crash spares what is reported to be in a disk queue")
-			continue
-		}
-		msg.excuse(channel, byCrash)
-		if blow == Wipe { // a part of the disk may be left, without the FINs
-			d.forbidden = ""
+		msg.mayBeLost, msg.retained = true, 0
+		msg.markInexact()
+		for _, d := range msg.debts {
+			if blow == Wipe { // a part of the disk may be left, without the FINs
+				d.forbidden = ""
+			}
 		}
 	}
 }
 
-func (msg *message) safeInDiskQueue(channel string, struck int, blow Blow) bool {
-	holder := cmp.Or(msg.spooled[channel], msg.spooled[""])
-	if holder == 0 || msg.mayHaveLeftTopic {
+// isSyncedFor reports whether a message has been on disk for long enough to survive one blow more than
+// its OK has promised.
+func (m *Model) isSyncedFor(msg *message, blow Blow) bool {
+	if !msg.synced || msg.mayHaveLeftTopic {
 		return false
 	}
-	return holder != struck || (blow == Kill && channel != anyChannel && msg.topic.channel(channel).on[holder] > 0)
+	if blow == PowerCut {
+		return msg.survives == Kill
+	}
+	mayBeInMemory := msg.mayBeDuplicated || msg.mayBeInTopicQueue || msg.delay > 0 || msg.mayHaveBeenSent(anyChannel)
+	return blow == Kill && m.noMemory && !mayBeInMemory
+}
+
+// isSafeInDiskQueue reports whether a node has said that a disk queue has a message, and a crash spares that.
+func (m *Model) isSafeInDiskQueue(msg *message, channel string, crash event) bool {
+	q := cmp.Or(msg.spooled[channel], msg.spooled[""])
+	if q.node == 0 || msg.mayHaveLeftTopic || !msg.owes(channel) {
+		return false
+	}
+	isChannelSaved := channel != anyChannel && msg.topic.channel(channel).on[q.node] > 0
+	isFileSafe := crash.blow == Kill || (crash.blow == PowerCut && q.since < m.savedUntil(q.node))
+	isSafe := q.node != crash.node || (isChannelSaved && isFileSafe)
+	if isSafe {
+		invariants.Sometimes("check: a crash spares what is reported to be in a disk queue")
+	}
+	return isSafe
+}
+
+// noteRaisedSafety records that the untouched backlog of a topic has had the time to follow a safer policy.
+func (m *Model) noteRaisedSafety(t *topic) {
+	p, hasOnePolicy := m.onlyPolicy(t)
+	if !m.hasReports || !hasOnePolicy || !m.Settled() || t.policy.age(m) < 2*Settle {
+		return
+	}
+	for _, msg := range t.messages {
+		isUntouched := msg.acknowledged && len(msg.sends) == 0 && !msg.mayHaveLeftTopic && !m.within(Settle, msg.ended)
+		if isUntouched && msg.survives < p.survives && !m.hasKeptPolicy(msg) {
+			invariants.Sometimes("check: a safer policy protects the backlog")
+			msg.raisedTo = p.survives
+		}
+	}
 }
 
 // Logged says that a journal's log has synced the message of a name. Then no power cut may take it, however young it is.
 func (m *Model) Logged(name string) {
-	if msg := m.byName[name]; msg != nil && msg.acknowledged && m.lastFault < msg.began && msg.topic.policy.age(m) > m.now()-msg.began {
+	if msg := m.byName[name]; msg != nil && msg.acknowledged && m.lastFault < msg.began && m.hasKeptPolicy(msg) {
 		msg.synced = true
 	}
 }
@@ -72,7 +97,7 @@ func (m *Model) hadTimeToSync(msg *message) bool {
 			return false
 		}
 	}
-	return msg.acknowledged && m.now()-msg.ended >= lazySync && (msg.topic.policy.age(m) > m.now()-msg.began || (msg.era != nil && msg.era == msg.topic.era()))
+	return msg.acknowledged && m.now()-msg.ended >= lazySync && (m.hasKeptPolicy(msg) || (msg.era != nil && msg.era == msg.topic.era()))
 }
 
 // diskFault is a time in which a node may be unable to write.

@@ -22,6 +22,7 @@ func (m *Model) Subscribe(node int, topic, channel string) func(Outcome) {
 		t := m.topic(topic)
 		t.channel(channel).usedOn[node] = true
 		if !m.anyPolicy(t, func(p policy) bool { return p.noRelay }) {
+			t.channel(channel).subscribedOn[node] = true
 			m.spreadFrom(t.channel(channel), node)
 		}
 	})
@@ -32,6 +33,7 @@ func (m *Model) Declare(node int, topic, channel string) func(Outcome) {
 	began, stable := m.now(), m.isStable()
 	return m.create(node, topic, channel, func() {
 		c := m.topic(topic).channel(channel)
+		c.declared = true
 		m.spreadFrom(c, node)
 		if stable && m.lastDisruption < began && m.now()-began < answerTime {
 			invariants.Sometimes("check: a channel is on all nodes when its create returns")
@@ -89,6 +91,9 @@ func (m *Model) spreadChannels(t *topic) {
 		if c.spreading == nil || !m.faultFreeFor(Settle) {
 			continue
 		}
+		for node := range c.subscribedOn {
+			c.subscriptionMayBeUnknown = c.subscriptionMayBeUnknown && !m.up[node]
+		}
 		for node := range c.spreading.knownTo {
 			if m.up[node] && c.on[node] == 0 {
 				invariants.Sometimes("check: a node gets a channel that it has missed")
@@ -98,9 +103,35 @@ func (m *Model) spreadChannels(t *topic) {
 	}
 }
 
-// forgetNodes records that no node need have the channel any more.
-func (c *channel) forgetNodes() {
-	clear(c.on)
-	clear(c.usedOn)
-	c.spreading = nil
+// noteForgottenSubscriptions records which channels may spread no further. Only the nodes of a channel's
+// consumers save that it must, so the others forget it when all that know are down.
+func (m *Model) noteForgottenSubscriptions() {
+	for _, t := range m.topics {
+		for _, c := range t.channels {
+			if c.spreading == nil || c.declared || len(c.subscribedOn) == 0 {
+				continue
+			}
+			if !slices.ContainsFunc(m.Members(), func(node int) bool { return m.up[node] && c.spreading.isKnownTo(node) }) {
+				m.noteHolders(t, c)
+				c.subscriptionMayBeUnknown = true
+			}
+		}
+	}
+}
+
+// noteHolders adds to c.usedOn the nodes that have learnt of a channel while they had its topic.
+func (m *Model) noteHolders(t *topic, c *channel) {
+	for node := range c.on {
+		if !c.subscriptionMayBeUnknown && len(c.localDeletes) == 0 && t.hadAt(node, m.now()) {
+			c.usedOn[node] = true
+		}
+	}
+}
+
+// forgetNodes records that no node need have the channel any more, except some that keep it.
+func (c *channel) forgetNodes(keepers ...int) {
+	maps.DeleteFunc(c.on, func(node int, _ time.Duration) bool { return !slices.Contains(keepers, node) })
+	maps.DeleteFunc(c.usedOn, func(node int, _ bool) bool { return !slices.Contains(keepers, node) })
+	clear(c.subscribedOn)
+	c.spreading, c.declared, c.subscriptionMayBeUnknown = nil, false, false
 }

@@ -13,11 +13,17 @@ import (
 
 // identity is what is known of a message that has an id.
 type identity struct {
-	knownStored bool          // it is stored: it was delivered, or it got an OK and cannot have been left out
-	decidedBy   time.Duration // when it was stored or left out, at the latest; 0 is unknown
-	refused     bool
-	leftOut     bool   // its publisher was told so
-	messageID   string // the id that a node has given to it
+	// knownStored is set if it was delivered, or got an OK and cannot have been left out.
+	knownStored bool
+
+	// decidedBy is the latest time at which it was stored or left out, or 0 if that is unknown.
+	decidedBy time.Duration
+
+	// refused is set if its publish surely had no effect, and leftOut if the OK has named it as a repeat.
+	refused, leftOut bool
+
+	// messageID is the id that a node has given it.
+	messageID string
 }
 
 // twins returns the messages that have the same id and may be stored.
@@ -70,7 +76,8 @@ func (m *Model) noteOutcome(msg *message, o Outcome) {
 func (m *Model) excludes(a, b *message, until time.Duration) bool {
 	e, first := a.era, min(a.began, b.began)
 	kept := func(msg *message) bool { return msg.era == e && msg.retained >= e.window && msg.clockJumps == 0 }
-	return e != nil && e == a.topic.era() && until-first+min(m.skew, transit) < e.window && kept(a) && kept(b) && !e.mayHaveEvictedID(a, b, until)
+	isInWindow := e != nil && e == a.topic.era() && until-first+min(m.skew, transit) < e.window
+	return isInWindow && kept(a) && kept(b) && !e.mayHaveEvictedID(a, b, until)
 }
 
 // checkTwins checks that a message which is delivered is no repeat of another one.
@@ -105,10 +112,10 @@ func (m *Model) Numbered(body, id string) {
 	msg.messageID = cmp.Or(msg.messageID, id)
 }
 
-// owedForTwins reports whether a channel owes a message that may have been left out: it got an OK, and no twin has paid or is excused.
-func (msg *message) owedForTwins(channel string) bool {
-	return msg.okBefore > 0 && !slices.ContainsFunc(msg.twins(), func(twin *message) bool {
-		d := twin.debts[channel]
-		return twin.knownStored || twin.mayHaveLeftTopic || d == nil || !d.must || twin.hasRemover(channel, map[*message]bool{msg: true})
+// hasTwinInItsPlace reports whether a twin may be stored instead of a message, and is itself accounted for in a channel.
+func (msg *message) hasTwinInItsPlace(channel string) bool {
+	return slices.ContainsFunc(msg.twins(), func(twin *message) bool {
+		isJudgedItself := twin.knownStored || twin.mayHaveLeftTopic
+		return isJudgedItself || !twin.owes(channel) || twin.hasRemover(channel, map[*message]bool{msg: true})
 	})
 }

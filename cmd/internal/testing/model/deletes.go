@@ -4,8 +4,6 @@ import (
 	"maps"
 	"slices"
 	"time"
-
-	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // Delete says that a call begins which deletes a channel, or the topic if channel is empty. It returns
@@ -16,15 +14,17 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 	del, end := m.begin(node)
 	n := t.named(channel)
 	// The node asks all others first. One that is down or cut off may have created the name again without anybody learning of it.
-	del.mayHaveNoEffect = len(m.up) > 1 && (len(t.deletes)+len(n.deletes) > 0 || t.mayBeUnsaved) && !m.isStable()
+	del.mayHaveNoEffect = len(m.up) > 1 && (len(t.deletes)+len(n.deletes) > 0 || len(t.unsavedOn) > 0) && !m.isStable()
 	n.deletes = append(n.deletes, del)
 	if !del.mayHaveNoEffect {
 		t.markDeleted(channel, del)
 	}
 	m.noteTopicChange(t)
 	removed := m.unlessRefused(func() {
-		t.forgetChannels(channel)
-		t.remove(channel, byDelete)
+		for _, c := range t.channelsOf(channel) {
+			c.forgetNodes()
+		}
+		m.removeFrom(t, event{kind: deleted, channel: channel})
 	})
 	told := m.endDeleteOnAllNodes(del, end)
 	return func(o Outcome) {
@@ -59,7 +59,17 @@ func (t *topic) hadAt(node int, at time.Duration) bool {
 // noteUnsavedTopic records that a node which crashes may have got the topic within the last second. It
 // then counts as created at the node's next start, and so survives a delete in between.
 func (m *Model) noteUnsavedTopic(t *topic, node int) {
-	t.mayBeUnsaved = t.mayBeUnsaved || (m.within(time.Second, t.used) && !t.hadAt(node, m.now()-time.Second))
+	if m.within(time.Second, t.used) && !t.hadAt(node, m.now()-time.Second) {
+		t.unsavedOn = append(t.unsavedOn, node)
+	}
+}
+
+// noteSavedTopic records that such nodes are back, or gone for good.
+func (m *Model) noteSavedTopic(t *topic) {
+	t.unsavedOn = slices.DeleteFunc(t.unsavedOn, func(node int) bool {
+		up, isMember := m.up[node]
+		return (up || !isMember) && m.faultFreeFor(Settle)
+	})
 }
 
 // noteRevival records that a publish which brings a topic to its node may create the channels again
@@ -71,13 +81,12 @@ func (m *Model) noteRevival(msg *message, c *channel) {
 	}
 }
 
-// forgetChannels records that no node need have a channel any more, or any channel if the name is empty.
-func (t *topic) forgetChannels(channel string) {
-	for name, c := range t.channels {
-		if channel == "" || channel == name {
-			c.forgetNodes()
-		}
+// channelsOf returns the channel of a name, or all channels if the name is empty.
+func (t *topic) channelsOf(name string) []*channel {
+	if name != "" {
+		return []*channel{t.channel(name)}
 	}
+	return slices.Collect(maps.Values(t.channels))
 }
 
 // endDeleteOnAllNodes is like endOnAllNodes. Also while some nodes are down, those that run have a delete when its call returns.
@@ -96,65 +105,6 @@ func (m *Model) endDeleteOnAllNodes(del *change, end func(Outcome)) func(Outcome
 	}
 }
 
-// nodeByNode is the time within which the deletes of a channel on all its nodes add up to a delete for the mesh.
-const nodeByNode = 10 * time.Second
-
-// DeleteLocally is like Delete with scope=local, which spares the messages of other nodes. While one of
-// those keeps a channel, it returns with the node's next message, so that is owed to it too.
-func (m *Model) DeleteLocally(node int, topic, channel string) func(Outcome) {
-	t := m.topic(topic)
-	del, end := m.begin(node)
-	n := t.named(channel)
-	del.mayHaveNoEffect = true
-	n.deletes = append(n.deletes, del)
-	n.localDeletes = append(n.localDeletes, localDelete{del, node})
-	m.noteTopicChange(t)
-	removed := m.unlessRefused(func() {
-		livesOn := channel != "" && m.livesOn(t, t.channel(channel), del)
-		if livesOn {
-			invariants.Sometimes("check: a channel that one node deletes lives on")
-			delete(t.channel(channel).usedOn, node)
-		} else {
-			t.forgetChannels(channel)
-		}
-		for _, msg := range t.messages {
-			if msg.mayBeOn(node) || (!livesOn && n.deletedLocally(msg.node, del.began-nodeByNode)) {
-				msg.remove(channel, byDelete)
-			}
-		}
-		t.excuseLetters()
-	})
-	told := m.endDeleteOnAllNodes(del, end)
-	return func(o Outcome) {
-		removed(o)
-		told(o)
-	}
-}
-
-// localDelete is a delete on one node.
-type localDelete struct {
-	*change
-	node int
-}
-
-// deletedLocally reports whether a node may have deleted a name for itself at some time or later.
-func (n *name) deletedLocally(node int, since time.Duration) bool {
-	return slices.ContainsFunc(n.localDeletes, func(d localDelete) bool { return d.node == node && (d.at >= since || !d.answered) })
-}
-
-// livesOn reports whether a node surely keeps a channel that another deletes for itself, so that it returns there.
-func (m *Model) livesOn(t *topic, c *channel, del *change) bool {
-	if !m.isStable() || m.lastDisruption >= del.began || m.anyPolicy(t, func(p policy) bool { return p.noRelay }) {
-		return false
-	}
-	for node := range c.usedOn {
-		if m.up[node] && c.on[node] > 0 && !c.deletedLocally(node, del.began-nodeByNode) {
-			return true
-		}
-	}
-	return false
-}
-
 // finalizeKnownChanges ends the deletes that all members have, when a node joins. They cover nothing of that node.
 func (m *Model) finalizeKnownChanges() {
 	members := slices.Collect(maps.Keys(m.up))
@@ -171,9 +121,12 @@ func (m *Model) isSpreading(del *change) bool {
 // deleting reports whether a delete of a name may still reach a node that is up.
 func (m *Model) deleting(n *name) bool { return slices.ContainsFunc(n.deletes, m.isSpreading) }
 
-// deletingOn reports whether a delete of a name may still reach one node.
+// deletingOn reports whether a delete of a name may still reach one node. A local delete can do so only
+// before its answer, as the last one of a channel.
 func (m *Model) deletingOn(node int, n *name) bool {
-	return slices.ContainsFunc(n.deletes, func(del *change) bool { return m.isSpreading(del) && !del.isKnownTo(node) })
+	return slices.ContainsFunc(n.deletes, func(del *change) bool {
+		return m.isSpreading(del) && !del.isKnownTo(node) && !(del.answered && n.isLocalDelete(del))
+	})
 }
 
 // Deleting reports whether a delete may still reach a consumer's channel.

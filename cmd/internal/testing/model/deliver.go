@@ -64,7 +64,8 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 		return
 	}
 	msg.stored = msg.stored || msg.survives > Stop
-	if msg.debts[c.Channel] == nil && !msg.mayBeInTopicQueue && !msg.mayHaveLeftTopic && !msg.mayBeLost && !msg.mayArriveLate() {
+	mayReachNewChannel := msg.mayBeInTopicQueue || msg.mayHaveLeftTopic || msg.mayBeLost || msg.mayArriveLate()
+	if msg.debts[c.Channel] == nil && !mayReachNewChannel {
 		m.Broken("invented", "%s/%s delivered %s, which is older than the channel", c.Topic, c.Channel, msg)
 	}
 	d := msg.debt(c.Channel)
@@ -106,6 +107,7 @@ func (m *Model) countChecks(c Consumer, msg *message, d *debt) {
 // objection returns the promise that a delivery breaks, if any, and how.
 func (m *Model) objection(c Consumer, msg *message, d *debt, attempts int) (promise, why string) {
 	p, onePolicy := m.onlyPolicy(msg.topic)
+	hasLongExpired := p.ttl > 0 && msg.acknowledged && m.now() > msg.ended+p.ttl+m.timeout+2*m.skew
 	switch {
 	case m.hasReports && (attempts < 1 || attempts > msg.sends[c.Channel]):
 		return "attempts", fmt.Sprintf("it was sent %d times", msg.sends[c.Channel])
@@ -118,7 +120,7 @@ func (m *Model) objection(c Consumer, msg *message, d *debt, attempts int) (prom
 		return "again", "its node has confirmed the FIN"
 	case m.surelyDeferred(msg):
 		return "early", "it is deferred"
-	case onePolicy && m.isStable() && p.ttl > 0 && msg.acknowledged && !msg.mayBeElsewhere && m.now() > msg.ended+p.ttl+m.timeout+2*m.skew:
+	case onePolicy && m.isStable() && hasLongExpired && !msg.mayBeElsewhere:
 		return "limit", "it is older than message-ttl"
 	case onePolicy && d.exact && p.maxAttempts > 0 && attempts > p.maxAttempts:
 		return "limit", "it has used up max-attempts"
@@ -154,8 +156,9 @@ func (m *Model) ahead(c Consumer, msg *message, d *debt) *message {
 	}
 	for _, other := range msg.topic.messages {
 		o := other.debts[c.Channel]
-		if o != nil && o.exact && o.state == waiting && o.attempts == 0 && !o.postponed && other.node == msg.node &&
-			other.acknowledged && other.keepsPlaceIn(c.Channel) && other.began > m.lastDisruption && other.ended < joined {
+		awaitsFirstAttempt := o != nil && o.exact && o.state == waiting && o.attempts == 0 && !o.postponed
+		isEarlier := other.acknowledged && other.began > m.lastDisruption && other.ended < joined
+		if awaitsFirstAttempt && isEarlier && other.node == msg.node && other.keepsPlaceIn(c.Channel) {
 			return other
 		}
 	}
@@ -179,21 +182,21 @@ func (m *Model) Finished(c Consumer, body string) {
 	if d := m.debtOfAnswer(c, body); d != nil {
 		m.answered(msg, d, true)
 		d.delivery.finisher, d.delivery.ended = c, m.now()
-		msg.paid = msg.paid || d.must || msg.owes(anyChannel)
+		msg.paid = msg.paid || d.isOwed() || msg.owes(anyChannel)
 		m.finish(d)
-		msg.waive()
+		d.paid = true
+		if first := msg.debts[anyChannel]; first != nil {
+			first.paid = true
+			delete(msg.trimmable, anyChannel)
+		}
 	} else if msg != nil {
 		msg.finishedElsewhere++
 		msg.paid = true
 	}
 }
 
-func (msg *message) owes(channel string) bool {
-	return msg.debts[channel] != nil && msg.debts[channel].must
-}
-
 func (m *Model) finish(d *debt) {
-	if d.must, d.state, d.since = false, finished, m.now(); d.exact {
+	if d.state, d.since = finished, m.now(); d.exact {
 		m.recentlyFinished = append(m.recentlyFinished, d)
 	}
 }

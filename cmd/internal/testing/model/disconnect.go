@@ -33,8 +33,9 @@ func (m *Model) checkRequeued(t *topic, topic, channel string, got Counts) {
 	p, sure := m.onlyPolicy(t)
 	c := t.channel(channel)
 	keepsLetters := t.everHadPolicy(func(p policy) bool { return p.deadLetter != "" }) // which count as in flight
-	if !sure || !p.requeues || keepsLetters || len(c.consumers) > 0 || m.within(transit, c.lastConsumerLeft) || !m.isStable() ||
-		!m.faultFreeFor(Recovery) || t.policy.age(m) < m.timeout+Settle {
+	hasLongRequeued := sure && p.requeues && t.policy.age(m) >= m.timeout+Settle
+	mayHaveConsumer := len(c.consumers) > 0 || m.within(transit, c.lastConsumerLeft)
+	if !hasLongRequeued || keepsLetters || mayHaveConsumer || !m.isStable() || !m.faultFreeFor(Recovery) {
 		return
 	}
 	invariants.Sometimes("check: requeue-on-disconnect")
@@ -80,7 +81,7 @@ func (m *Model) keepsLastAttempt(msg *message, channel string) bool {
 	if d == nil || d.sendInGroup != msg.sends[channel] || !d.delivery.held {
 		return false
 	}
-	return m.undisturbedSince(msg.topic, d.delivery.seen) && msg.topic.policy.age(m) > m.now()-msg.began
+	return m.undisturbedSince(msg.topic, d.delivery.seen) && m.hasKeptPolicy(msg)
 }
 
 // undisturbedSince reports whether nothing has happened since a time that makes a node forget a topic's suspects.

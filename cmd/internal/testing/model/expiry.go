@@ -14,7 +14,7 @@ func (m *Model) expiredUnread(node int, t *topic, channel string) {
 		mayBeThere := msg.mayBeOn(node) || t.mayChangeNodes()
 		if mayBeThere && m.anyPolicy(t, func(p policy) bool { return m.allows(p, node, msg, channel, invariants.Expired) }) {
 			retained := msg.retained // message-ttl leaves the history alone
-			m.dropByPolicy(msg, channel)
+			m.dropByPolicy(node, msg, channel, invariants.Expired)
 			msg.retained = retained
 		}
 	}
@@ -28,8 +28,10 @@ func (m *Model) checkExpired(t *topic, topic, channel string, got Counts) {
 		return
 	}
 	mayBeThere := func(msg *message) bool {
-		return !msg.answered || msg.mayHaveLeftTopic || m.now()-msg.ended < p.ttl+2*m.skew+lag || m.within(m.timeout+lag, t.channel(channel).lastConsumerLeft) ||
-			(p.key != "" && !m.unsent(msg, channel) && got.Deferred > 0)
+		mayBeYoung := !msg.answered || msg.mayHaveLeftTopic || m.now()-msg.ended < p.ttl+2*m.skew+lag
+		mayBeInFlight := m.within(m.timeout+lag, t.channel(channel).lastConsumerLeft)
+		mayBeRequeuedInKey := p.key != "" && !m.unsent(msg, channel) && got.Deferred > 0
+		return mayBeYoung || mayBeInFlight || mayBeRequeuedInKey
 	}
 	if len(t.messages) == 0 || slices.ContainsFunc(t.messages, mayBeThere) {
 		return

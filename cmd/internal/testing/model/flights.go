@@ -34,8 +34,7 @@ func (m *Model) survivesFailover(msg *message, t delivery) bool {
 	if !m.hasReports || !t.recorded || t.late || !m.isStillConnected(msg, t) || ephemeral(t.holder.Channel) {
 		return false
 	}
-	storedOnce := msg.survives > Stop && !msg.mayBeDuplicated && !msg.mayBeLost && !msg.mayHaveLeftTopic && msg.topic.policy.age(m) > m.now()-msg.began
-	return storedOnce && len(m.operatorCalls) == 0 && m.lastOperatorCall <= t.sent
+	return msg.survives > Stop && m.isStoredOnce(msg) && m.noOperatorSince(t.sent)
 }
 
 // isStillConnected reports whether the consumer of a delivery is still connected, and nothing has happened since but that other nodes stopped and started.

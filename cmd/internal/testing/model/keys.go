@@ -38,11 +38,16 @@ func FieldsOf(body string) (f Fields) {
 // terms are the settings of a policy on which order and de-duplication depend. Where and how safely messages are stored is not
 // among them: a home is handed over.
 type terms struct {
-	key         string // /key, or topic
+	// key is "/key", "topic", or empty without order.
+	key string
+
 	keyInFlight int
-	window      time.Duration // 0 without dedupe
-	maxIDs      int           // 0 is more than any run has
-	replaces    bool
+
+	// window is dedupe-window, or 0 without dedupe. maxIDs is dedupe-max-ids, or 0 for more than any run has.
+	window time.Duration
+	maxIDs int
+
+	replaces bool
 }
 
 // homed reports whether one journal or node stores all publishes of the topic.
@@ -51,9 +56,15 @@ func (t terms) homed() bool { return t.key != "" || t.window > 0 || t.replaces }
 // era is a time in which the terms of a topic do not change. Promises hold between the messages of one era.
 type era struct {
 	terms
-	set   *change               // nil if the terms hold from the start
-	begun bool                  // all members have had the policy
-	lanes map[string][]*message // by key, in the order of the calls
+
+	// set is the change that has brought the terms, or nil if they hold from the start.
+	set *change
+
+	// begun is set once all members have had that change.
+	begun bool
+
+	// lanes holds the messages of each key, in the order of their calls.
+	lanes map[string][]*message
 }
 
 // era returns the current era of a topic, or nil if it never had a policy.
@@ -94,11 +105,19 @@ func (m *Model) beginEra(t *topic) {
 
 // place is where a message stands among the others of its key.
 type place struct {
-	era        *era // nil if nothing is promised
-	key        string
-	number     int // of the messages that were sent before it
-	connection int // the number of the first message of its batch, or of its pipeline
-	okBefore   int // the number of the first message that was sent after its OK; 0 without an OK
+	// era is nil if nothing is promised.
+	era *era
+
+	key string
+
+	// number counts the messages that were published before it.
+	number int
+
+	// connection is the number of the first message of its batch, or of its pipeline.
+	connection int
+
+	// okBefore is the number of the first message that was published after its OK, or 0 without an OK.
+	okBefore int
 }
 
 // assignPlace gives a new message its place. first is the number of the first message of its batch.
@@ -128,21 +147,43 @@ func (msg *message) precedes(other *message) bool {
 
 // delivery is what consumers have seen of a debt since the last replay. It stays true through faults.
 type delivery struct {
-	delivered bool
-	finished  bool
-	recorded  bool          // no node has crashed within moments of the delivery
-	late      bool          // an answer may have come after the timeout, and so ended a later delivery
-	attempt   int           // the highest
-	held      bool          // a consumer has that attempt, and has not answered
-	sent      time.Duration // the node sent it at this time or later
-	seen      time.Duration // when it arrived
-	touched   time.Duration // when its consumer last sent a TOUCH in time; 0 if it has not
-	abandoned time.Duration // when its consumer left, if the next attempt is the last
-	holder    Consumer
-	finisher  Consumer      // the one that has finished that attempt
-	ended     time.Duration // when it did; 0 if nobody has
+	// delivered and finished are set once any attempt was.
+	delivered, finished bool
 
-	graceUntil time.Duration // the end of the grace of a stop that began meanwhile; 0 if there was none
+	// late is set if an answer may have come after its timeout, and so have ended a later attempt.
+	late bool
+
+	// attempt is the highest number so far. The fields below are about that attempt.
+	attempt int
+
+	// holder is the consumer that got it, and held is set until that answers.
+	holder Consumer
+	held   bool
+
+	// recorded is set if its journal surely knows of it: no node has crashed within moments of it.
+	recorded bool
+
+	// sent is the earliest time at which the node may have sent it, and seen is when it arrived.
+	sent, seen time.Duration
+
+	// touched is when its consumer last sent a TOUCH in time.
+	touched time.Duration
+
+	// abandoned is when its consumer left, if the next attempt is the last.
+	abandoned time.Duration
+
+	// finisher is the consumer that has finished it, at the time ended.
+	finisher Consumer
+	ended    time.Duration
+
+	// graceUntil is the end of the grace of a stop that began meanwhile.
+	graceUntil time.Duration
+}
+
+// hasKeyIn reports whether the promises about keys hold for a message in a channel.
+func (msg *message) hasKeyIn(channel string) bool {
+	isOfKeyedEra := msg.era != nil && msg.era == msg.topic.era() && msg.era.key != ""
+	return isOfKeyedEra && !ephemeral(channel) && !msg.mayHaveLeftTopic && !msg.mayBeLost
 }
 
 // checkKey checks a delivery against the others of its key, and records it.
@@ -151,12 +192,14 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		return
 	}
 	before := d.delivery
-	d.delivery = delivery{delivered: true, finished: before.finished, late: before.late, attempt: attempts, held: true, sent: msg.began, seen: m.now(), holder: c}
+	d.delivery = delivery{
+		delivered: true, finished: before.finished, late: before.late,
+		attempt: attempts, held: true, sent: msg.began, seen: m.now(), holder: c,
+	}
 	if m.faultFreeFor(Settle) {
 		d.delivery.sent, d.delivery.recorded = max(msg.began, m.now()-transit), true
 	}
-	e := msg.era
-	if e == nil || e != msg.topic.era() || e.key == "" || ephemeral(c.Channel) || msg.mayHaveLeftTopic || msg.mayBeLost {
+	if !msg.hasKeyIn(c.Channel) {
 		return
 	}
 	broken := func(promise, format string, args ...any) {
@@ -172,8 +215,9 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		invariants.Sometimes("check: the order of a key")
 		m.shares.Ordered++
 	}
+	wasSurelyFinished := before.finished && !before.late && !m.crossedFIN(c, before, attempts)
 	var others []*message // that are in flight
-	for _, other := range e.lanes[msg.key] {
+	for _, other := range msg.era.lanes[msg.key] {
 		o := other.debts[c.Channel]
 		if o == nil || other == msg || other.mayHaveLeftTopic {
 			continue
@@ -183,10 +227,10 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		}
 		switch {
 		case limit > 1:
-		case o.must && other.surelyStored() && other.precedes(msg) && m.outOfOperatorsReach(other, o):
+		case o.isOwed() && other.surelyStored() && other.precedes(msg) && m.outOfOperatorsReach(other, o):
 			broken("key-order", "%s has its key, came first and is not finished", other)
 		case msg.topic.channel(c.Channel).replaying > 0: // the other one may have been delivered before the channel moved
-		case o.delivery.delivered && (d.must || (before.finished && !before.late && !m.crossedFIN(c, before, attempts))) && msg.precedes(other):
+		case o.delivery.delivered && (d.isOwed() || wasSurelyFinished) && msg.precedes(other):
 			broken("key-order", "%s has its key, came later and was delivered; before that, %s", other, m.lastFinish(before))
 		}
 	}
@@ -222,7 +266,8 @@ func (m *Model) holds(msg *message, d *debt, t delivery) bool {
 	if t.held && m.mayRequeue(msg, t) {
 		return false
 	}
-	return t.held && !t.late && d.must && m.now() < m.heldSince(msg, t)+m.timeout && len(m.operatorCalls) == 0 && m.lastOperatorCall <= t.sent
+	isUnanswered := t.held && !t.late && d.isOwed()
+	return isUnanswered && m.now() < m.heldSince(msg, t)+m.timeout && m.noOperatorSince(t.sent)
 }
 
 // answered records a FIN or a REQ.

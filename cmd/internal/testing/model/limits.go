@@ -17,15 +17,17 @@ const (
 
 // usage is what a channel has made of its limits.
 type usage struct {
-	ratedUntil time.Duration // when the deliveries so far would have ended at max-rate
+	// ratedUntil is when the deliveries so far would have ended at max-rate.
+	ratedUntil time.Duration
 
-	ready   int           // the RDY of a consumer
-	readyAt time.Duration // when that consumer was last seen
+	// ready is the RDY of a consumer, which was last seen at readyAt.
+	ready   int
+	readyAt time.Duration
 
-	// Of the present span.
-	since      time.Duration
-	deliveries int
-	peak       int // the most messages that nodes may have counted as in flight
+	// since is when the present span began. deliveries counts those in it, and peak is the most messages
+	// that nodes may have counted as in flight.
+	since            time.Duration
+	deliveries, peak int
 }
 
 // checkLimits checks a delivery that checkKey has recorded.
@@ -95,8 +97,9 @@ func (m *Model) onlyLimitsHoldBack(t *topic, channel string) bool {
 	u := ch.usage
 	p, sure := m.onlyPolicy(t)
 	changed := max(m.lastDisruption, m.lastOperatorCall, m.lastLag, t.lastChange, ch.used, ch.lastConsumerLeft)
-	if !sure || p.key != "" || p.maxAttempts > 0 || p.noRelay || len(t.paused)+len(ch.paused)+len(m.operatorCalls) > 0 ||
-		u.readyAt <= changed || u.since < changed+m.timeout {
+	policyMayHoldBack := !sure || p.key != "" || p.maxAttempts > 0 || p.noRelay
+	operatorMayHoldBack := len(t.paused)+len(ch.paused)+len(m.operatorCalls) > 0
+	if policyMayHoldBack || operatorMayHoldBack || u.readyAt <= changed || u.since < changed+m.timeout {
 		return false
 	}
 	waiting := 0
@@ -105,7 +108,7 @@ func (m *Model) onlyLimitsHoldBack(t *topic, channel string) bool {
 		case d == nil:
 		case d.attempts > 1 || d.delivery.late: // a consumer in trouble may get less
 			return false
-		case d.exact && d.must && msg.acknowledged && msg.keepsPlace() && msg.ended < u.since && m.unsent(msg, channel):
+		case msg.ended < u.since && m.waitsInPlace(msg, channel):
 			waiting++
 		}
 	}

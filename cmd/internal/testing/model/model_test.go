@@ -76,10 +76,10 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.publish(0, either(wrong, OK, Unknown))
 			s.end()
 		}},
-		{"a replicated message survives a disk if all was well", "lost", Settings{"replicas": "3"}, func(s *story, wrong bool) {
-			if s.publish(0, OK); wrong {
-				s.Vouch()
-			}
+		{"only a replicated message survives its disk", "lost", nil, func(s *story, wrong bool) {
+			s.SetPolicy(1, "orders", Settings{"durability": "fsync", "replicas": either(wrong, "3", "1")})(OK)
+			s.wait(Recovery)
+			s.publish(0, OK)
 			s.Down(1, Wipe)
 			s.end()
 		}},

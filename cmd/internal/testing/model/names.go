@@ -9,51 +9,101 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// name is what topics and channels have in common.
+// name holds what topics and channels have in common.
 type name struct {
-	used    time.Duration // when a call that may create it last began or ended; 0 is never
-	deletes []*change
-	paused  setting[bool]
+	// used is when a call that may create it last began or ended, or 0.
+	used time.Duration
 
-	localDeletes []localDelete // those among deletes that had scope=local
+	// deletes holds all its deletes, and localDeletes those of them that had scope=local.
+	deletes      []*change
+	localDeletes []localDelete
+
+	paused setting[bool]
 }
 
 type topic struct {
 	name
-	channels       map[string]*channel
-	messages       []*message
-	movedIn        []*message // of other topics, that may have come here as dead letters or by a move
-	formerPolicies []policy   // under which its home may still store messages
-	hasMovedOut    bool       // some of its messages may have gone to another topic
-	policy         setting[*Settings]
-	parsed         map[policyKey]policy // what effective has returned for the present config files
-	allPolicies    []policy             // the same, for all time
-	lastChange     time.Duration        // see shake
-	trimmed        map[string]int       // by channel; see trimmedUnread
-	config         map[int]Settings     // policies in the config files of nodes, or of EveryNode
-	eras           []*era
-	mayBeUnsaved   bool                  // see noteUndated
-	homeMayBeLost  bool                  // its home may be a node that has lost its disk
-	ids            map[string][]*message // by the id in their bodies
-	jobs           map[string][]*message // by the job in their bodies
-	removals       map[string][]*removal // by job
+	channels map[string]*channel
+
+	// messages holds those that were published to it, in the order of their calls.
+	messages []*message
+
+	// movedIn holds the messages of other topics that may have come here, as dead letters or by a move.
+	movedIn []*message
+
+	// hasMovedOut is set once some of its own messages may have gone to another topic.
+	hasMovedOut bool
+
+	// policy is the policy of the mesh, and config that in the config file of each node, or of EveryNode.
+	policy setting[*Settings]
+	config map[int]Settings
+
+	// parsed caches the results of effective for the present config files. allPolicies holds all that it
+	// has ever returned.
+	parsed      map[policyKey]policy
+	allPolicies []policy
+
+	// formerPolicies holds those under which its home may still store messages.
+	formerPolicies []policy
+
+	// lastChange is when something last began that takes a while to reach its queues on all nodes.
+	lastChange time.Duration
+
+	// trimmed counts the messages that drop-oldest has dropped unread, by channel.
+	trimmed map[string]int
+
+	eras []*era
+
+	// unsavedOn holds the nodes that may have crashed before they saved the topic's age, until they are back.
+	unsavedOn []int
+
+	// homeMayBeLost is set once a node has lost its disk.
+	homeMayBeLost bool
+
+	// ids and jobs hold its messages by those fields of their bodies, and removals the calls about each job.
+	ids, jobs map[string][]*message
+	removals  map[string][]*removal
 }
 
 type channel struct {
 	name
-	on               map[int]time.Duration // the nodes that surely have it, and since when
-	usedOn           map[int]bool          // the nodes at which a client has created it, and which so have its topic too
-	spreading        *change               // a node that knows of this has the channel as soon as it has the topic; may be nil
-	offeredBy        []int                 // the nodes that had it, if it spreads only to those that create the topic later
-	consumers        []int                 // the node of each consumer that is connected, or connects
-	lastConsumerLeft time.Duration         // when the last one left
-	consumerLeft     map[int]time.Duration // the same, by node
-	policy           setting[channelPolicy]
-	usage            usage
-	keyUsage         keyUsage
-	evicting         []int         // the node of each consumer that an operator is disconnecting
-	replaying        int           // calls that may move it back at any moment
-	replayed         time.Duration // when the last of those ended
+
+	// on holds since when each node surely has the channel, or will as soon as it has the topic.
+	on map[int]time.Duration
+
+	// usedOn holds those of them that surely have the topic too, as after a client has created it there.
+	usedOn map[int]bool
+
+	// spreading adds each node that learns of it to on. It is nil if the channel does not spread.
+	spreading *change
+
+	// declared is set if it spreads because it was created at a lookup port. subscribedOn holds the nodes
+	// whose consumers make it spread.
+	declared     bool
+	subscribedOn map[int]bool
+
+	// subscriptionMayBeUnknown is set from when all nodes that knew of those consumers were down, until one
+	// of subscribedOn is back.
+	subscriptionMayBeUnknown bool
+
+	// offeredBy holds the nodes that had it, if it spreads only to those that create the topic later.
+	offeredBy []int
+
+	// consumers holds the node of each consumer that is connected or connects, and evicting that of each
+	// one which an operator is disconnecting.
+	consumers, evicting []int
+
+	// lastConsumerLeft is when a consumer last disconnected, and consumerLeft the same for each node.
+	lastConsumerLeft time.Duration
+	consumerLeft     map[int]time.Duration
+
+	policy   setting[channelPolicy]
+	usage    usage
+	keyUsage keyUsage
+
+	// replaying counts the calls that may move it back at any moment. replayed is when the last one ended.
+	replaying int
+	replayed  time.Duration
 }
 
 func (m *Model) topic(name string) *topic {
@@ -66,7 +116,7 @@ func (m *Model) topic(name string) *topic {
 
 func (t *topic) channel(name string) *channel {
 	if t.channels[name] == nil {
-		t.channels[name] = &channel{usedOn: map[int]bool{}, on: map[int]time.Duration{}, consumerLeft: map[int]time.Duration{}}
+		t.channels[name] = &channel{subscribedOn: map[int]bool{}, usedOn: map[int]bool{}, on: map[int]time.Duration{}, consumerLeft: map[int]time.Duration{}}
 	}
 	return t.channels[name]
 }
@@ -100,8 +150,8 @@ func (m *Model) noteUse(t *topic, channel string) {
 		} else if msg.mayBeInTopicQueue || !msg.answered {
 			msg.debt(channel)
 		}
-		if ephemeral(channel) && msg.survives == Stop {
-			msg.waive()
+		if ephemeral(channel) {
+			m.forgive(msg, event{kind: ephemeralOpened})
 		}
 	}
 }
@@ -173,9 +223,10 @@ const answerTime = time.Second
 // lastPause returns the pause of a topic or channel, or nil if a resume or a delete may have ended it.
 func (t *topic) lastPause(n *name) *change {
 	for _, v := range slices.Backward(n.paused) {
+		mayBeDeleted := t.deletedSince(v.at) || n.deletedSince(v.at) || t.everIdleDeleted()
 		switch {
 		case v.refused:
-		case !v.value || v.mayHaveNoEffect || v.mayBeOverruled || t.deletedSince(v.at) || n.deletedSince(v.at) || t.everIdleDeleted():
+		case !v.value || v.mayHaveNoEffect || v.mayBeOverruled || mayBeDeleted:
 			return nil
 		default:
 			return v.change
@@ -195,13 +246,15 @@ func (m *Model) surePause(t *topic, n *name) *change {
 	return pause
 }
 
-// MustServe reports whether nothing may keep the waiting messages of any node from a consumer. One
-// whose node has lost its power for good may not have noticed.
-func (m *Model) MustServe(c Consumer) bool {
+func (n *name) mayBePaused(m *Model) bool { return slices.Contains(n.paused.possible(m), true) }
+
+// MustServe reports whether nothing may keep the waiting messages of a node from a consumer. One
+// whose own node has lost its power for good may not have noticed.
+func (m *Model) MustServe(c Consumer, node int) bool {
 	m.advance()
 	t := m.topic(c.Topic)
-	everPaused := len(t.named(c.Channel).paused) > 0
-	return m.up[c.Node] && m.isStable() && !everPaused && !m.anyPolicy(t, func(p policy) bool { return p.noRelay })
+	isInReach := node == c.Node || !m.anyPolicy(t, func(p policy) bool { return p.noRelay })
+	return m.up[c.Node] && m.isStable() && isInReach && !t.named(c.Channel).mayBePaused(m)
 }
 
 // pausedBefore reports whether all nodes were told of a pause before a message was published, and no fault can have made one forget it.

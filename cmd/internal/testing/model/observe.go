@@ -1,7 +1,6 @@
 package model
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -40,7 +39,7 @@ func (m *Model) checkDepth(t *topic, topic, channel string, got Counts) {
 		if d == nil || (d.forbidden != "" && !msg.mayHaveLeftTopic) {
 			continue
 		}
-		if d.must && !d.mayBeInOtherTopic && msg.acknowledged && !msg.mayBeRemoved() {
+		if d.isOwed() && !d.mayBeInOtherTopic && msg.acknowledged && !msg.mayBeRemoved() {
 			owed++
 		}
 		switch {
@@ -96,36 +95,11 @@ func (m *Model) History(topic string) func(bodies []string) {
 	}
 }
 
-// Owed returns the debts that must still be paid, in words. When the faults are over and consumers have had their time, they are lost.
-func (m *Model) Owed() (all []string) {
-	m.advance()
-	for _, name := range m.Topics() {
-		if n := m.topics[name].overTrimmed(); n > 0 {
-			all = append(all, fmt.Sprintf("%d more in %s than drop-oldest has reported", n, name))
-		}
-		for _, msg := range m.topics[name].messages {
-			letters := msg.finishedElsewhere
-			for channel, d := range msg.debts {
-				switch {
-				case !d.must || (!msg.stored && !msg.owedForTwins(channel)):
-				case channel == anyChannel && msg.finishedElsewhere > 0:
-				case msg.hasRemover(channel, map[*message]bool{}):
-				case d.mayBeInOtherTopic && letters > 0:
-					letters--
-				default:
-					all = append(all, fmt.Sprintf("%s in %s/%s, which node %d took at %v", msg, name, channel, msg.node, msg.ended))
-				}
-			}
-		}
-	}
-	return append(all, m.ticks.missing()...)
-}
-
 // Needed returns the names of the replicated messages that a channel has yet to read.
 func (m *Model) Needed() (names []string) {
 	for _, msg := range m.messages {
 		for channel, d := range msg.debts {
-			if d.must && msg.acknowledged && msg.survives == Wipe && m.unsent(msg, channel) && !msg.mayBeRemoved() {
+			if d.isOwed() && msg.acknowledged && msg.survives == Wipe && m.unsent(msg, channel) && !msg.mayBeRemoved() {
 				names = append(names, msg.String())
 			}
 		}
@@ -154,12 +128,12 @@ func (m *Model) Tally(topic, channel string) (n Tally) {
 			continue
 		}
 		n.Acknowledged++
-		if d.must {
+		if d.isOwed() {
 			n.Owed++
 		}
 		if d.deliveries > 0 {
 			n.Delivered, n.Redeliveries = n.Delivered+1, n.Redeliveries+d.deliveries-1
-		} else if !d.must {
+		} else if !d.isOwed() {
 			n.Excused, n.ExcusedDeferred = n.Excused+1, n.ExcusedDeferred+min(1, int(msg.delay))
 		}
 	}

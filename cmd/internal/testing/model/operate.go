@@ -36,7 +36,7 @@ func (m *Model) outOfOperatorsReach(msg *message, d *debt) bool {
 	for _, effect := range m.operatorCalls {
 		(*effect)()
 	}
-	return d.must && !msg.mayHaveLeftTopic
+	return d.isOwed() && !msg.mayHaveLeftTopic
 }
 
 // Drop drops waiting messages. In a channel, those that are deferred or in flight stay.
@@ -44,65 +44,34 @@ func (m *Model) Drop(topic, channel string) func(Outcome) {
 	if channel == "" {
 		return m.Remove(topic, channel)
 	}
-	return m.during(func() {
-		t := m.topic(topic)
-		for _, msg := range t.messages {
-			if d := msg.debts[channel]; d == nil || !d.exact || m.now() >= d.notBefore {
-				m.skip(msg, channel)
-			}
-		}
-		t.excuseLetters()
-	})
-}
-
-// skip excuses a message in a channel unless it is surely deferred.
-func (m *Model) skip(msg *message, channel string) {
-	if !m.surelyDeferred(msg) {
-		msg.remove(channel, byOperator)
-	}
+	return m.during(func() { m.removeFrom(m.topic(topic), event{kind: waitingDropped, channel: channel}) })
 }
 
 // Remove may drop any message of a channel, or those that wait in the topic itself.
 func (m *Model) Remove(topic, channel string) func(Outcome) {
 	t := m.topic(topic)
 	return m.during(func() {
-		for _, msg := range t.messages {
-			if channel != "" || msg.mayWaitInTopic() {
-				msg.remove(channel, byOperator)
-			} else {
-				invariants.Sometimes("check: emptying a topic spares its channels")
-			}
+		m.removeFrom(t, event{kind: emptied, channel: channel})
+		if channel == "" && slices.ContainsFunc(t.messages, (*message).isOwed) {
+			invariants.Sometimes("check: emptying a topic spares its channels")
 		}
-		t.excuseLetters()
 	})
-}
-
-// mayWaitInTopic reports whether a message may not have reached its channels.
-func (msg *message) mayWaitInTopic() bool {
-	return msg.mayBeInTopicQueue || msg.mayBeDuplicated || msg.mayHaveLeftTopic || !msg.answered || msg.spooled[""] > 0
-}
-
-func (t *topic) remove(channel string, why Cause) {
-	for _, msg := range t.messages {
-		msg.remove(channel, why)
-	}
-	t.excuseLetters()
 }
 
 // Empty empties a channel on every node. It is as if the messages had been finished.
 func (m *Model) Empty(topic, channel string) func(Outcome) {
 	m.advance()
 	t := m.topic(topic)
-	var emptied []*debt
+	var surelyGone []*debt
 	for _, msg := range t.messages {
 		if d := msg.debts[channel]; d != nil && d.exact && msg.acknowledged && len(t.channel(channel).consumers) == 0 {
-			emptied = append(emptied, d)
+			surelyGone = append(surelyGone, d)
 		}
 	}
 	removed, recovered, began := m.Remove(topic, channel), m.hasRecovered(), m.now()
 	return func(o Outcome) {
 		removed(o)
-		for _, d := range emptied {
+		for _, d := range surelyGone {
 			if o == OK && recovered && max(m.lastDisruption, t.lastChange) < began {
 				d.exact = true
 				m.finish(d)
@@ -154,19 +123,9 @@ func (m *Model) SendBack(topic string) {
 // either place, because it can be sent back.
 func (t *topic) mayGet(msg *message, d *debt) {
 	d.mayBeInOtherTopic, d.exact, msg.mayHaveLeftTopic, msg.mayBeElsewhere, msg.topic.hasMovedOut = true, false, true, true, true
+	msg.raisedTo = Stop
 	if !slices.Contains(t.movedIn, msg) {
 		t.movedIn = append(t.movedIn, msg)
-	}
-}
-
-// excuseLetters excuses the messages of other topics that may be in this one.
-func (t *topic) excuseLetters() {
-	for _, msg := range t.movedIn {
-		for channel, d := range msg.debts {
-			if d.mayBeInOtherTopic {
-				msg.excuse(channel, byOperator)
-			}
-		}
 	}
 }
 
@@ -209,9 +168,7 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 		m.noteUse(t, channel)
 		for _, msg := range t.messages {
 			msg.allowAgain(channel)
-			if m.now()-msg.began+m.skew >= age {
-				m.skip(msg, channel)
-			}
+			m.remove(msg, event{kind: replayed, channel: channel, age: age})
 		}
 	})
 	idle := len(t.channel(channel).consumers) == 0
@@ -228,11 +185,11 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 			return
 		}
 		for _, msg := range t.messages {
-			replayed := m.inHistory(msg) && msg.ended < began && m.now()-msg.began+m.skew < age
+			isReplayed := m.inHistory(msg) && msg.ended < began && m.now()-msg.began+m.skew < age
 			// Before the call has returned, drop-oldest may act, and a new consumer may get the message.
-			if d := msg.debts[channel]; replayed && d.dropped < began && d.deliveries == deliveries[msg] {
+			if d := msg.debts[channel]; isReplayed && d.dropped < began && d.deliveries == deliveries[msg] {
 				invariants.Sometimes("check: a replay delivers the history")
-				*d = debt{must: true, revived: began}
+				*d = debt{promised: true, revived: began}
 			}
 		}
 	}
@@ -242,4 +199,9 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 func (msg *message) allowAgain(channel string) {
 	d := msg.debt(channel)
 	d.forbidden, d.deleted, d.exact, d.confirmed, d.delivery = "", nil, false, 0, delivery{}
+}
+
+// noOperatorSince reports whether no operator's call has been under way after some time.
+func (m *Model) noOperatorSince(at time.Duration) bool {
+	return len(m.operatorCalls) == 0 && m.lastOperatorCall <= at
 }

@@ -14,20 +14,22 @@ type Settings map[string]string
 // policy is the effective policy of a topic on one node.
 type policy struct {
 	terms
-	survives                     Blow
-	replicas                     int
-	maxAttempts                  int
-	deadLetter                   string
-	maxDepth                     int
-	dropOldest                   bool
-	ttl, maxDefer, retain        time.Duration // retain is the least time for which finished messages stay
-	retains                      bool          // by age or by size
-	requeues                     bool          // on a disconnect
-	noRelay                      bool
-	requiresFields               bool
-	channelIdle                  time.Duration
-	idleDelete                   bool
-	newChannelFromPast, noCreate bool
+
+	// survives is the worst blow that its messages outlive.
+	survives Blow
+
+	// retains is set if finished messages stay, by age or by size. retain is the least time for which they do.
+	retains bool
+	retain  time.Duration
+
+	// requeues stands for requeue-on-disconnect.
+	requeues bool
+
+	// The other fields stand for the settings of like names.
+	replicas, maxAttempts, maxDepth                                               int
+	deadLetter                                                                    string
+	ttl, maxDefer, channelIdle                                                    time.Duration
+	dropOldest, noRelay, requiresFields, idleDelete, newChannelFromPast, noCreate bool
 }
 
 // effective returns the policy that results from a config file and the mesh, which wins.
@@ -98,6 +100,7 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	next := effective(t.config[EveryNode], s)
 	for _, msg := range t.messages { // it may be moved to another journal
 		msg.markInexact()
+		msg.raisedTo = min(msg.raisedTo, next.survives)
 		msg.synced = msg.synced && msg.era != nil && next.homed() // a handover syncs the copy first
 		if next.homed() {                                         // a home that is made less safe takes its messages along
 			msg.survives, msg.replicas = min(msg.survives, next.survives), min(msg.replicas, next.replicas)
@@ -223,13 +226,12 @@ func (m *Model) applyPolicies(t *topic) {
 			}
 		}
 	}
-	if m.deleting(&t.name) {
-		t.excuseLetters()
-	}
+	isBeingDeleted := m.deleting(&t.name)
 	for _, c := range t.channels {
-		if m.deleting(&c.name) {
-			t.excuseLetters()
-		}
+		isBeingDeleted = isBeingDeleted || m.deleting(&c.name)
+	}
+	if isBeingDeleted {
+		m.forgiveMovedIn(t)
 	}
 }
 
@@ -255,3 +257,5 @@ func (m *Model) copiesWaiting(msg *message, node int) int {
 	}
 	return 1
 }
+
+func (p policy) isDurable() bool { return p.survives > Stop }

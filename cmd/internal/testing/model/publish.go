@@ -1,7 +1,6 @@
 package model
 
 import (
-	"cmp"
 	"math"
 	"slices"
 	"strings"
@@ -10,145 +9,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// batch is one publish.
-type batch struct {
-	topic        *topic
-	node         int
-	began, ended time.Duration
-	delay        time.Duration
-	pausedBy     *change // the pause that keeps it in its topic
-	lacksID      bool    // one of its bodies has none
-	lacksKey     bool
-	lacksJob     bool
-	follows      *batch // in a pipeline
-	answered     bool
-	durable      bool // it may be in a journal
-	acknowledged bool
-	stored       bool // acknowledged, or a durable batch of which a part was delivered
-	unknown      bool // its answer has left open whether it is stored
-}
-
-type message struct {
-	*batch
-	place
-	identity
-	replaceable
-	body              string
-	fields            Fields
-	debts             map[string]*debt // by channel
-	sends             map[string]int   // by channel: the attempts that nodes have reported
-	survives          Blow
-	replicas          int           // at least
-	synced            bool          // it has had the time to reach the disk
-	retained          time.Duration // how long it has to stay in the history
-	mayBeElsewhere    bool          // it may be on any node: it was forwarded, or its node was drained
-	mayBeDuplicated   bool          // it may have been stored twice, because an answer between nodes was lost
-	mayBeInTopicQueue bool          // it may wait in the topic, and so reach a channel that is created later
-	mayBeLost         bool          // a blow that it need not survive has struck
-	reloaded          bool          // it may have been read from disk at a start
-	clockJumps        int           // how often the wall clock of its node has jumped
-	mayHaveLeftTopic  bool          // it may have gone to another topic, and back
-	finishedElsewhere int           // how often it was finished in another topic
-	deleted           *change       // with its topic
-
-	spooled   map[string]int  // by channel, or "" for the topic: the node in whose disk queue it is
-	trimmable map[string]bool // with the same keys: only trimmedUnread has excused it
-
-	clockJumpedOnDisk bool // the clock jumped while it was in a disk queue
-
-	paid    bool // this and the next are for Shares
-	excused Cause
-}
-
-// anyChannel is the key of a debt that any channel can settle: the message waits for the first one.
-const anyChannel = ""
-
-// debt is a message in one channel.
-type debt struct {
-	must              bool    // a consumer has to get and finish it
-	forbidden         string  // why it must not be delivered any more, if that is so
-	deleted           *change // with its channel
-	mayBeInOtherTopic bool    // it may be in another topic instead
-
-	attempts    int           // the most that a consumer has seen
-	sendInGroup int           // which of its sends was that of a suspect that was not alone; 0 if the last was not
-	deliveries  int           // that consumers have seen
-	confirmed   time.Duration // when its node had surely processed a FIN; 0 is unknown
-	sender      int           // the node that sent it last
-	rejected    bool          // by a consumer, so a node may give it up
-	postponed   bool          // by a consumer, so it has lost its place
-	displaced   bool          // to the end of a disk queue, because memory was short
-	delivery    delivery
-
-	exact     bool // nothing has disturbed it, so the fields below are true of the node
-	state     state
-	since     time.Duration // in this state
-	notBefore time.Duration // the earliest next delivery
-
-	dropped time.Duration // when a node last gave it up, as its policy allows
-	revived time.Duration // when a replay began that has made it a debt again
-}
-
-type state int
-
-const (
-	waiting state = iota // or deferred
-	inFlight
-	finished
-)
-
-// debt returns the message's debt to a channel. A new one may be paid and need not be.
-func (msg *message) debt(channel string) *debt {
-	if msg.debts[channel] == nil {
-		msg.debts[channel] = &debt{}
-	}
-	return msg.debts[channel]
-}
-
-func (msg *message) mayBeOn(node int) bool { return msg.node == node || msg.mayBeElsewhere }
-
-// excuse lets a channel lose a message.
-func (msg *message) excuse(channel string, why Cause) {
-	d := msg.debts[channel]
-	if d == nil {
-		return
-	}
-	if d.must && (channel != anyChannel || len(msg.debts) == 1) {
-		msg.excused = cmp.Or(msg.excused, why)
-	}
-	d.must, d.exact = false, false
-	delete(msg.trimmable, channel)
-	delete(msg.trimmable, "")
-}
-
-// waive ends the debt that any channel can settle.
-func (msg *message) waive() { msg.excuse(anyChannel, "") }
-
-// remove excuses a message in a channel or, without one, in its topic and the history.
-func (msg *message) remove(channel string, why Cause) {
-	if channel == "" {
-		msg.retained = 0
-	}
-	for name := range msg.debts {
-		if channel == "" || name == channel || name == anyChannel {
-			msg.excuse(name, why)
-		}
-	}
-}
-
 // Reenacted says that the disks are swapped for those of another run, in which the same calls were made at other times since then.
 func (m *Model) Reenacted(since time.Duration) {
 	for _, msg := range m.messages {
 		msg.began, msg.ended, msg.messageID = since, m.now(), ""
 		clear(msg.spooled)
 		msg.markInexact()
-	}
-}
-
-// markInexact makes the debts of a message inexact.
-func (msg *message) markInexact() {
-	for _, d := range msg.debts {
-		d.exact = false
 	}
 }
 
@@ -180,11 +46,11 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 	first, number := len(t.messages), len(m.messages)
 	for _, body := range bodies {
 		msg := &message{batch: b, body: body, survives: Wipe, replicas: math.MaxInt, retained: forever,
-			sends: map[string]int{}, spooled: map[string]int{}, trimmable: map[string]bool{},
-			debts: map[string]*debt{anyChannel: {must: true}}}
+			sends: map[string]int{}, spooled: map[string]diskQueue{}, trimmable: map[string]bool{},
+			debts: map[string]*debt{anyChannel: {promised: true}}}
 		for name, c := range t.channels {
 			if m.mayExist(t, &c.name) || len(c.consumers) > 0 {
-				msg.debts[name] = &debt{must: true, exact: true, since: b.began, notBefore: b.began + delay}
+				msg.debts[name] = &debt{promised: true, exact: true, since: b.began, notBefore: b.began + delay}
 			}
 		}
 		if msg.fields = FieldsOf(body); msg.fields.ID != "" {
@@ -237,27 +103,12 @@ func (m *Model) mayBeCreatingJournal(msg *message, replicas int) bool {
 // forwarded batch until it heals.
 func (msg *message) mayArriveLate() bool { return msg.mayBeElsewhere && msg.unknown }
 
-// lowerPromises lowers what is promised for a message to what holds now. A node stores it at any time between the call and the answer.
+// lowerPromises lowers what is promised for a message to what holds now. A node stores it at any time
+// between the call and the answer.
 func (m *Model) lowerPromises(msg *message) {
 	t := msg.topic
-	for _, p := range m.policiesOn(t, msg.node) {
-		msg.survives, msg.retained = min(msg.survives, p.survives), min(msg.retained, p.retain)
-		msg.replicas = min(msg.replicas, p.replicas)
-		msg.durable = msg.durable || p.survives > Stop
-		msg.mayBeElsewhere = msg.mayBeElsewhere || p.homed() || (p.replicas > 1 && (m.lastDisruption > 0 || t.policy.age(m) < Settle || m.mayBeCreatingJournal(msg, p.replicas)))
-	}
-	m.allowForOldHome(msg)
-	p, onePolicy := m.onlyPolicy(t)
-	predictable := !msg.mayBeElsewhere || (p.homed() && (p.key == "" || msg.delay == 0)) // a deferred message that waits for its key may count as either
-	steady := m.faultFreeFor(Settle)
-	if msg.mayBeElsewhere = msg.mayBeElsewhere || m.mayBeImpaired(msg.node); msg.mayBeElsewhere && !steady {
-		msg.mayBeDuplicated = true
-	}
-	if m.hasReports { // it is enough that the message is stored once; sent looks at the time of its delivery
-		steady = !msg.mayBeElsewhere || (m.isStable() && !m.within(Settle, t.lastChange))
-		predictable = p.key == "" || msg.delay == 0
-	}
-	predictable = predictable && (msg.delay == 0 || m.dueTimeError(msg) == 0)
+	m.lowerSafety(msg)
+	isPredictable := m.noteForwarding(msg)
 	for _, p := range m.policies(t) {
 		if msg.mayBeElsewhere { // the node that stores it may have another config file
 			msg.retained = min(msg.retained, p.retain)
@@ -266,39 +117,61 @@ func (m *Model) lowerPromises(msg *message) {
 	if len(m.shortOfSpace) > 0 {
 		msg.retained = 0
 	}
-	held := slices.Contains(t.paused.possible(m), true) || m.mayMeetStop(msg)
-	placed := false
+	m.forgive(msg, event{kind: published})
+
+	mayBeHeld := t.mayBePaused(m) || m.mayMeetStop(msg)
+	isUndisturbed := isPredictable && !mayBeHeld && !m.deleting(&t.name) && len(m.operatorCalls) == 0
+	reachesAChannel := false
 	for name, c := range t.channels {
-		if m.deletingOn(msg.node, &c.name) {
-			msg.waive()
+		if len(c.consumers) > 0 && ephemeral(name) {
+			m.forgive(msg, event{kind: ephemeralOpened})
 		}
-		if len(c.consumers) > 0 && ephemeral(name) && msg.survives == Stop {
-			msg.waive()
+		d := msg.debts[name]
+		if d == nil {
+			continue
 		}
-		if d := msg.debts[name]; d != nil {
-			m.noteRevival(msg, c)
-			there := m.isOnNodeOf(c, msg) && !m.deletingOn(msg.node, &c.name)
-			d.must = d.must && there
-			if d.must && c.on[msg.node] == 0 && m.catchesUpOn(msg.node, c.spreading) {
-				invariants.Sometimes("check: a node that starts owes a publish to a channel that it has missed")
-			}
-			d.exact = d.exact && d.must && steady && onePolicy && !held && predictable && !m.deleting(&t.name) && !m.deleting(&c.name)
-			if len(m.operatorCalls) > 0 { // the operator's call may reach it
-				d.exact = false
-			}
-			if !m.hasReports && m.within(transit, c.lastConsumerLeft) { // the node may deliver it to a consumer that has just left
-				d.exact = false
-			}
-			placed = placed || there
+		m.noteRevival(msg, c)
+		if d.isOwed() && c.on[msg.node] == 0 && m.catchesUpOn(msg.node, c.spreading) {
+			invariants.Sometimes("check: a node that starts owes a publish to a channel that it has missed")
 		}
+		mayGoToFormerConsumer := !m.hasReports && m.within(transit, c.lastConsumerLeft)
+		d.exact = d.exact && d.isOwed() && isUndisturbed && !m.deleting(&c.name) && !mayGoToFormerConsumer
+		reachesAChannel = reachesAChannel || loss{event{kind: published}, m, msg, name}.excuse() == nil
 	}
-	if msg.mayBeInTopicQueue = msg.mayBeInTopicQueue || held || !placed; !msg.mayBeInTopicQueue {
+	if msg.mayBeInTopicQueue = msg.mayBeInTopicQueue || mayBeHeld || !reachesAChannel; !msg.mayBeInTopicQueue {
 		delete(msg.debts, anyChannel)
 	}
 	if m.deletingOn(msg.node, &t.name) {
-		msg.mayBeInTopicQueue = true
-		msg.remove("", byDelete)
+		msg.retained, msg.mayBeDropped = 0, true
 	}
+}
+
+// lowerSafety gives a message the least that the policies of its node, and of an earlier home, promise.
+func (m *Model) lowerSafety(msg *message) {
+	t := msg.topic
+	for _, p := range m.policiesOn(t, msg.node) {
+		msg.survives, msg.retained = min(msg.survives, p.survives), min(msg.retained, p.retain)
+		msg.replicas = min(msg.replicas, p.replicas)
+		msg.durable = msg.durable || p.isDurable()
+		mayLeadNoJournal := p.replicas > 1 && (m.lastDisruption > 0 || t.policy.age(m) < Settle || m.mayBeCreatingJournal(msg, p.replicas))
+		msg.mayBeElsewhere = msg.mayBeElsewhere || p.homed() || mayLeadNoJournal
+	}
+	m.allowForOldHome(msg)
+}
+
+// noteForwarding records that a fault may make a node forward a message, even twice. It reports whether
+// the model still knows how and when the message will be delivered.
+func (m *Model) noteForwarding(msg *message) (isPredictable bool) {
+	p, hasOnePolicy := m.onlyPolicy(msg.topic)
+	hasClearState := p.key == "" || msg.delay == 0 // a deferred message that waits for its key may count as either
+	isPredictable = m.faultFreeFor(Settle) && (!msg.mayBeElsewhere || (p.homed() && hasClearState))
+	msg.mayBeElsewhere = msg.mayBeElsewhere || m.mayBeImpaired(msg.node)
+	msg.mayBeDuplicated = msg.mayBeDuplicated || (msg.mayBeElsewhere && !m.faultFreeFor(Settle))
+	if m.hasReports { // it is enough that the message is stored once; sent looks at the time of its delivery
+		isStoredOnce := !msg.mayBeElsewhere || (m.isStable() && !m.within(Settle, msg.topic.lastChange))
+		isPredictable = isStoredOnce && hasClearState
+	}
+	return isPredictable && hasOnePolicy && (msg.delay == 0 || m.dueTimeError(msg) == 0)
 }
 
 // mayMeetStop reports whether a stopping node may store a message. Such a node pauses its topics, and still takes
@@ -361,8 +234,7 @@ func (m *Model) leastWaiting(b *batch) (most int) {
 	for channel := range b.topic.channels {
 		n := 0
 		for _, msg := range b.topic.messages {
-			d := msg.debts[channel]
-			if d != nil && d.exact && d.must && msg.node == b.node && msg.keepsPlace() && msg.acknowledged && msg.ended <= b.began && m.unsent(msg, channel) {
+			if msg.node == b.node && msg.ended <= b.began && m.waitsInPlace(msg, channel) {
 				n++
 			}
 		}

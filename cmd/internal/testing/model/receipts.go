@@ -29,13 +29,19 @@ const (
 type Receipt struct {
 	m        *Model
 	consumer Consumer
-	msg      *message // nil if it comes from another topic
 	body     string
-	delivery int           // its number among those that consumers have seen of its debt
-	seen     time.Duration // when it arrived
-	expires  time.Duration // the latest end of its timeout
-	answered bool          // a verdict other than Touch was sent
-	spent    bool          // and accepted
+
+	// msg is nil if the message comes from another topic.
+	msg *message
+
+	// delivery is its number among the deliveries that consumers have seen of its debt.
+	delivery int
+
+	// seen is when it arrived, and expires is the latest end of its timeout.
+	seen, expires time.Duration
+
+	// answered is set once a verdict other than Touch was sent, and spent once one was accepted.
+	answered, spent bool
 }
 
 // Poll is Connect for a worker that uses HTTP. Its subscription lasts between its requests, and until its last receipt

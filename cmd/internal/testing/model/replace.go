@@ -13,20 +13,35 @@ import (
 
 // removal is a call that may remove the messages of a job.
 type removal struct {
-	by           *message // nil for a cancel
-	era          *era     // nil if nothing is promised
-	gathered     bool     // the messages from before that era have had the time to reach the home
+	// by is the message that replaces them, or nil for a cancel.
+	by *message
+
+	// era is nil if nothing is promised.
+	era *era
+
+	// gathered is set if the messages from before that era have had the time to reach the home.
+	gathered bool
+
 	began, ended time.Duration
-	outcome      Outcome    // Unknown until it is answered
-	earlier      []*message // it removes these, if they are stored
+
+	// outcome is Unknown until the call is answered.
+	outcome Outcome
+
+	// earlier holds the messages that it removes, if they are stored.
+	earlier []*message
 }
 
 // replaceable is what is known of a message that names a job.
 type replaceable struct {
-	removal     *removal      // its own publish
-	removers    []*removal    // that may have come after it
-	removedBy   *removal      // the last that surely has
-	lastLogLoss time.Duration // when a crash may last have undone the end of its journal
+	// removal is its own publish.
+	removal *removal
+
+	// removers holds the calls that may have come after it, and removedBy is the last that surely has.
+	removers  []*removal
+	removedBy *removal
+
+	// lastLogLoss is when a power cut may last have undone the end of its journal.
+	lastLogLoss time.Duration
 }
 
 // The answers to a cancel.
@@ -95,8 +110,10 @@ func (m *Model) endRemoval(r *removal, o Outcome) {
 func (r *removal) reaches(msg *message) bool {
 	t := msg.topic
 	// An older message stays where it is while a consumer has it, and if the home is less safe.
-	moved := r.gathered && len(msg.sends) == 0 && !t.everHadPolicy(func(p policy) bool { return p.survives != msg.survives && p.survives > Stop })
-	return r.era != nil && (r.era == msg.era || moved) && r.era == t.era() && !msg.mayBeDuplicated && !msg.mayHaveLeftTopic && !t.homeMayBeLost
+	hadOtherSafety := t.everHadPolicy(func(p policy) bool { return p.survives != msg.survives && p.isDurable() })
+	hasMovedHome := r.gathered && len(msg.sends) == 0 && !hadOtherSafety
+	isInSameHome := r.era != nil && r.era == t.era() && (r.era == msg.era || hasMovedHome) && !t.homeMayBeLost
+	return isInSameHome && !msg.mayBeDuplicated && !msg.mayHaveLeftTopic
 }
 
 // isRemoved reports whether a channel surely no longer has a message. A replay brings it back, and so does a new channel
@@ -107,7 +124,7 @@ func (msg *message) isRemoved(channel string) bool {
 		return false
 	}
 	c := msg.topic.channel(channel)
-	if (d == nil || !d.must) && msg.topic.everHadPolicy(func(p policy) bool { return p.newChannelFromPast }) {
+	if !d.isOwed() && msg.topic.everHadPolicy(func(p policy) bool { return p.newChannelFromPast }) {
 		return false
 	}
 	return c.replaying == 0 && c.replayed < r.began
@@ -164,7 +181,8 @@ func (m *Model) Cancel(node int, topic, job string) func(o Outcome, answer strin
 		m.passTime()
 		t.used = m.now()
 		// During a fault, a node may repeat the call, and then finds nothing.
-		if settled && m.Settled() && m.lastDisruption < r.began && r.era != nil && !t.homeMayBeLost && len(m.operatorCalls) == 0 {
+		isUndisturbed := settled && m.Settled() && m.lastDisruption < r.began && len(m.operatorCalls) == 0
+		if isUndisturbed && r.era != nil && !t.homeMayBeLost {
 			invariants.Sometimes("check: the answer to a cancel")
 			if why := m.objectionToAnswer(t, r, job, o, answer); why != "" {
 				m.Broken("cancel", "node %d answers %q to the cancel of %s in %s, although %s", node, answer, job, topic, why)
@@ -185,7 +203,7 @@ func (m *Model) objectionToAnswer(t *topic, r *removal, job string, o Outcome, a
 		}
 		for channel, d := range msg.debts {
 			switch {
-			case !d.must:
+			case !d.isOwed():
 			case answer != Running && d.delivery.seen < r.began && m.lastDisruption < d.delivery.sent && m.holds(msg, d, d.delivery):
 				return "a consumer has " + msg.String()
 			case (o != OK || answer == UnknownJob) && m.unsent(msg, channel):
@@ -210,5 +228,6 @@ func (msg *message) mayBeUnfinished(cancel *removal) bool {
 			return true
 		}
 	}
-	return msg.mayBeInTopicQueue || msg.mayHaveLeftTopic || msg.mayBeDuplicated || msg.topic.everHadPolicy(func(p policy) bool { return p.newChannelFromPast })
+	mayHaveUnknownCopy := msg.mayBeInTopicQueue || msg.mayHaveLeftTopic || msg.mayBeDuplicated
+	return mayHaveUnknownCopy || msg.topic.everHadPolicy(func(p policy) bool { return p.newChannelFromPast })
 }

@@ -1,7 +1,6 @@
 package model
 
 import (
-	"maps"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -32,6 +31,8 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 	case deed == invariants.Unused:
 		m.deletesUnused(node, q.Topic, q.Channel)
 	case msg == nil || msg.topic != t: // it excuses nothing, and its delivery is judged
+	case deed == invariants.Stored:
+		msg.storedOn = append(msg.storedOn, node)
 	case deed == invariants.Sent:
 		m.sent(node, msg, q.Channel)
 	case deed == invariants.Spooled:
@@ -50,12 +51,12 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 // channel that is paused or has lost its last consumer does that with the messages that it has read
 // ahead, which thus go to the end. A message that is written during its publish keeps its place.
 func (m *Model) spooled(node int, msg *message, channel string) {
-	msg.spooled[channel] = node
+	msg.spooled[channel] = diskQueue{node, m.now()}
 	ch, d := msg.topic.channels[channel], msg.debts[channel]
 	if ch == nil || d == nil || !m.smallMemory || !msg.acknowledged || !msg.mayHaveBeenSent(channel) {
 		return
 	}
-	if !slices.Contains(ch.consumers, node) || slices.Contains(ch.paused.possible(m), true) {
+	if !slices.Contains(ch.consumers, node) || ch.mayBePaused(m) {
 		d.displaced = true
 	}
 }
@@ -74,7 +75,9 @@ func (m *Model) sent(node int, msg *message, channel string) {
 	if d.exact && msg.sends[channel] == 1 {
 		m.checkFirstOut(msg, channel)
 	}
-	if !m.faultFreeFor(Settle) || m.within(Settle, t.lastChange) || m.within(transit, t.channel(channel).lastConsumerLeft) || len(m.operatorCalls) > 0 {
+	mayBeRecalled := m.within(Settle, t.lastChange) || len(m.operatorCalls) > 0
+	mayNeverArrive := !m.faultFreeFor(Settle) || m.within(transit, t.channel(channel).lastConsumerLeft)
+	if mayBeRecalled || mayNeverArrive {
 		d.exact = false
 	}
 }
@@ -108,6 +111,12 @@ func (msg *message) keepsPlaceIn(channel string) bool {
 	return msg.keepsPlace() && (d == nil || !d.displaced)
 }
 
+// waitsInPlace reports whether a message surely waits in a channel, where its publish has put it.
+func (m *Model) waitsInPlace(msg *message, channel string) bool {
+	d := msg.debts[channel]
+	return d.isOwed() && d.exact && msg.acknowledged && msg.keepsPlace() && m.unsent(msg, channel)
+}
+
 // checkFirstOut checks the first attempt of a message against the others that its node has taken for the channel.
 func (m *Model) checkFirstOut(msg *message, channel string) {
 	if !msg.keepsPlace() {
@@ -119,7 +128,7 @@ func (m *Model) checkFirstOut(msg *message, channel string) {
 		if other.node != msg.node || !other.acknowledged || !other.keepsPlaceIn(channel) || !other.precedes(msg) {
 			continue
 		}
-		if o := other.debts[channel]; o != nil && o.exact && o.must && m.unsent(other, channel) && m.outOfOperatorsReach(other, o) {
+		if o := other.debts[channel]; o != nil && o.exact && o.isOwed() && m.unsent(other, channel) && m.outOfOperatorsReach(other, o) {
 			m.Broken("order", "channel %s sent %s, although %s has waited longer", channel, msg, other)
 		}
 	}
@@ -155,15 +164,15 @@ func (m *Model) dropped(node int, msg *message, channel string, deed invariants.
 			m.topic(p.deadLetter).mayGet(msg, msg.debt(anyChannel))
 		}
 	default:
-		m.dropByPolicy(msg, channel)
+		m.dropByPolicy(node, msg, channel, deed)
 		if deed == invariants.Filtered {
 			m.sharing.noteFiltered(msg.topic.channel(channel), node, m.now())
 		}
 	}
 }
 
-func (m *Model) dropByPolicy(msg *message, channel string) {
-	msg.remove(channel, byPolicy)
+func (m *Model) dropByPolicy(node int, msg *message, channel string, deed invariants.Deed) {
+	m.remove(msg, event{kind: reported, node: node, channel: channel, deed: deed})
 	if d := msg.debts[channel]; d != nil {
 		d.dropped = m.now()
 	}
@@ -224,14 +233,10 @@ func (m *Model) trimmedUnread(node int, t *topic, channel string) {
 		inQueue := channel != "" || len(msg.sends) == 0 || msg.mayBeDuplicated
 		if inQueue && !msg.trimmable[channel] && m.anyPolicy(t, func(p policy) bool { return m.mayTrim(p, node, msg, channel) }) {
 			owed := msg.owes(channel) || (channel == "" && msg.isOwed())
-			m.dropByPolicy(msg, channel)
+			m.dropByPolicy(node, msg, channel, invariants.Trimmed)
 			msg.trimmable[channel] = owed
 		}
 	}
-}
-
-func (msg *message) isOwed() bool {
-	return slices.ContainsFunc(slices.Collect(maps.Keys(msg.debts)), msg.owes)
 }
 
 // overTrimmed returns how many more of those messages are missing than were reported.

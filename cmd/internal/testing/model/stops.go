@@ -39,7 +39,8 @@ func (m *Model) StopsWithGrace(node int, grace time.Duration) (ended func()) {
 // dependsOn reports whether a job is surely running, and would come again if a node ended now.
 func (m *Model) dependsOn(msg *message, d *debt, node int) bool {
 	t := d.delivery
-	if !m.hasReports || !d.exact || !m.holds(msg, d, t) || !m.isStillConnected(msg, t) || ephemeral(t.holder.Channel) || ephemeral(t.holder.Topic) {
+	isRunning := m.hasReports && d.exact && m.holds(msg, d, t) && m.isStillConnected(msg, t)
+	if !isRunning || ephemeral(t.holder.Channel) || ephemeral(t.holder.Topic) {
 		return false
 	}
 	return t.holder.Node == node || (msg.node == node && !msg.mayBeElsewhere && !msg.durable)
@@ -47,8 +48,8 @@ func (m *Model) dependsOn(msg *message, d *debt, node int) bool {
 
 // isCoveredByGrace reports whether the grace covers a delivery, and nothing but clean stops has happened to it.
 func (m *Model) isCoveredByGrace(msg *message, t delivery) bool {
-	storedOnce := !msg.mayBeDuplicated && !msg.mayBeLost && !msg.mayHaveLeftTopic && msg.topic.policy.age(m) > m.now()-msg.began
-	return t.graceUntil > 0 && storedOnce && !t.late && len(m.operatorCalls) == 0 && max(m.lastOperatorCall, m.lastFault) <= t.sent
+	isUndisturbed := !t.late && m.noOperatorSince(t.sent) && m.lastFault <= t.sent
+	return t.graceUntil > 0 && m.isStoredOnce(msg) && isUndisturbed
 }
 
 func (m *Model) runsInGrace(msg *message, d *debt) bool {

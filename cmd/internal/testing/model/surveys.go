@@ -29,7 +29,8 @@ func (s Survey) expected(age time.Duration, missing []int) (all []*message) {
 	replicated := s.topic.mayChangeNodes()
 	for _, msg := range s.topic.messages {
 		named := slices.Contains(missing, msg.node) || (len(missing) > 0 && (msg.mayBeElsewhere || replicated))
-		if !named && msg.acknowledged && msg.ended+age < s.began && msg.isOwed() && len(msg.sends) == 0 && !msg.mayHaveLeftTopic && !msg.mayBeRemoved() {
+		stillWaits := msg.isOwed() && len(msg.sends) == 0 && !msg.mayHaveLeftTopic && !msg.mayBeRemoved()
+		if !named && msg.acknowledged && msg.ended+age < s.began && stillWaits {
 			all = append(all, msg)
 		}
 	}

@@ -14,10 +14,18 @@ import (
 // ticks is what is known of that topic.
 type ticks struct {
 	schedule setting[interval]
-	seen     map[time.Duration]string // the id of the message of each tick
-	owed     []time.Duration
-	sound    time.Duration // since when nothing has kept ticks back; 0 if something does
-	wiped    bool          // the home may have been lost, and with it the last tick
+
+	// seen holds the id of the message of each tick that has come.
+	seen map[time.Duration]string
+
+	// owed holds the ticks that have to come.
+	owed []time.Duration
+
+	// sound is since when nothing has kept ticks back, or 0 while something does.
+	sound time.Duration
+
+	// wiped is set if the home may have been lost, and with it the record of the last tick.
+	wiped bool
 }
 
 type interval struct {
@@ -35,10 +43,16 @@ func (m *Model) SetSchedule(node int, every time.Duration, replicated bool) func
 	return end
 }
 
-// wipe records that a node has lost its disk.
-func (t *ticks) wipe(redundant bool) {
-	onOneDisk := slices.ContainsFunc(t.schedule, func(v version[interval]) bool { return !v.value.replicated })
-	t.wiped = t.wiped || onOneDisk || !redundant
+// loseTicks records that a node has lost its disk. An owed tick is excused like a message that may be on any node.
+func (m *Model) loseTicks(node int) {
+	t := &m.ticks
+	tick := &message{batch: &batch{}, survives: Wipe, mayBeElsewhere: true}
+	if slices.ContainsFunc(t.schedule, func(v version[interval]) bool { return !v.value.replicated }) {
+		tick.survives = PowerCut
+	}
+	if (loss{event{kind: crashed, node: node, blow: Wipe}, m, tick, anyChannel}).excuse() != nil {
+		t.owed, t.wiped = nil, true
+	}
 }
 
 // ExpectTicks is called every second. A sound mesh owes the latest tick, even if that fell into an outage.
@@ -47,7 +61,8 @@ func (m *Model) ExpectTicks() {
 	t := &m.ticks
 	possible := t.schedule.possible(m)
 	s := possible[0]
-	if !m.Settled() || len(possible) > 1 || s.every == 0 || (s.replicated && len(m.up) < 3) {
+	mayLackHome := t.wiped || (s.replicated && len(m.up) < 3)
+	if !m.Settled() || len(possible) > 1 || s.every == 0 || mayLackHome {
 		t.sound = 0
 		return
 	}
@@ -95,7 +110,7 @@ func (m *Model) endedBefore(index int, tick time.Duration) bool {
 // missing returns the ticks that have yet to come, in words.
 func (t *ticks) missing() (all []string) {
 	for _, tick := range t.owed {
-		if t.seen[tick] == "" && !t.wiped {
+		if t.seen[tick] == "" {
 			all = append(all, fmt.Sprint("the tick of ", tick))
 		}
 	}

@@ -20,9 +20,10 @@ const (
 
 // keyUsage is what the keys of a channel have got.
 type keyUsage struct {
-	ratedUntil map[string]time.Duration // when the deliveries of each so far would have ended at key-rate
+	// ratedUntil holds for each key when its deliveries so far would have ended at key-rate.
+	ratedUntil map[string]time.Duration
 
-	// Of the present stretch, in which one consumer has taken one message after another.
+	// From since to last, one consumer has taken one message after another. turns counts those by key.
 	since, last time.Duration
 	turns       map[string]int
 }
@@ -40,10 +41,8 @@ func (p channelPolicy) weightOf(key string) int {
 
 // checkKeyTurns checks a delivery that checkKey has recorded, under a policy that all nodes have.
 func (m *Model) checkKeyTurns(c Consumer, msg *message, p channelPolicy) {
-	t, e := msg.topic, msg.era
-	u := &t.channel(c.Channel).keyUsage
-	keyed := e != nil && e == t.era() && e.key != "" && !ephemeral(c.Channel) && !msg.mayHaveLeftTopic && !msg.mayBeLost
-	if !keyed || !m.isStable() || !m.faultFreeFor(2*m.timeout) || m.within(Settle, m.lastLag) {
+	u := &msg.topic.channel(c.Channel).keyUsage
+	if !msg.hasKeyIn(c.Channel) || !m.isStable() || !m.faultFreeFor(2*m.timeout) || m.within(Settle, m.lastLag) {
 		*u = keyUsage{}
 		return
 	}
@@ -101,7 +100,7 @@ func (m *Model) waitsForItsTurn(lane []*message, channel string, since time.Dura
 		case d == nil:
 		case msg.delay > 0 || d.deliveries > 1 || (d.state != finished && !m.unsent(msg, channel)):
 			return false
-		case d.must && d.exact && msg.acknowledged && msg.ended < since && m.unsent(msg, channel):
+		case d.isOwed() && d.exact && msg.acknowledged && msg.ended < since && m.unsent(msg, channel):
 			waits = true
 		}
 	}

@@ -34,11 +34,16 @@ type Worker struct {
 	pool     *workerPool
 	prefetch int
 	joined   time.Duration
+
+	// arrivals holds the jobs that it has got, of which it has answered the first answered.
 	arrivals []arrival
-	answered int           // the first of the arrivals
-	moved    time.Duration // when it last started a job or became idle
-	quick    time.Duration // when it last answered quickly
-	failed   time.Duration // when it last failed a job, or answered too late
+	answered int
+
+	// moved is when it last started a job or became idle.
+	moved time.Duration
+
+	// quick is when it last answered quickly, and failed when it last failed a job or answered too late.
+	quick, failed time.Duration
 
 	// passedOver holds when jobs went to a busy worker in this one's place, since it last got one.
 	passedOver []time.Duration
@@ -51,11 +56,17 @@ type arrival struct {
 
 // sharing is what the model knows of workers, and of the distances between them.
 type sharing struct {
-	detour time.Duration // that a job may take to a worker on another node
-	news   time.Duration // in which all nodes learn that a worker is busy or idle
-	zone   func(node int) int
-	pools  map[*channel]*workerPool
-	doubts []doubt // the oldest first
+	// detour is the time that a job may take to a worker on another node.
+	detour time.Duration
+
+	// news is the time in which all nodes learn that a worker is busy or idle.
+	news time.Duration
+
+	zone  func(node int) int
+	pools map[*channel]*workerPool
+
+	// doubts holds the choices of a worker that are yet to be judged, the oldest first.
+	doubts []doubt
 
 	// misjudged is the first breach that a known misjudgement explains, or nil.
 	misjudged *Breach
@@ -63,11 +74,19 @@ type sharing struct {
 
 // workerPool holds the workers of a channel.
 type workerPool struct {
-	workers   []*Worker
-	shortest  time.Duration           // of the jobs that they have run
-	passed    map[int]overtaking      // by node, since it last sent a job
-	delivered map[int][]time.Duration // by node, when any of its consumers got a job
-	filtered  map[int]time.Duration   // by node, when its filter last left a job out
+	workers []*Worker
+
+	// shortest is the time of the shortest job that they have run.
+	shortest time.Duration
+
+	// passed says for each node how it was overtaken since it last sent a job.
+	passed map[int]overtaking
+
+	// delivered holds for each node when its consumers got jobs.
+	delivered map[int][]time.Duration
+
+	// filtered holds for each node when its filter last left a job out.
+	filtered map[int]time.Duration
 }
 
 // overtaking counts the clearly younger jobs that workers have got while those of a node waited.
@@ -155,7 +174,7 @@ func (m *Model) sharesFreely(c Consumer) bool {
 	limited := p.keyInFlight > 1 || ch.policy.age(m) < Settle || slices.ContainsFunc(ch.policy.possible(m), func(p channelPolicy) bool {
 		return p.maxInFlight > 0 || p.maxRate > 0 || p.keyInFlight > 1
 	})
-	paused := slices.Contains(t.paused.possible(m), true) || slices.Contains(ch.paused.possible(m), true)
+	paused := t.mayBePaused(m) || ch.mayBePaused(m)
 	return m.hasRecovered() && onePolicy && !limited && !paused && !m.within(Settle, t.lastChange) && len(m.operatorCalls) == 0
 }
 

@@ -113,8 +113,9 @@ func shortfalls(expected []string, happened map[string]int, s model.Shares) (tab
 			short = append(short, fmt.Sprintf("less than %d %% of %s", share.floor, share.what))
 		}
 	}
-	for _, why := range slices.Sorted(maps.Keys(s.Excused)) {
-		table += fmt.Sprintf("%7.1f %% of the acknowledged messages were excused by %s\n", 100*float64(s.Excused[why])/float64(s.Acknowledged), why)
+	table += "  excused  missing  because\n"
+	for _, why := range model.Excuses() {
+		table += fmt.Sprintf("%9d%9d  %s\n", s.Excused[why], s.Missing[why], why)
 	}
 	return table, short
 }

@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -61,8 +62,8 @@ func (w *world) probe(Step) {
 func (w *world) awaitServed(Step) {
 	for _, c := range w.consumers {
 		var still standstills
-		for queue := [2]string{c.Topic, c.Channel}; c.mustBeServed(); time.Sleep(time.Second) {
-			counts, _ := w.counts()
+		for queue := [2]string{c.Topic, c.Channel}; c.mustBeServedBy(c.Node); time.Sleep(time.Second) {
+			counts, _ := w.countsOn(slices.DeleteFunc(w.running(), func(n *node) bool { return !c.mustBeServedBy(n.number) }))
 			if stuck := still.note(map[[2]string]model.Counts{queue: counts[queue]}, w.longestStandstill()); stuck != "" {
 				w.broken("progress", "the %v is idle for %v, while messages wait", c, w.longestStandstill())
 				return
@@ -74,9 +75,9 @@ func (w *world) awaitServed(Step) {
 	}
 }
 
-func (c *consumer) mustBeServed() (must bool) {
+func (c *consumer) mustBeServedBy(node int) (must bool) {
 	if c.subscribed.Load() && c.answer == "finish" {
-		c.w.tell(func(m *model.Model) { must = m.MustServe(c.Consumer) })
+		c.w.tell(func(m *model.Model) { must = m.MustServe(c.Consumer, node) })
 	}
 	return must
 }

@@ -213,7 +213,10 @@ func (w *world) delete(s Step) {
 		return w.post(s.node(), s, about(s, "delete"), "scope", s.text("scope", "")).outcome
 	}
 	if s.text("scope", "") == "local" {
-		w.judged(func(m *model.Model) func(model.Outcome) { return m.DeleteLocally(s.node(), s.topic(), s.channel()) }, call)
+		elsewhere := w.storedElsewhere(s.node(), s.topic())
+		w.judged(func(m *model.Model) func(model.Outcome) {
+			return m.DeleteLocally(s.node(), s.topic(), s.channel(), elsewhere)
+		}, call)
 		return
 	}
 	w.judged(func(m *model.Model) func(model.Outcome) { return m.Delete(s.node(), s.topic(), s.channel()) },
@@ -461,6 +464,10 @@ func (w *world) readHistory(topic string) {
 
 // counts sums up /stats of all nodes, by topic and channel, and reports whether all have answered.
 func (w *world) counts() (all map[[2]string]model.Counts, complete bool) {
+	return w.countsOn(w.running())
+}
+
+func (w *world) countsOn(nodes []*node) (all map[[2]string]model.Counts, complete bool) {
 	all = map[[2]string]model.Counts{}
 	add := func(node int, topic, channel string, c model.Counts) {
 		if min(c.Waiting, c.InFlight, c.Deferred, c.InTopic) < 0 {
@@ -472,7 +479,7 @@ func (w *world) counts() (all map[[2]string]model.Counts, complete bool) {
 			InTopic: sum.InTopic + c.InTopic, Moving: sum.Moving + c.Moving,
 		}
 	}
-	for _, n := range w.running() {
+	for _, n := range nodes {
 		stats, answered := w.stats(n.number)
 		if !answered {
 			return nil, false

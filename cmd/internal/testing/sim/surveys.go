@@ -37,22 +37,46 @@ func (w *world) listedIn(a answer) (listed []int) {
 	return listed
 }
 
-func (w *world) search(s model.Survey, node int, topic string) {
-	var bodies, missing []string
+// findAll asks a node for all messages of a topic, and for the nodes that it could not search.
+func (w *world) findAll(node int, topic string) (all []api.FoundMessage, missing []string, answered bool) {
 	for next := ""; ; {
 		var page api.Found
 		if !w.call(node, nsqdPort, "GET /messages/find", "", "topic", topic, "max", "60", "next", next).into(&page) {
-			return
+			return nil, nil, false
 		}
-		for _, found := range page.Messages {
-			bodies = append(bodies, string(found.Bytes()))
-		}
+		all = append(all, page.Messages...)
 		for _, one := range page.Missing {
 			missing = append(missing, one.Node)
 		}
 		if next = page.Next; next == "" {
-			break
+			return all, missing, true
 		}
+	}
+}
+
+// storedElsewhere returns the bodies of a topic that only other nodes have, if the mesh is at rest.
+func (w *world) storedElsewhere(node int, topic string) map[string]bool {
+	var settled bool
+	if w.tell(func(m *model.Model) { settled = m.Settled() }); !settled {
+		return nil
+	}
+	all, _, _ := w.findAll(node, topic)
+	bodies := map[string]bool{}
+	for _, found := range all {
+		isHere := slices.ContainsFunc(found.Places, func(p api.Location) bool { return p.Node == nodeName(node) })
+		bodies[string(found.Bytes())] = len(found.Places) > 0 && !isHere
+	}
+	return bodies
+}
+
+func (w *world) search(s model.Survey, node int, topic string) {
+	all, missing, answered := w.findAll(node, topic)
+	if !answered {
+		return
+	}
+	var bodies []string
+	for _, found := range all {
+		bodies = append(bodies, string(found.Bytes()))
 	}
 	if seeded.Sometimes(hideUnsearched, 1) {
 		missing = nil
