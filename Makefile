@@ -18,6 +18,7 @@ MESH_ROLLOUTS ?= 12
 MESH_PART ?=
 SEARCH ?= 5m
 SEEDS ?= 1000
+RUNS ?= 20
 WORKLOADS ?= 5000
 SIMULATIONS := TestSimChaos|TestSimPartition|TestSimOneWayLoss|TestSimEveryChange|TestSimANodeThatIsCutOff
 
@@ -184,6 +185,10 @@ platforms: ## compile and link the program for the other platforms of a release
 .PHONY: sim
 sim: ## check whole nodes against the guarantees, on virtual time; takes SEARCH=5m, SEED and LIKE (docs/appendix/testing.md)
 	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/testing/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
+
+.PHONY: sim-replay
+sim-replay: ## run the simulation's script in the file SCRIPT, RUNS (20) times because runs differ; FLAGS=-trace prints all that happens
+	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestScripts ./cmd/internal/testing/sim -args -scripts='$(abspath $(SCRIPT))' -runs=$(RUNS) $(FLAGS)
 
 .PHONY: sim-sweeps
 sim-sweeps: ## cut the power at every moment of a replicated move and handover; make sim-fixed takes every third

@@ -94,7 +94,7 @@ func TestSeededFaultsAreFoundForEachSentence(t *testing.T) {
 	}
 	for _, quote := range quotes {
 		if !strings.Contains(strings.Join(sentences, "\n"), quote) {
-			t.Errorf("the guarantees no longer say %q", quote)
+			t.Errorf("the guarantees no longer say %q; quote the new words if they were only reworded, and restore the promise otherwise", quote)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"slices"
@@ -19,6 +20,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 var (
@@ -63,18 +65,30 @@ func tryAndCheck(t *testing.T, script Script, check func(*world)) result {
 	return r
 }
 
-// save writes the trace to a file that outlasts the test, and returns its path. The script lies beside it, as NAME.txt.
+// save writes the trace to a file that outlasts the test, and the script beside it, as NAME.txt. It returns
+// the trace's path, and on a further line the command that runs the script again.
 func (r result) save(t *testing.T) string {
-	file, err := os.CreateTemp("", "nsqmesh-"+filepath.Base(t.Name())+"-*.trace")
+	name := regexp.MustCompile(`\W+`).ReplaceAllString(filepath.Base(t.Name()), "-") // for the shell
+	file, err := os.CreateTemp("", "nsqmesh-"+name+"-*.trace")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = file.WriteString(r.trace.String())
-	scriptErr := os.WriteFile(strings.TrimSuffix(file.Name(), ".trace")+".txt", []byte(r.script.String()), 0o600)
+	script := strings.TrimSuffix(file.Name(), ".trace") + ".txt"
+	scriptErr := os.WriteFile(script, []byte(r.script.String()), 0o600)
 	if err := errors.Join(err, file.Close(), scriptErr); err != nil {
 		t.Fatal(err)
 	}
-	return file.Name()
+	return file.Name() + "\n# run it again: " + replayCommand(script)
+}
+
+// replayCommand returns the command that runs the script in a file, with the seeded fault of this process, if any.
+func replayCommand(script string) string {
+	command := fmt.Sprintf("make sim-replay SCRIPT='%s'", script)
+	if fault := os.Getenv(seeded.Variable); fault != "" {
+		return seeded.Variable + "=" + fault + " " + command
+	}
+	return command
 }
 
 // holds fails a test if any run of a script breaks a promise.
