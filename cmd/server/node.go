@@ -140,6 +140,7 @@ func (s *Server) startNode() error {
 	s.openGate()
 	s.newSecurityMonitor()
 	s.drainer = s.node.NewDrainer(node.DrainOptions{Wait: o.DrainWait, Timeout: o.DrainTimeout})
+	s.drainer.DismissIdle = func() { s.tcp.CloseIdleConsumers() } // s.tcp does not exist yet
 	s.life.run("drainer", s.drainer.Run)
 	return nil
 }

@@ -16,6 +16,11 @@ var errDismissed = errors.New("the node is stopping, and takes no more consumers
 // on each one that sends SUB. A stopping node calls it again and again, after its deliveries have ended.
 func (s *Server) DismissIdleConsumers() {
 	s.dismissing.Store(true)
+	s.CloseIdleConsumers()
+}
+
+// CloseIdleConsumers is like DismissIdleConsumers, without an effect on later connections.
+func (s *Server) CloseIdleConsumers() {
 	for _, c := range s.tcp.Sessions() {
 		c.mu.Lock()
 		sub := c.consumer.sub

@@ -3,6 +3,7 @@ package queue
 import (
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -77,13 +78,14 @@ func (b *Broker) InFlight() (n int) {
 	return n
 }
 
-// BorrowedJobs counts the jobs that this node's workers are running and other nodes store, without those
-// of ephemeral channels. The statistics of a channel leave them out.
-func (b *Broker) BorrowedJobs() (n int64) {
+// BorrowedJobs counts the jobs that this node's workers have been running for at least some time and
+// other nodes store, without those of ephemeral channels. The statistics of a channel leave them out.
+func (b *Broker) BorrowedJobs(minAge time.Duration) (n int64) {
 	for c := range b.nonEphemeralChannels() {
 		c.mu.Lock()
+		latest := c.contents.monotonic() - int64(minAge)
 		for f := range c.contents.inFlight.all {
-			if f.isRunning() && !f.isOwn() {
+			if f.isRunning() && !f.isOwn() && f.delivered <= latest {
 				n++
 			}
 		}

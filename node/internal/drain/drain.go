@@ -94,6 +94,9 @@ type Node struct {
 // Drainer empties a node before it is removed: publishers are sent elsewhere, consumers take what they can, and the remaining
 // messages are transferred to other nodes.
 type Drainer struct {
+	// DismissIdle, unless it is nil, disconnects the consumers that have no job. Set it before the first drain.
+	DismissIdle func()
+
 	node     Node
 	defaults Options
 	log      *slog.Logger
@@ -149,7 +152,7 @@ func (d *Drainer) Draining() bool {
 
 // Status returns the present state.
 func (d *Drainer) Status() Status {
-	remaining, borrowed := measure(d.node.Broker, d.node.Mover), d.node.Broker.BorrowedJobs()
+	remaining, borrowed := measure(d.node.Broker, d.node.Mover), d.node.Broker.BorrowedJobs(0)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	s := d.status
@@ -359,8 +362,8 @@ func (d *Drainer) moveRest(ctx context.Context) error {
 		}
 	}
 	d.node.Broker.Suspend(true)
-	for ctx.Err() == nil {
-		wait, timeout := d.timeLeft()
+	for hasWaited := false; ctx.Err() == nil; {
+		_, timeout := d.timeLeft()
 		timedOut := timeout <= 0
 		err := d.transferAll(ctx, timedOut)
 		if err != nil {
@@ -369,8 +372,9 @@ func (d *Drainer) moveRest(ctx context.Context) error {
 		switch remaining := measure(d.node.Broker, d.node.Mover); {
 		case err == nil && d.movedLogs && !timedOut && d.node.Broker.InFlight() > 0: // stay, so that the new nodes can learn of our consumers' FINs
 			sleep.For(ctx, Poll)
-		case remaining.persistent == 0 && wait > 0 && !timedOut && d.node.Broker.BorrowedJobs() > 0: // they would run again
-			sleep.For(ctx, Poll)
+		case remaining.persistent == 0 && !hasWaited && d.node.Broker.BorrowedJobs(0) > 0:
+			d.awaitBorrowedJobs(ctx)
+			hasWaited = true
 		case remaining.persistent == 0 && (err == nil || errors.Is(err, transfer.ErrNoTarget)):
 			return d.leaveJournals(ctx) // another node may have gone meanwhile
 		case timedOut:

@@ -406,8 +406,13 @@ func TestDrainWaitsForJobsThatOtherNodesStore(t *testing.T) {
 		idle := w.subscribeBy(1, "later", 60_000, 1)
 		defer idle.Close()
 		w.call(1, nsqdPort, "POST /drain", "", "wait", "1m")
-		take("wait for=20s")
+		take("wait for=5s")
 		w.call(2, nsqdPort, "POST /pub", "job", "topic", "later")
+		began := time.Now()
+		if _, got := idle.next(20 * time.Second); got == "job" || time.Since(began) >= 20*time.Second {
+			t.Errorf("an idle consumer got %q after %v, want it sent away", got, time.Since(began))
+		}
+		take("wait for=10s")
 		if got := w.get(1, nsqdPort, "/drain"); !strings.Contains(got, `"in_flight":2`) {
 			t.Errorf("got the progress %s, want two jobs in flight", got)
 		}
@@ -415,12 +420,32 @@ func TestDrainWaitsForJobsThatOtherNodesStore(t *testing.T) {
 			j.worker.send(nil, "FIN", j.id)
 			defer j.close()
 		}
-		if _, got := idle.next(5 * time.Second); got == "job" {
+		take("wait for=500ms")
+		late := w.subscribeBy(1, "later", 60_000, 1)
+		defer late.Close()
+		if _, got := late.next(5 * time.Second); got == "job" {
 			t.Error("the node has begun a job on its way out")
 		}
 		w.halt(w.nodes[1])
 		if counts, complete := w.counts(); len(unfinished(counts, complete)) != 1 {
 			t.Errorf("got %q, want only the job that nobody has begun", unfinished(counts, complete))
+		}
+	})
+}
+
+func TestNodeThatStaysDeliversWhileItsDrainWaits(t *testing.T) {
+	byHand(t, "mesh nodes=3", func(w *world, take func(string)) {
+		first := w.runningJob("first", 2, 1, time.Minute)
+		defer first.close()
+		w.call(1, nsqdPort, "POST /drain", "", "wait", "1m", "stay", "true")
+		take("wait for=8s")
+		second := w.runningJob("second", 2, 1, time.Minute)
+		defer second.close()
+		waiting := w.get(1, nsqdPort, "/drain")
+		first.worker.send(nil, "FIN", first.id)
+		take("wait for=1s")
+		if after := w.get(1, nsqdPort, "/drain"); !strings.Contains(waiting, `"in_flight":2`) || !strings.Contains(after, `"drained"`) {
+			t.Errorf("got %s and then %s, want two jobs in flight, and the end after the first", waiting, after)
 		}
 	})
 }
