@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -156,4 +157,29 @@ func TestPassedOnMessagesBringNoDeletedChannelBack(t *testing.T) {
 			t.Errorf("got the channels %q, want only a", got)
 		}
 	})
+}
+
+func TestBacklogOfTheTargetReachesAllChannelsThatItGets(t *testing.T) {
+	for _, drains := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			all := meshOf(t, nil, holder{}, holder{})
+			from, to := all[0], all[1]
+			to.neighbour.set(from)
+			to.put(t, "t", "waits", "too")
+			from.channel(t, "t", "a")
+			from.channel(t, "t", "b")
+			from.mesh.streams.before = func(string) error { time.Sleep(time.Millisecond); return nil }
+			if drains {
+				from.put(t, "t", "x")
+				d, _ := startDrainer(t, all...)
+				noError(t, d.Drain(quickDrain))
+				waitForState(t, d, Drained)
+			} else {
+				from.broker.Refuse(queue.ErrDraining)
+				from.put(t, "t", "x")
+			}
+			synctest.Wait()
+			to.wantContents(t, "t:a 3+0", "t:b 3+0")
+		})
+	}
 }

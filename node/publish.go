@@ -279,6 +279,7 @@ func (n *Node) receiveForwarded(b transfer.Batch) transfer.Result {
 	restamp(t, b.Messages)
 	switch {
 	case b.Channel != "": // an empty batch, which creates a channel before the messages come
+		n.intents.Channels.AddFirstChannels(t)
 		err = n.intents.Channels.Need(t, b.Channel)
 	case safetyErr != nil:
 		err = t.PutReplicated(b.Messages, int(b.Safety))
@@ -359,6 +360,7 @@ func (n *Node) channelForMoved(t *queue.Topic, b transfer.Batch) (*queue.Channel
 	if !b.Drained {
 		return t.Channel(b.Channel)
 	}
+	n.intents.Channels.AddFirstChannels(t)
 	if _, err := n.openForMove(b.Topic, b.Channel); err != nil {
 		return nil, err
 	}
@@ -378,8 +380,8 @@ func (n *Node) admitLog(topic string, safety policy.Safety, batch []message.Mess
 }
 
 // checkBatch returns an error if this node must not store a batch from another node or a backup: the
-// node drains or stops, a message is too big, the batch needs replicas and the node keeps none, or
-// the topic was just deleted.
+// node drains or stops, a message is too big, the batch needs replicas and the node keeps none, the
+// topic was just deleted, or the batch could loop.
 func (n *Node) checkBatch(b transfer.Batch) error {
 	if err := n.broker.Refusal(); err != nil {
 		return err
@@ -397,7 +399,7 @@ func (n *Node) checkBatch(b transfer.Batch) error {
 	if n.wasJustDeleted(b.Topic) {
 		return ErrDeleted
 	}
-	return nil
+	return n.sender.CheckDiverted(b)
 }
 
 // checkSafety returns an error if this node's policy would store a batch less safely than its sender has promised.

@@ -132,3 +132,14 @@ func TestStopWaitsForItsLastForwardsWithinALimit(t *testing.T) {
 		})
 	}
 }
+
+// The forwarder may be the publisher, and would then copy the message for ever.
+func TestStoppingNodeSendsNothingToANodeWithAForwarder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := meshOf(t, nil, with("a"), with("a"))
+		_, err := all[1].channel(t, "t", "copy").Subscribe(nopConsumer{}, queue.Terms{NoRelay: true})
+		noError(t, err)
+		all[0].beginStop(t)
+		all[0].wantExiting(t, "t")
+	})
+}

@@ -66,3 +66,13 @@ func (k *ChannelKeeper) OpenForMove(topic string, channels ...string) (*queue.To
 		return !k.wouldRevive(topic, channel)
 	})
 }
+
+// AddFirstChannels gives a topic that has messages and no channel all channels of the mesh at once. Call it
+// before another node's channels are created one by one, of which the first would take those messages alone.
+func (k *ChannelKeeper) AddFirstChannels(t *queue.Topic) {
+	if awaitsFirstChannel(t) {
+		k.catchUpBeforeFirstChannel(t)
+		k.retryLater(&k.createdOffline, t.Name())
+		k.match(t.Name())
+	}
+}

@@ -17,7 +17,7 @@ import (
 // Batch holds messages for another node. It has a version, the names, the number of messages, and each with id, time of
 // publishing, attempts, nanoseconds until it is due, and body. Numbers are big endian, or varints where most are small.
 // Deferred messages carry the remaining time, because clocks differ. The second version has two more bytes after the
-// version: the safety, and whether the messages are history or come from a drain.
+// version: the safety, and whether the messages are history, or come from a drain or a stop.
 type Batch struct {
 	Topic string
 
@@ -34,6 +34,10 @@ type Batch struct {
 
 	// Drained is set if a drain has taken the messages from a queue of the sending node.
 	Drained bool
+
+	// Diverted is set if the sending node forwards the messages only because it stops. A node of 0.10.0
+	// ignores that.
+	Diverted bool
 
 	// Epoch is the producer's epoch, by which the home rejects commands that the producer has given
 	// up. It is zero unless the topic has replace.
@@ -54,6 +58,7 @@ const (
 	ordinaryMessages = iota
 	historyMessages
 	drainedMessages
+	divertedMessages
 )
 
 var errMalformedBatch = errors.New("malformed batch of messages")
@@ -71,6 +76,8 @@ func (b Batch) appendTo(out []byte, clock *message.Clock) []byte {
 		out = append(out, batchVersion2, byte(b.Safety), historyMessages)
 	case b.Drained:
 		out = append(out, batchVersion2, byte(b.Safety), drainedMessages)
+	case b.Diverted:
+		out = append(out, batchVersion2, byte(b.Safety), divertedMessages)
 	case b.Safety > 0:
 		out = append(out, batchVersion2, byte(b.Safety), ordinaryMessages)
 	default:
@@ -97,7 +104,7 @@ func decodeBatch(encoded []byte, clock *message.Clock) (b Batch, err error) {
 	if version == batchVersion2 {
 		b.Safety = policy.Safety(r.Uint())
 		what := r.Uint()
-		b.History, b.Drained = what == historyMessages, what == drainedMessages
+		b.History, b.Drained, b.Diverted = what == historyMessages, what == drainedMessages, what == divertedMessages
 	}
 	b.Topic, b.Channel = strings.Clone(r.Text()), strings.Clone(r.Text()) // they outlive the batch
 	n := r.Uint()

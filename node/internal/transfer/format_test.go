@@ -22,6 +22,7 @@ func TestBatchesKeepTheirFormat(t *testing.T) {
 		"01":       {},
 		"02 01 01": {Safety: policy.Safety(policy.OnDisk), History: true},
 		"02 00 02": {Drained: true},
+		"02 00 03": {Diverted: true},
 		"02 02 00": {Safety: policy.Safety(policy.Synced)},
 		"02 03 00": {Safety: policy.Limits{Replicas: 3}.Safety()},
 	} {

@@ -47,13 +47,13 @@ func (s *Sender) isStop(err error) bool {
 }
 
 // forwardsDuringStop reports whether a shipment that this node has failed to store with err goes on to
-// another node although this one stops. It then sets sh.duringStop.
+// another node although this one stops. It then marks the shipment so.
 func (s *Sender) forwardsDuringStop(sh *shipment, err error) bool {
 	if !s.isStop(err) || sh.kind == Moved || s.stop.waitEnded.Load() || s.placeMatters(sh) {
 		return false
 	}
 	invariants.Sometimes("a stopping node forwards a publish")
-	sh.duringStop = true
+	sh.duringStop, sh.Diverted = true, !s.hasFixedRoute(sh)
 	return true
 }
 
@@ -68,8 +68,25 @@ func (s *Sender) placeMatters(sh *shipment) bool {
 	}
 	isPausedOnlyHere := func(c *queue.Channel) bool { return c.Paused() && !s.o.Registry.Paused(sh.Topic, c.Name()) }
 	pausedOnlyHere := (t.Paused() && !s.o.Registry.Paused(sh.Topic, "")) || slices.ContainsFunc(t.Channels(), isPausedOnlyHere)
-	readOnlyHere := !s.relays(sh.Topic) || slices.ContainsFunc(t.Channels(), (*queue.Channel).RefusesRelay)
+	readOnlyHere := !s.relays(sh.Topic) || hasForwarder(t)
 	return pausedOnlyHere || readOnlyHere || t.WouldRefuse(sh.Messages)
+}
+
+// hasForwarder reports whether a topic has a consumer like nsq_to_nsq, which reads only this node.
+func hasForwarder(t *queue.Topic) bool {
+	return slices.ContainsFunc(t.Channels(), (*queue.Channel).RefusesRelay)
+}
+
+// CheckDiverted returns an error if this node must not take a batch from one that stops. A forwarder here
+// may be copying the topic to that node, and would get its own copies again and again.
+func (s *Sender) CheckDiverted(b Batch) error {
+	if !b.Diverted {
+		return nil
+	}
+	if t := s.o.Broker.FindTopic(b.Topic); t != nil && hasForwarder(t) {
+		return errors.New("it has a consumer that takes no messages of other nodes")
+	}
+	return nil
 }
 
 // checkTargetOfStop is checkTarget for a stopping node. A restart must spread no channel. A node that
