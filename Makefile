@@ -149,6 +149,7 @@ long: ## run the long tests of packages: simulations of meshes and raft groups, 
 .PHONY: processes
 processes: ## run the long tests with real nodes: faults, drills, stock clients, the commands of the docs
 	go test -count=1 -timeout $(PATIENCE) ./cmd/nsqmesh/e2e -only-long
+	go test -count=1 -timeout $(PATIENCE) -run TestSmoke ./cmd/nsqmesh
 
 .PHONY: browser
 browser: ## test the admin pages in Chromium
