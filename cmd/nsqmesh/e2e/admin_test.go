@@ -12,14 +12,33 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// adminAPI asks the admin of a node.
-func adminAPI[T any](t *testing.T, p *process, path string) (answer T) {
+// adminAPI asks the admin of a node for the present state, as the commands do.
+func adminAPI[T any](t *testing.T, p *process, path string) T {
 	t.Helper()
-	if err := json.Unmarshal([]byte(get(t, "http://"+p.addr.AdminHTTP+"/api/v1"+path)), &answer); err != nil {
+	return askAdmin[T](t, p, path, http.Header{nodehttp.FreshHeader: {patience.String()}})
+}
+
+// cachedAdminAPI asks as the pages do, so a test must wait for what it expects. Even a first answer may be
+// old, because a node polls its neighbours through the same cache.
+func cachedAdminAPI[T any](t *testing.T, p *process, path string) T {
+	t.Helper()
+	return askAdmin[T](t, p, path, http.Header{})
+}
+
+func askAdmin[T any](t *testing.T, p *process, path string, header http.Header) (answer T) {
+	t.Helper()
+	req, err := http.NewRequest(http.MethodGet, "http://"+p.addr.AdminHTTP+"/api/v1"+path, nil)
+	if err != nil {
 		t.Fatal(err)
+	}
+	req.Header = header
+	status, text := send(req)
+	if err := json.Unmarshal([]byte(text), &answer); status != http.StatusOK || err != nil {
+		t.Fatalf("GET %s: %d %s (%v)", path, status, text, err)
 	}
 	return answer
 }
@@ -150,15 +169,15 @@ func TestAdminReportsUnreachableNode(t *testing.T) {
 	three.hang()
 	t.Cleanup(func() { three.Signal(syscall.SIGCONT) })
 	testkit.Wait(t, "the node to be reported as missing", func() bool {
-		v := adminAPI[admin.Overview](t, one, "/overview")
+		v := cachedAdminAPI[admin.Overview](t, one, "/overview")
 		return len(v.Missing) == 1 && v.Missing[0].Address == three.addr.HTTP && v.Answering == 2
 	})
 	testkit.Wait(t, "the node to be dead", func() bool {
-		v := adminAPI[admin.Overview](t, one, "/overview")
+		v := cachedAdminAPI[admin.Overview](t, one, "/overview")
 		return len(v.Missing) == 1 && strings.Contains(v.Missing[0].Reason, "dead")
 	})
 	began := time.Now()
-	adminAPI[admin.TopicDetail](t, one, "/topics/t")
+	cachedAdminAPI[admin.TopicDetail](t, one, "/topics/t")
 	t.Logf("a page took %v with a dead node", time.Since(began))
 	r := runAction(t, one, admin.Action{Kind: admin.PauseTopic, Topic: "t"})
 	if r.OK || len(r.Nodes) != 2 {
@@ -167,7 +186,7 @@ func TestAdminReportsUnreachableNode(t *testing.T) {
 	three.Signal(syscall.SIGCONT)
 	testkit.Wait(t, "the node to apply the pause", func() bool { return three.topic("t").Paused })
 	testkit.Wait(t, "the node to be reported as present", func() bool {
-		return len(adminAPI[admin.Overview](t, one, "/overview").Missing) == 0
+		return len(cachedAdminAPI[admin.Overview](t, one, "/overview").Missing) == 0
 	})
 }
 

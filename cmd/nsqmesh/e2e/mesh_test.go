@@ -46,6 +46,11 @@ func request(method, address string, body io.Reader) (status int, answer string)
 	if err != nil {
 		return 0, err.Error()
 	}
+	return send(req)
+}
+
+// send is like request for one that the caller has built.
+func send(req *http.Request) (status int, answer string) {
 	resp, err := httpClient.Do(req)
 	if err != nil {
 		return 0, err.Error()
