@@ -56,8 +56,8 @@ func fieldsOf(t *testing.T, description string) (fields []string) {
 	return fields
 }
 
-// Other tests keep the reference and the OpenAPI description equal to the code, so a name that has left them has left the
-// program (docs/stability.md).
+// Other tests keep the reference, the OpenAPI description and the list of the Go API equal to the code, so a name that has
+// left them has left the program (docs/stability.md).
 func TestNoNameOfTheLastReleaseIsGone(t *testing.T) {
 	releases := strings.Fields(readPage(t, "../../.ci/releases"))
 	version, commit := releases[len(releases)-2], releases[len(releases)-1]
@@ -83,4 +83,5 @@ func TestNoNameOfTheLastReleaseIsGone(t *testing.T) {
 		compare("docs/reference/"+file, func(page string) []string { return namesOf(file, page) })
 	}
 	compare("admin/openapi.json", func(description string) []string { return fieldsOf(t, description) })
+	compare("cmd/nsqmesh/"+apiFile, func(list string) []string { return strings.Split(list, "\n") })
 }
