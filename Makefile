@@ -7,6 +7,7 @@ SHELL := bash
 BIN      := bin/nsqmesh
 PKG      := ./...
 RACE_PKG := $(PKG)
+COVER_PKG := ./node/...
 # Modules of their own, whose dependencies are not those of nsqmesh.
 MODULES  := admin/pages/browser cmd/bench/peers cmd/conformance cmd/torture
 FUZZTIME ?= 5s
@@ -138,18 +139,14 @@ vet: ## vet and format check
 race: ## run the quick tests of every package with the race detector, or those of RACE_PKG; needs a C compiler
 	GORACE="suppressions='$(CURDIR)/.ci/race-suppressions'" CGO_ENABLED=1 go test -race -cpu=1 -short -skip=NoWorkloadIsWorseOff -timeout $(PATIENCE) $(RACE_PKG)
 
-LONG := ./gossip ./node/journal ./node/nsqd ./node/queue ./node/registry ./node/relay ./node/spool ./raftstore/...
-
 .PHONY: long
 long: ## run the long tests of packages: simulations of meshes and raft groups, crashes, power cuts
-	go test -timeout $(PATIENCE) $(LONG)
-	go test -timeout $(PATIENCE) -run 'DamagedSmall|OutlivesATakeover' ./cmd/server ./node/backup/integration
+	.ci/long-tests -timeout $(PATIENCE)
 	go test -C cmd/bench/peers
 
 .PHONY: processes
 processes: ## run the long tests with real nodes: faults, drills, stock clients, the commands of the docs
 	go test -count=1 -timeout $(PATIENCE) ./cmd/nsqmesh/e2e -only-long
-	go test -count=1 -timeout $(PATIENCE) -run TestSmoke ./cmd/nsqmesh
 
 .PHONY: browser
 browser: ## test the admin pages in Chromium
@@ -231,6 +228,18 @@ fuzz: ## run every fuzzer for FUZZTIME (5s)
 drills: ## test the chart and IMAGE with counted messages, on the cluster that CONTEXT names (five minutes; deploy/README.md)
 	GOOS=linux go build -o bin/drills ./cmd/drills
 	@IMAGE=$(IMAGE) cmd/drills/run
+
+# A failed test only lowers the figures. The programs that tests start are not counted.
+COVERING = -coverpkg=$(COVER_PKG) -timeout $(PATIENCE) -args -test.gocoverdir=$(CURDIR)/bin/cover
+
+.PHONY: cover
+cover: ## show in bin/cover.html which code of COVER_PKG (./node/...) the quick tests and the simulation reach
+	rm -rf bin/cover && mkdir -p bin/cover
+	-go test -short -vet=off $(PKG) $(COVERING)
+	-go test $(TEST_TAGS) -skip TestSeededFaultsAreFound ./cmd/internal/testing/sim $(COVERING)
+	go tool covdata textfmt -i=bin/cover -o=bin/cover.out
+	go tool cover -html=bin/cover.out -o=bin/cover.html
+	go tool covdata percent -i=bin/cover
 
 .PHONY: govulncheck
 govulncheck: ## look for known vulnerabilities in what the program calls
