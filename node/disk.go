@@ -38,6 +38,12 @@ func DiskSpeedOf(r *registry.Registry, member string) diskspeed.Speed {
 	return diskspeed.Speed(r.NoteOf(member, registry.DiskNote))
 }
 
+// avoidsLeading reports whether this node leaves the replicated journals to others, because it is a sidecar or
+// its disk is slow. Messages that need replicas must then not wait here for one.
+func (n *Node) avoidsLeading() bool {
+	return n.o.Sidecar || DiskSpeedOf(n.registry, n.registry.ID()).IsSuspect()
+}
+
 // DiskUse returns the response of GET /disk.
 func (n *Node) DiskUse(topic string) (api.Disk, error) {
 	own, copies := n.journalUsage()

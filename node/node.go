@@ -226,7 +226,7 @@ func New(o Options) *Node {
 		ShareDeletes: n.shareDeletes, MayLackDelete: n.mayLackDelete, Relays: o.Relay != nil,
 	})
 	n.mover = move.New(move.Options{
-		Broker: n.broker, Journals: o.Queues.Journals, Peers: n.peers, Sidecar: o.Sidecar, Space: o.Disk.Space, Log: o.Log,
+		Broker: n.broker, Journals: o.Queues.Journals, Peers: n.peers, AvoidsLeading: n.avoidsLeading, Space: o.Disk.Space, Log: o.Log,
 		MayHaveCopy: n.o.mayHaveCopy, Targets: n.sender.Targets, Admit: n.admitLog, PassOrigins: n.sender.Origins.Pass,
 		ShareDeletes: n.shareDeletes, Open: n.openForMove,
 	})

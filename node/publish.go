@@ -195,7 +195,7 @@ func (n *Node) awaitBacklog(t *queue.Topic) {
 }
 
 // republish publishes dead letters or messages that a user moves: at the topic's home if it has one, and otherwise
-// here. Without a journal for them, a sidecar or a stopping node passes them to another node. Other nodes do so
+// here. Without a journal for them, a node that stops or avoids leading passes them on. Other nodes do so
 // only if they can travel as a plain publish, which carries neither a channel nor the source of a dead letter.
 func (n *Node) republish(a queue.Again) error {
 	if err := n.policies.CheckOpen(a.Topic); err != nil {
@@ -224,10 +224,12 @@ func (n *Node) republish(a queue.Again) error {
 	}
 	err := n.broker.Republish(a)
 	isStopping := errors.Is(n.broker.Refusal(), queue.ErrExiting)
-	if (n.o.Sidecar || isStopping) && errors.Is(err, queue.ErrNoQuorum) { // it will get no journal for them
+	if !n.o.Sidecar && !isStopping {
+		n.Replication.requestJournal(err)
+	}
+	if errors.Is(err, queue.ErrNoQuorum) && (isStopping || n.avoidsLeading()) { // it will get no journal for them
 		return n.sender.Republish(a, err)
 	}
-	n.Replication.requestJournal(err)
 	if !areDeadLetters && a.Channel == "" && errors.Is(err, queue.ErrNoQuorum) { // a forwarded publish goes to all channels
 		return n.sender.Forward(a.Topic, a.Messages, err)
 	}

@@ -54,7 +54,7 @@ func NewQueues(o queue.Options, room func() bool) *Queues {
 	q := &Queues{dir: o.DataPath, volume: o.Disk, synced: o.Synced, maxMsgTimeout: o.MaxMsgTimeout}
 	o.Policy, o.Channels, o.Republish = q.hooks.policy, q.hooks.channels, q.hooks.republish
 	o.ChannelPolicy, o.Limits, o.Paused, o.Creating = q.hooks.channelPolicy, q.hooks.limits, q.hooks.paused, q.hooks.creating
-	o.Claims, o.Relayed = q.hooks.claims, q.hooks.relayed
+	o.Claims, o.Relayed, o.AvoidsLeading = q.hooks.claims, q.hooks.relayed, q.hooks.avoidsLeading
 	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.hooks, Room: room})
 	return q
 }
@@ -92,6 +92,11 @@ func (h *queueHooks) channelPolicy(topic, channel string) *policy.Limits {
 func (h *queueHooks) relayed(topic string) bool {
 	n := h.node.Load()
 	return n != nil && n.relaying != nil && len(n.relaying.otherNodesWith(topic)) > 0 && !n.policies.For(topic).NoRelay
+}
+
+func (h *queueHooks) avoidsLeading() bool {
+	n := h.node.Load()
+	return n != nil && n.avoidsLeading()
 }
 
 // paused reports whether the mesh has paused a channel, or the topic if channel is empty. It returns

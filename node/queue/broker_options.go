@@ -105,6 +105,9 @@ type Options struct {
 	// that gets replicas then leaves through Republish.
 	ReplicatesElsewhere bool
 
+	// AvoidsLeading, unless it is nil, reports whether the same holds for the next minutes.
+	AvoidsLeading func() bool
+
 	// Claims asks all nodes for their Channel.Claims. It may block. With nil, a new leader delivers
 	// all unfinished messages again.
 	Claims func(topic, channel string, deliveries []Delivery) []Claim

@@ -77,10 +77,14 @@ func (t *Topic) migrate() (moved int, err error) {
 	return moved, nil
 }
 
-// migratesElsewhere reports whether the backlog must go to another node, because this one never has
-// a replicated journal.
+// migratesElsewhere reports whether the backlog must go to another node, because this one has no
+// replicated journal and expects none.
 func (t *Topic) migratesElsewhere(r *route) bool {
-	return t.options.ReplicatesElsewhere && r.unavailable && r.policy.Replicas > 1
+	return r.unavailable && r.policy != nil && r.policy.Replicas > 1 && t.options.expectsNoJournal()
+}
+
+func (o *Options) expectsNoJournal() bool {
+	return o.ReplicatesElsewhere || (o.AvoidsLeading != nil && o.AvoidsLeading())
 }
 
 // SendsBacklog reports whether older messages wait to go to another node, so that one which is
@@ -152,7 +156,7 @@ var errNotDurable = errors.New("the topic is no longer durable")
 // replicated journals sends them to another node.
 func (c *Channel) storeSafer(batch []message.Message) error {
 	stored, err := c.durable.PublishFor(c, withoutOrigins(batch))
-	if errors.Is(err, ErrNoQuorum) && c.options.ReplicatesElsewhere {
+	if errors.Is(err, ErrNoQuorum) && c.options.expectsNoJournal() {
 		return c.countingMoved(c.sendSafer)(batch)
 	}
 	if !stored {

@@ -17,7 +17,8 @@ func init() {
 	durable.NewMover = func(b *queue.Broker, js *durable.Journals) func(context.Context) {
 		log := slog.New(slog.DiscardHandler)
 		return move.New(move.Options{
-			Broker: b, Journals: js, Log: log, Peers: peers.New(nil, registry.New(registry.Options{ID: js.Mesh.Node(), Log: log}, nil)),
+			AvoidsLeading: func() bool { return false },
+			Broker:        b, Journals: js, Log: log, Peers: peers.New(nil, registry.New(registry.Options{ID: js.Mesh.Node(), Log: log}, nil)),
 			Space:        func() (free, reserve int64) { return 1 << 40, 0 },
 			ShareDeletes: func(context.Context, string, string, []string) error { return nil },
 			Open:         func(topic string, _ ...string) (*queue.Topic, error) { return b.Topic(topic) },

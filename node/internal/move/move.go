@@ -43,8 +43,8 @@ type Options struct {
 	Journals *durable.Journals
 	Peers    *peers.Peers
 
-	// Sidecar is set if this node never gets a replicated journal.
-	Sidecar bool
+	// AvoidsLeading reports whether this node expects no replicated journal, as a sidecar or with a slow disk.
+	AvoidsLeading func() bool
 
 	// Space returns the free bytes of the disk, and how many of them are its reserve.
 	Space func() (free, reserve int64)

@@ -82,7 +82,7 @@ func (m *Mover) reconcile(ctx context.Context, topic string, s *state) {
 }
 
 // taskOf returns which logs of a topic should move now, and where. A request of Evict comes first. Otherwise misplaced
-// logs go to the journal that takes publishes here. A sidecar without such a journal sends them to any other node (the
+// logs go to the journal that takes publishes here. A node that expects none sends them to any other node (the
 // zero Location), if the topic is replicated, and so does every node but the home of a topic with replace. If the
 // topic has a home, only that takes them.
 func (m *Mover) taskOf(t *queue.Topic, s *state) (which func(durable.Log) bool, to Location) {
@@ -95,7 +95,7 @@ func (m *Mover) taskOf(t *queue.Topic, s *state) (which func(durable.Log) bool, 
 		return durable.Log.Misplaced, Location{}
 	case sink != "":
 		return durable.Log.Misplaced, Location{m.o.Journals.Mesh.Node(), sink}
-	case m.o.Sidecar && p != nil && p.Replicas > 1:
+	case p != nil && p.Replicas > 1 && m.o.AvoidsLeading():
 		return durable.Log.Misplaced, Location{}
 	}
 	return func(durable.Log) bool { return false }, Location{}
