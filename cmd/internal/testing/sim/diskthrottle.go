@@ -2,6 +2,7 @@ package sim
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
@@ -18,15 +19,14 @@ const syncProbe = "nsqmesh.sync-probe"
 // throttleOneDisk slows a disk down for minutes, and then mostly ends another node, so that elections need the slow
 // one. Progress is judged on a topic of its own, which nothing pauses or fills.
 func (p *planner) throttleOneDisk() {
-	nodes := some(p, p.members(), 3)
-	slow, lost, healthy := nodes[0], nodes[1], nodes[2]
+	nodes := some(p, p.members(), 2)
+	slow, lost := nodes[0], nodes[1] // the set-up needs only the first, because "lose" may have replaced either
 	p.add("restore")
 	p.add("await-whole")
-	p.add("policy node=%d topic=events replicas=3 {,key=topic home=%s,key=topic home=%s}", healthy, nodeName(slow), nodeName(lost))
+	p.add("policy node=%d topic=events replicas=3 {,key=topic home=%s,key=topic}", slow, nodeName(slow))
 	p.add("create topic=events channel=billing")
 	p.add("wait for=6s")
 	p.add("publish node=%d topic=events", slow)
-	p.add("consume id=9 node=%d topic=events ready=50", healthy)
 	p.add("await-whole")
 	p.add("throttle node=%d sync={600ms,1s,2s}", slow)
 	p.add("traffic node=%d topic=events count=10 every=1s", slow)
@@ -54,6 +54,11 @@ func (w *world) throttle(s Step) {
 // awaitProgress demands what the model does not during a fault: that all journals have leaders, and that the healthy
 // nodes take and deliver the messages of a topic. That must hold with one throttled disk and one node down.
 func (w *world) awaitProgress(s Step) {
+	healthy := slices.DeleteFunc(w.running(), func(n *node) bool { return n.disk.currentFault() == throttled })
+	if len(healthy) == 0 || len(healthy) == len(w.running()) {
+		return
+	}
+	w.consume(stepf("consume id=9 node=%d topic=%s channel=%s ready=50", healthy[0].number, s.topic(), s.text("channel", "billing")))
 	invariants.Sometimes("check: progress beside a slow disk")
 	for began := time.Now(); ; time.Sleep(2 * time.Second) {
 		obstacle := w.obstacleToProgress(s.topic())
