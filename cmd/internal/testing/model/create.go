@@ -50,6 +50,11 @@ func (m *Model) create(node int, topic, channel string, then func()) func(Outcom
 	t := m.topic(topic)
 	c := t.channel(channel)
 	m.noteUse(t, channel)
+	for _, sibling := range t.channels {
+		if m.mayExist(t, &sibling.name) {
+			m.noteRevival(t, sibling, node, m.now())
+		}
+	}
 	safe := !m.Deleting(Consumer{node, topic, channel})
 	earlierDeletes := len(t.deletes) + len(c.deletes)
 	return func(o Outcome) {

@@ -72,11 +72,10 @@ func (m *Model) noteSavedTopic(t *topic) {
 	})
 }
 
-// noteRevival records that a publish which brings a topic to its node may create the channels again
-// whose delete has not reached that node.
-func (m *Model) noteRevival(msg *message, c *channel) {
-	t := msg.topic
-	if (m.deletingOn(msg.node, &c.name) || m.deletingOn(msg.node, &t.name)) && !t.hadAt(msg.node, msg.began) {
+// noteRevival records that a call which brings a topic to its node may create the channels again whose
+// delete has not reached that node. began is when the call began.
+func (m *Model) noteRevival(t *topic, c *channel, node int, began time.Duration) {
+	if (m.deletingOn(node, &c.name) || m.deletingOn(node, &t.name)) && !t.hadAt(node, began) {
 		c.used = m.now() + 1 // after a delete that begins at this moment
 	}
 }

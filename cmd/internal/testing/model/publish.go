@@ -130,7 +130,7 @@ func (m *Model) lowerPromises(msg *message) {
 		if d == nil {
 			continue
 		}
-		m.noteRevival(msg, c)
+		m.noteRevival(t, c, msg.node, msg.began)
 		if d.isOwed() && c.on[msg.node] == 0 && m.catchesUpOn(msg.node, c.spreading) {
 			invariants.Sometimes("check: a node that starts owes a publish to a channel that it has missed")
 		}
