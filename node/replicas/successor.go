@@ -8,13 +8,18 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
+// evenlySlowAfter is how long the disks of all voters must be slow before a slow owner leads again. A burst of
+// load on the healthy ones is over sooner.
+const evenlySlowAfter = 30 * time.Second
+
 // successor returns the member that should lead instead of this one: the owner, when it has been back for a while, or
 // one with a better disk if this one is slow or full.
 func (mg *manager) successor(st raftstore.MemberStatus, nodes map[string]Node) string {
 	s := mg.g.membership()
 	i := slices.IndexFunc(st.Members, func(m raftstore.ReplicaStatus) bool { return m.Server == s.Owner })
 	owner := nodes[NodeOf(s.Owner)]
-	ownerIsBack := i >= 0 && !s.isOwner() && mayLead(st.Members[i], nodes) && !owner.isFull() && !owner.Speed.IsSuspect()
+	diskSuits := mg.isEvenlySlow(st, nodes) || !owner.Speed.IsSuspect()
+	ownerIsBack := i >= 0 && !s.isOwner() && mayLead(st.Members[i], nodes) && !owner.isFull() && diskSuits
 	mayTry := !time.Now().Before(mg.nextTransfer)
 	switch {
 	case mg.since.Lasts("owner is back", ownerIsBack) > gossipDelay && mayTry:
@@ -25,6 +30,13 @@ func (mg *manager) successor(st raftstore.MemberStatus, nodes map[string]Node) s
 		return mg.g.successorWithSpace(st, nodes)
 	}
 	return ""
+}
+
+// isEvenlySlow reports whether no voter has had a better disk for a while. Owners must then get their journals
+// back, or restarts would gather all leaderships on one node for good.
+func (mg *manager) isEvenlySlow(st raftstore.MemberStatus, nodes map[string]Node) bool {
+	slow := votersOn(st, func(id string) bool { return nodes[id].Speed.IsSlow() })
+	return mg.since.Lasts("all slow", slow == voters(st)) > evenlySlowAfter
 }
 
 // quickSuccessor returns the member that should lead because this disk is slow, or "". Without a majority of quick
@@ -94,5 +106,5 @@ func (g *group) bestOf(members []raftstore.ReplicaStatus, nodes map[string]Node)
 func (g *group) declinesLeadership(from string) bool {
 	nodes := g.r.nodes()
 	leader := nodes[NodeOf(from)]
-	return nodes[g.o.Node].Speed.IsSuspect() && leader.stays() && !leader.isFull()
+	return nodes[g.o.Node].Speed.IsSuspect() && leader.stays() && !leader.isFull() && !leader.Speed.IsSlow()
 }

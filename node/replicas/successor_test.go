@@ -77,3 +77,30 @@ func TestSlowDiskLeavesAFailoverToOthers(t *testing.T) {
 		})
 	}
 }
+
+func TestOwnerOfAnEvenlySlowMeshGetsItsJournalBack(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(10 * time.Second)
+		id := w.journalOf("a")
+		for _, step := range []struct {
+			b, c       diskspeed.Speed
+			lasts      time.Duration
+			ownerLeads bool
+		}{
+			{quick, quick, 2 * tick, false},
+			{slow, slow, 20 * time.Second, false},
+			{slow, usual, time.Minute, false},
+			{slow, slow, time.Minute, true},
+		} {
+			w.setSpeeds(slow, step.b, step.c)
+			wait(step.lasts)
+			if got := w.leaders()[id]; (got == "a") != step.ownerLeads {
+				t.Fatalf("%s leads, want %+v", got, step)
+			}
+		}
+		if w.nodes["a"].replicas.group(id).declinesLeadership("b") {
+			t.Error("the owner declines the leadership of a node that is slow too")
+		}
+	})
+}
