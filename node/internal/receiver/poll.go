@@ -103,6 +103,10 @@ func (s *Service) Receive(ctx context.Context, p *Poll, send func(*Batch) error)
 	defer w.stopReading(b.from)
 	if err = send(b); err != nil {
 		w.giveBack(b)
+	} else if len(b.Messages) > 1 {
+		w.mu.Lock()
+		w.splitter.arrived()
+		w.mu.Unlock()
 	}
 	return err
 }
@@ -140,11 +144,7 @@ func (w *worker) enter(p *Poll) (most int, _ error) {
 	case len(w.jobs) >= maxUnanswered:
 		return 0, fmt.Errorf("%w: this worker has not answered %d receipts", queue.ErrTooMany, len(w.jobs))
 	}
-	most = p.Max
-	if w.singlePolls > 0 {
-		w.singlePolls--
-		most = 1
-	}
+	most = w.splitter.next(p.Max)
 	w.demand += most
 	w.ask()
 	return most, nil
@@ -278,7 +278,7 @@ func (w *worker) stopReading(s *subscription) {
 // giveBack returns the messages of a batch that has not reached the worker.
 //
 // If the write has failed, one of them may be too large for the worker, and must not block the others. So they go to the
-// end of the queue. In a short queue they would form the same batch again, so as many polls take one message each.
+// end of the queue.
 func (w *worker) giveBack(b *Batch) {
 	verb := giveBack
 	if b.writeBegun {
@@ -286,7 +286,7 @@ func (w *worker) giveBack(b *Batch) {
 	}
 	if b.writeBegun && len(b.Messages) > 1 {
 		w.mu.Lock()
-		w.singlePolls = max(w.singlePolls, len(b.Messages))
+		w.splitter.brokeOff(len(b.Messages))
 		w.mu.Unlock()
 	}
 	receipts := make([]Receipt, len(b.Messages))

@@ -4,6 +4,7 @@
 //	service.go  the workers of a node, and their limits
 //	worker.go   one worker as a queue.Consumer: who counts as one, and what it asks the channel for
 //	poll.go     a request that waits for messages, and takes them itself
+//	splitter.go how many messages a poll takes after an answer has broken off
 //	jobs.go     the deliveries that a worker has yet to answer, and their timeouts
 //	receipt.go  the text that names a delivery
 //	answer.go   what each answer does, and at which node

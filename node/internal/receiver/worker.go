@@ -92,9 +92,8 @@ type worker struct {
 	// demand is how many messages the waiting polls may take together.
 	demand int
 
-	// singlePolls is how many of the next polls take only one message, after a batch could not be
-	// written (see giveBack).
-	singlePolls int
+	// splitter makes polls take single messages after a batch could not be written.
+	splitter splitter
 
 	// jobs holds the deliveries that the worker has yet to answer.
 	jobs map[message.ID]job
