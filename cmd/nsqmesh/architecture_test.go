@@ -26,7 +26,7 @@ var allowedImports = map[string][]string{
 
 	"cmd/nsqmesh/e2e/testdata/recipes": {"node/client"}, // built with the Go blocks of the recipes
 
-	"cmd/tools":       {"cmd/internal/queuearg", "cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
+	"cmd/tools":       {"node/message", "cmd/internal/queuearg", "cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
 	"cmd/bench":       {"cmd/cli", "node/names"},
 	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
 	"cmd/cluster":     {"httpapi/nodehttp", "admin", "cmd/cli", "httpapi/api"},

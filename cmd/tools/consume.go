@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -261,8 +260,10 @@ func (s *source) redial(ctx context.Context, c *client.Consumer, address string)
 
 // unique returns the words without duplicates.
 func unique(words []string) (all []string) {
+	seen := map[string]bool{}
 	for _, word := range words {
-		if !slices.Contains(all, word) {
+		if !seen[word] {
+			seen[word] = true
 			all = append(all, word)
 		}
 	}

@@ -262,13 +262,12 @@ func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, ve
 
 // apply takes the letters out of their queues, and returns how many. A node that fails does not stop the others.
 func (ch *letterChoice) apply(ctx context.Context, c *cluster.Cluster) (n int64, failed error) {
-	const idsPerRequest = 1000
 	for q, all := range ch.ids {
 		act := admin.Action{Kind: admin.DropWaiting, Topic: q.topic, Channel: q.channel, Nodes: []string{cmp.Or(q.address, q.node)}}
 		if ch.sendBack {
 			act.Kind = admin.SendBack
 		}
-		for act.IDs = range slices.Chunk(all, idsPerRequest) {
+		for act.IDs = range slices.Chunk(all, idsPerAction) {
 			r, err := perform(ctx, c, act)
 			n += countMessages(&r)
 			if err != nil {

@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
+	nodemessage "github.com/nsqmesh/nsqmesh/node/message"
 )
 
 const messageManual = `nsqmesh message changes single messages of a channel, on whichever node.
@@ -62,8 +63,7 @@ var messageVerbs = map[string]struct {
 	"release": {[]admin.Kind{admin.ReleaseMessage}, "released", "neither deferred nor in flight"},
 }
 
-// take drops, releases or moves the messages of a channel with the given ids, on whichever node they are. It tries the
-// verb's actions until all ids are found: move has one for waiting messages, and one for those in flight.
+// take drops, releases or moves the messages of a channel with the given ids, on whichever node they are.
 func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
 	verb, ids := messageVerbs[words[0]], t.queues.ReadChannel(t.queues.ReadTopic(words[1:]))
 	topic, channel, err := t.queues.OneValid()
@@ -84,20 +84,18 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 	if err := mesh.CheckQueue(ctx, topic, channel); err != nil {
 		return err
 	}
+	parts, err := splitByIDs(act)
+	if err != nil {
+		return err
+	}
 	wanted := int64(len(act.IDs))
-	approved, err := t.review.Approve(ctx, std, question(words[0], cli.Plural(wanted, "message")), planOf(ctx, mesh, act))
+	approved, err := t.review.Approve(ctx, std, question(words[0], cli.Plural(wanted, "message")), planOf(ctx, mesh, parts...))
 	if !approved {
 		return err
 	}
 
-	var failed error
-	result := taken{Done: verb.done}
-	for i := 0; i < len(verb.kinds) && result.Messages < wanted; i++ {
-		act.Kind = verb.kinds[i]
-		r, err := perform(ctx, mesh, act)
-		failed = cmp.Or(failed, err)
-		result.Messages += countMessages(&r)
-	}
+	n, failed := takeAll(ctx, mesh, parts, verb.kinds)
+	result := taken{Done: verb.done, Messages: n}
 	shown := std.Show(result, func(std cli.Stdio) { fmt.Fprintln(std.Out, result.Done, cli.Plural(result.Messages, "message")) })
 	if result.Messages >= wanted {
 		return shown
@@ -107,6 +105,41 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 		failed = cmp.Or(mayBeOnAbsentNode(ctx, mesh, rest), cli.NotFound("%s %s in channel %s of %s", rest, verb.missing, act.Channel, act.Topic))
 	}
 	return errors.Join(shown, failed)
+}
+
+// idsPerAction keeps the ids of one action within the 64 KiB that a node allows for a URL.
+const idsPerAction = 1000
+
+// splitByIDs divides an action into some that nodes accept. It checks all ids first, because a node would
+// refuse only the part with a mistyped one.
+func splitByIDs(act admin.Action) (parts []admin.Action, _ error) {
+	for _, id := range act.IDs {
+		if _, ok := nodemessage.ParseID([]byte(id)); !ok {
+			return nil, fmt.Errorf("INVALID_ID: %q is not the id of a message, which has 16 hex digits", id)
+		}
+	}
+	for act.IDs = range slices.Chunk(act.IDs, idsPerAction) {
+		parts = append(parts, act)
+	}
+	return parts, nil
+}
+
+// takeAll performs each part as one kind after another, until all its ids are found. It returns the number of
+// messages, and the first error. A node that fails does not stop the others.
+func takeAll(ctx context.Context, mesh *cluster.Cluster, parts []admin.Action, kinds []admin.Kind) (n int64, failed error) {
+	for _, act := range parts {
+		wanted := n + int64(len(act.IDs))
+		for i := 0; i < len(kinds) && n < wanted; i++ {
+			act.Kind = kinds[i]
+			r, err := perform(ctx, mesh, act)
+			failed = cmp.Or(failed, err)
+			n += countMessages(&r)
+		}
+		if ctx.Err() != nil {
+			return n, cmp.Or(failed, ctx.Err())
+		}
+	}
+	return n, failed
 }
 
 // mayBeOnAbsentNode returns an error for messages that an action has not found, if it has skipped nodes that are down.
