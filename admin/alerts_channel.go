@@ -211,7 +211,7 @@ func (s *symptoms) backlogFromThrottle() string {
 	if s.Throttled == "" || !s.hasLargeBacklog() {
 		return ""
 	}
-	return s.waitingText() + ", " + s.HeldBack()
+	return s.waitingText() + ", " + s.HeldBack() + s.clearingText()
 }
 
 func (s *symptoms) backlogFromKeys() string {
@@ -221,20 +221,29 @@ func (s *symptoms) backlogFromKeys() string {
 	return s.WaitsForKeys()
 }
 
+// fallingBehind gives counts and their period, because a rate would make a burst sound like steady traffic.
 func (s *symptoms) fallingBehind() string {
-	if !s.isBehind() {
+	isWorkedOff := s.ClearsInMs > 0 && isOneBatch(s.trend)
+	if !s.isBehind() || isWorkedOff {
 		return ""
 	}
-	seconds := spanSeconds(s.trend)
-	return fmt.Sprintf("%s; %.3g/s come in, consumers finish %.3g/s",
-		s.waitingText(), float64(s.trend.In)/seconds, float64(s.trend.Out)/seconds)
+	return fmt.Sprintf("%s; in the last %s, %s came in and consumers finished %s%s",
+		s.waitingText(), formatJobTime(s.trend.SpanMs), Grouped(s.trend.In), Grouped(s.trend.Out), s.clearingText())
 }
 
 func (s *symptoms) tooDeep() string {
 	if !s.isDeep() {
 		return ""
 	}
-	return s.waitingText()
+	return s.waitingText() + s.clearingText()
+}
+
+// clearingText ends the text of an alert while the backlog shrinks steadily, and is otherwise empty.
+func (s *symptoms) clearingText() string {
+	if s.ClearsInMs == 0 {
+		return ""
+	}
+	return "; at the present pace it clears in about " + FormatDuration(time.Duration(s.ClearsInMs)*time.Millisecond)
 }
 
 func (s *symptoms) timingOut() string {

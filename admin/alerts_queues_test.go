@@ -59,7 +59,7 @@ func TestStuckChannels(t *testing.T) {
 		"one is dropped":                     {empty(Lost{Discarded: 1}), api.Trend{SpanMs: minute, Lost: 1, FailedLately: 2}, "lost: 1 message lost"},
 		"a long job":                         {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 3 * minute, In: 9}, ""},
 		"a very long job":                    {waiting(func(c *ChannelRow) { c.InFlight = 5 }), api.Trend{SpanMs: 5 * minute, IdleMs: 6 * minute, In: 9}, "unfinished: "},
-		"more published than finished":       {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: 120/s come in, consumers finish 6/s"},
+		"more published than finished":       {waiting(func(*ChannelRow) {}), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: in the last 5 min, 36,000 came in and consumers finished 1,800"},
 		"a consumer that gets less":          {waiting(func(c *ChannelRow) { c.Withheld = "a consumer is slowed" }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, "behind: ; a consumer is slowed"},
 		"a limit that keeps up":              {waiting(func(c *ChannelRow) { c.Throttled = "max-rate" }), working, ""},
 		"a key that exceeds its rate":        {waiting(func(c *ChannelRow) { c.Throttled = "key-rate" }), api.Trend{SpanMs: 5 * minute, In: 36000, Out: 1800, Grown: 400}, ""},

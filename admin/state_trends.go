@@ -3,6 +3,7 @@ package admin
 import (
 	"context"
 	"math"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -140,6 +141,24 @@ func clearsIn(c *ChannelRow, t api.Trend) time.Duration {
 		}
 	}
 	return 0
+}
+
+// isOneBatch reports whether a backlog has reached its peak in a single rise, from next to nothing. A
+// channel that falls behind in bursts shrinks between them too, but each meets the rest of the last.
+func isOneBatch(t api.Trend) bool {
+	depths, oldest := t.Depths[:], len(t.Depths)-1
+	peak := slices.Index(depths, slices.Max(depths))
+	for peak < oldest && depths[peak+1] == depths[peak] { // the consumers may have started later
+		peak++
+	}
+	start := peak
+	for start < oldest && depths[start+1] < depths[start] {
+		start++
+	}
+	// The beginning of a batch leaves the samples before its end does, which must not bring the alert back.
+	isLeaving := start == oldest && time.Duration(start-peak)*api.DepthsStep <= time.Minute
+	finishedInAStep := float64(t.OutLastMinute) * api.DepthsStep.Minutes()
+	return isLeaving || float64(depths[start]) <= finishedInAStep
 }
 
 // roundEstimate rounds a long time to minutes, because FormatDuration would cut its seconds off.

@@ -3,6 +3,7 @@ package admin
 import (
 	"encoding/json"
 	"math"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -113,6 +114,63 @@ func TestASlowRateReachesCommandsWithoutBecomingZero(t *testing.T) {
 		var got Rate
 		if err := json.Unmarshal(sent, &got); err != nil || got.Text() != want {
 			t.Errorf("%v is sent as %s and shown as %s, want %s", rate, sent, got.Text(), want)
+		}
+	}
+}
+
+// diagnoseAfter returns a channel after some seconds in which its consumers have finished up to two messages
+// each. arrivals says how many come in a second, from 1.
+func diagnoseAfter(seconds int, arrivals func(second int) int64) ChannelRow {
+	trend := api.Trend{SpanMs: 300_000}
+	c := ChannelRow{Topic: "t", Name: "c", Queue: Queue{Nodes: []string{"n1"}}}
+	c.Clients, c.Ready = 1, 1
+	for second := 1; second <= seconds; second++ {
+		in, age := arrivals(second), seconds-second
+		out := min(2, c.Depth+in)
+		c.Depth += in - out
+		if age < 300 {
+			trend.In, trend.Out, trend.Grown = trend.In+in, trend.Out+out, trend.Grown+in-out
+		}
+		if age < 60 {
+			trend.OutLastMinute += out
+		}
+		if age <= 300 && age%20 == 0 {
+			trend.Depths[age/20] = c.Depth
+		}
+	}
+	d := &stuckDetector{Thresholds: DefaultThresholds, trends: channelTrends{{"t", "c"}: trend}}
+	d.diagnoseChannel(&c)
+	return c
+}
+
+func TestOneBatchThatClearsIsNotFallingBehind(t *testing.T) {
+	for name, arrivals := range map[string]func(int) int64{
+		"at once":              func(s int) int64 { return 600 * int64(oneIf(s == 1)) },
+		"within 40 s":          func(s int) int64 { return 100 * int64(oneIf(s <= 40)) },
+		"beside other traffic": func(s int) int64 { return 1 + 2000*int64(oneIf(s == 1)) },
+	} {
+		for seconds := 90; seconds < 400; seconds += 10 {
+			if c := diagnoseAfter(seconds, arrivals); c.Stuck != "" {
+				t.Errorf("%s, after %d s: got the alert %q, want none", name, seconds, c.Why)
+			}
+		}
+	}
+	deep := diagnoseAfter(100, func(s int) int64 { return 144_200 * int64(oneIf(s == 1)) })
+	if want := "144,000 messages waiting; at the present pace it clears in about 20 h"; deep.Why != want {
+		t.Errorf("got %q, want %q", deep.Why, want)
+	}
+}
+
+func TestAChannelThatFallsBehindInBurstsKeepsItsAlert(t *testing.T) {
+	for _, period := range []int{1, 30, 60, 120, 240} {
+		for _, length := range []int{1, (period + 1) / 2} {
+			arrivals := func(s int) int64 { return int64(4 * period / length * oneIf((s-1)%period < length)) }
+			for seconds := 300; seconds < 900; seconds += 10 {
+				c := diagnoseAfter(seconds, arrivals)
+				if c.Stuck != Behind || strings.Contains(c.Why, "/s") {
+					t.Fatalf("bursts of %d s every %d s, after %d s: got %q, %q; want %q without a rate", length, period, seconds, c.Stuck, c.Why, Behind)
+				}
+			}
 		}
 	}
 }

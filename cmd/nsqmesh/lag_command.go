@@ -18,8 +18,8 @@ import (
 const lagManual = `nsqmesh channel lag shows which channels are behind and why, on all nodes
 together, the worst first. Where messages wait behind others of their key, it
 names the longest keys, and where messages fail, the latest errors. Both need
-the right to consume the channel. While a backlog shrinks steadily, CLEARS IN
-estimates when it will be gone.
+the right to consume the channel. GROWTH/S is the average of the last five
+minutes. While a backlog shrinks steadily, CLEARS IN estimates its end.
 
 usage: nsqmesh channel lag [options] [TOPIC...]
 
@@ -56,7 +56,7 @@ type lagRow struct {
 	Topic    string     `json:"topic"`
 	Channel  string     `json:"channel"`
 	Waiting  int64      `json:"waiting"`
-	Growth   admin.Rate `json:"growth"`    // per second
+	Growth   admin.Rate `json:"growth"`    // per second, in the last five minutes
 	OldestMs int64      `json:"oldest_ms"` // age of the first waiting message; 0 if it is not known
 	Clients  int64      `json:"clients"`
 	Stuck    string     `json:"stuck"` // kind of alert, as in the admin API; empty if there is none
@@ -108,6 +108,14 @@ func channelLag(c *admin.ChannelRow) lagRow {
 	}
 }
 
+// explainGrowth resolves the contradiction of a row that both grows and clears. It is empty for any other.
+func explainGrowth(c *admin.ChannelRow) string {
+	if c.Growth > 0 && c.ClearsInMs > 0 {
+		return "clearing; its growth is the average of up to 5 min"
+	}
+	return ""
+}
+
 // lagRows returns the stuck topics and channels in alert order, followed by the others with waiting messages, deepest first.
 func lagRows(list *admin.Listing) (rows []lagRow) {
 	type name struct{ topic, channel string }
@@ -121,7 +129,7 @@ func lagRows(list *admin.Listing) (rows []lagRow) {
 	}
 	for _, r := range list.Channels {
 		row := channelLag(&r)
-		row.Why, row.LongestKeys = cmp.Or(r.HeldBack(), r.Withheld, r.WaitsForKeys()), list.Keys[r.Topic+"/"+r.Name]
+		row.Why, row.LongestKeys = cmp.Or(r.HeldBack(), r.Withheld, r.WaitsForKeys(), explainGrowth(&r)), list.Keys[r.Topic+"/"+r.Name]
 		all[name{r.Topic, r.Name}] = row
 	}
 	rows = []lagRow{}
@@ -173,6 +181,9 @@ func (t *lagTool) print(rows []lagRow, std cli.Stdio) {
 	table.Print(std.Out, p)
 	if left > 0 {
 		fmt.Fprintf(std.Out, "... and %s (--top=0 shows all)\n", cli.Plural(int64(left), "row"))
+	}
+	if cli.IsTerminal(std.Out) { // scripts take each line for a row
+		fmt.Fprintln(std.Out, "GROWTH/S is the average of up to 5 min")
 	}
 	printErrors(rows, std, p)
 	printKeys(rows, std, p)

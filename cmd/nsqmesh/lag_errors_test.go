@@ -40,3 +40,12 @@ func TestLagShowsASlowFallAndItsEnd(t *testing.T) {
 		t.Errorf("got %s", got)
 	}
 }
+
+func TestLagExplainsTheGrowthOfABacklogThatClears(t *testing.T) {
+	channel := admin.ChannelRow{Topic: "t", Name: "c", Growth: 1.9, ClearsInMs: 180_000}
+	channel.Depth = 300
+	row := lagRows(&admin.Listing{Channels: []admin.ChannelRow{channel}})[0]
+	if want := "clearing; its growth is the average of up to 5 min"; row.Why != want || row.Stuck != "" {
+		t.Errorf("got %+v, want no alert and %q", row, want)
+	}
+}
