@@ -87,6 +87,10 @@ type Channel struct {
 	// intake decides how many messages the channel may take into memory within the node's budget.
 	intake intake
 
+	// retainsSince is the monotonic time before which first successes went unrecorded, if retains is
+	// set. It is 0 if the channel was created with retain.
+	retainsSince int64
+
 	// pausedBy holds all reasons to deliver nothing. Only the reason paused is shown to users.
 	pausedBy pauseReasons
 
@@ -327,7 +331,7 @@ func (c *Channel) Empty() error {
 		c.mu.Unlock()
 		return ErrExiting
 	}
-	c.answerAllRelayed(Finished)
+	c.answerAllRelayed(Dropped)
 	c.unlockAndDispatch()
 	return errors.Join(c.contents.empty(), c.flightCopies.remove())
 }

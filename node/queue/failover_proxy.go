@@ -161,6 +161,8 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 		deadline := c.recovery.claimDeadline(&f.message, nil, f.delivered) + int64(claimGrace)
 		c.contents.inFlight.setDeadline(slot, deadline) // a poll applies the claim before then, so that it costs no attempt
 		c.contents.timer.set(now, deadline)
+	case claim.Outcome == Finished && claim.Verdict == Dropped:
+		return c.endDelivery(slot, byClaimedDrop, 0, requeue)
 	case claim.Outcome == Finished:
 		return c.endDelivery(slot, byClaimedFinish, 0, requeue)
 	case claim.Outcome == Returned:

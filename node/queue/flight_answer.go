@@ -58,7 +58,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		if c.latency != nil {
 			c.latency.Add(wall - f.message.Timestamp)
 		}
-		if f.message.Attempts >= firstRecorded {
+		if f.message.Attempts >= firstRecorded && !c.isDroppedByRelay(f) {
 			if toRecord == nil {
 				toRecord = attempts.NewSuccesses()
 			}
@@ -66,7 +66,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		}
 		if f.message.StoredElsewhere() { // its journal or its source node needs the answer
 			s.remember(&f.message, Finished, 0)
-			c.finishAtSource(&f.message)
+			c.removeAtSource(&f.message, Finished)
 		}
 		if !seeded.Sometimes(seeded.ForgetFinish, 100) {
 			c.contents.inFlight.remove(slot)

@@ -128,7 +128,7 @@ func (s *Subscription) markInFlight(into []message.Message, from int) []message.
 			c.counts.deliveries[s.zone]++
 		}
 		if s.sampleRate > 0 && rand.IntN(100) > int(s.sampleRate) { // gone for good, neither in flight nor counted
-			c.finishAtSource(m)
+			c.removeAtSource(m, Dropped)
 			continue
 		}
 		if own {

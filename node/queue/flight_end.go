@@ -30,6 +30,7 @@ const (
 	byFailover                       // no node claims a delivery of the journal's previous leader
 	byStop                           // the consumer's node has stopped, and the job outlasted its grace
 	byClaimedFinish                  // a node reports a FIN that did not get here directly
+	byClaimedDrop                    // a node reports in the same way that it has dropped the message
 	byRelayedDisconnect              // the consumer of a relayed message is gone; the source node decides what follows
 	byRelayedAgain                   // the source node of a relayed message has taken it back, or sent it once more
 	byDeadLetterStored               // the dead-letter topic has its copy
@@ -69,6 +70,7 @@ var endings = [causes]ending{
 	byFailover:          {outcome: TimedOut, recordedAs: api.AttemptUnclaimed},
 	byStop:              {outcome: TimedOut, isError: true, recordedAs: api.AttemptCutOff},
 	byClaimedFinish:     {outcome: Finished, recordedAs: api.AttemptFinished},
+	byClaimedDrop:       {outcome: Finished},
 	byRelayedDisconnect: {outcome: Abandoned, recordedAs: api.AttemptTimedOut},
 	byRelayedAgain:      {outcome: Superseded, recordedAs: api.AttemptTakenBack},
 	byDeadLetterStored:  {outcome: Finished, count: (*counts).addDeadLetter},
@@ -121,9 +123,10 @@ func (c *Channel) endDelivery(slot uint32, by cause, delay time.Duration, requeu
 	return requeue
 }
 
-// finishAtSource tells the node or journal that a message came from that it is finished. c.mu is held.
-func (c *Channel) finishAtSource(m *message.Message) {
-	if isRelayed := c.answerRelay(m, Finished, 0); !isRelayed {
+// removeAtSource tells the node or journal that a message came from to remove it. why is Finished or
+// Dropped, which are the same to a journal. c.mu is held.
+func (c *Channel) removeAtSource(m *message.Message, why Outcome) {
+	if isRelayed := c.answerRelay(m, why, 0); !isRelayed {
 		c.contents.answerJournal(m, Finished)
 	}
 }

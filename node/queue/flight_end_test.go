@@ -24,7 +24,7 @@ var runbookRows = map[cause]string{
 	byFailover:   "No node claimed it after a failover",
 	byStop:       "The consumer's node stopped",
 
-	byClaimedFinish: "", byRelayedDisconnect: "", byRelayedAgain: "", byDeadLetterStored: "", byDeadLetterUnset: "",
+	byClaimedFinish: "", byClaimedDrop: "", byRelayedDisconnect: "", byRelayedAgain: "", byDeadLetterStored: "", byDeadLetterUnset: "",
 }
 
 func TestRunbookSaysWhatEachCauseDoes(t *testing.T) {
@@ -44,7 +44,8 @@ func TestRunbookSaysWhatEachCauseDoes(t *testing.T) {
 			counter, cost, listed := effectsOf(t, by)
 			row := fmt.Sprintf("| %s | %s | %s | %s |", name, counter, cost, listed)
 			if !strings.Contains(string(runbook), row) {
-				t.Errorf("the runbook lacks the row %s", row)
+				t.Errorf("the code behaves as in the row %s, which docs/runbook.md lacks. Either the code is wrong "+
+					"(see endings in flight_end.go), or the manual is out of date", row)
 			}
 		})
 	}

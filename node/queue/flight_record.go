@@ -31,6 +31,11 @@ func (c *Channel) firstRecordedSuccess() uint16 {
 	return 2
 }
 
+// isDroppedByRelay reports whether another node has said that its FIN for f is no worker's. c.mu is held.
+func (c *Channel) isDroppedByRelay(f *flight) bool {
+	return f.hasDetails && c.contents.inFlight.detailsOf(f).failure.Outcome == Dropped
+}
+
 // recordSuccesses records deliveries that the consumer has finished. c.mu is held.
 func (s *Subscription) recordSuccesses(finished *attempts.Successes) {
 	if c := s.channel; !c.ended {
@@ -58,7 +63,7 @@ func (c *Channel) recordEnd(f *flight, e *ending) {
 
 // ending describes a delivery to s of which nothing more is known than its outcome.
 func (s *Subscription) ending(outcome string) attempts.Ending {
-	e := attempts.Ending{Outcome: outcome, Worker: s.worker}
+	e := attempts.Ending{Outcome: outcome, Worker: s.worker, IsOverHTTP: s.polls}
 	if s.zone != remote {
 		return e
 	}
@@ -115,7 +120,7 @@ func (c *Channel) whyAbandoned(f *flight, e *attempts.Ending) string {
 
 // Attempts returns, by channel, what this node knows about the deliveries of the messages with the
 // sorted ids: those that have ended, and those in flight. An empty channel means all that a search
-// reads. It shortens reach to the time for which these channels have forgotten no record.
+// reads. It shortens reach to the time for which these channels lack no record.
 func (t *Topic) Attempts(channel string, ids []message.ID, reach *attempts.Reach) map[string][]attempts.Report {
 	all, r := map[string][]attempts.Report{}, t.route.Load()
 	for _, c := range r.channels {
@@ -136,6 +141,9 @@ func (c *Channel) attemptsOf(ids []message.ID, reach *attempts.Reach) []attempts
 	defer c.mu.Unlock()
 	now := c.contents.monotonic()
 	reports := c.recorded.Find(ids, now, reach)
+	if c.retains && c.retainsSince != 0 {
+		reach.FirstSuccesses = min(reach.FirstSuccesses, time.Duration(now-c.retainsSince))
+	}
 	for _, id := range ids {
 		if f, _ := c.contents.inFlight.get(id); f != nil && !f.consumer.forDeadLetters {
 			r := c.reportOf(f, api.AttemptRunning, now)

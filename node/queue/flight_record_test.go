@@ -10,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/attempts"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
 )
 
 func wantAttempts(t *testing.T, c *Channel, id message.ID, want ...string) {
@@ -116,5 +117,52 @@ func TestErrorsNameAnAdoptedJobByItsOwnID(t *testing.T) {
 		if got := c.Errors(); len(got) != 1 || got[0].ID != job.ID.String() {
 			t.Errorf("got %+v", got)
 		}
+	})
+}
+
+func TestFirstSuccessesReachBackOnlyToWhenRetainWasSet(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		policies := map[string]*policy.Limits{}
+		b := brokerWithPolicies(t, testOptions(t), policies)
+		topic := topicOf(t, b, "t")
+		channelOf(t, topic, "c")
+		time.Sleep(time.Hour)
+		policies["t"] = &policy.Limits{Retain: time.Hour}
+		b.Enforce()
+		time.Sleep(time.Minute)
+		channelOf(t, topic, "later") // neither a new channel nor another change loses any record
+		b.Enforce()
+		got := b.AttemptsReach()
+		topic.Attempts("", nil, &got)
+		if want := (attempts.Reach{Failures: time.Hour + time.Minute, FirstSuccesses: time.Minute}); got != want {
+			t.Errorf("got %+v, want %+v", got, want)
+		}
+	})
+}
+
+func TestANewLeaderRecordsNoSuccessForAnEmptiedSuspect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		job := numbered(1, 1)[0]
+		job.Attempts, job.Origin = 2, message.FromRelay
+		relay, _ := withSource(t, testOptions(t))
+		relay.RememberRelayed()
+		relay.mu.Lock()
+		relay.contents.suspect(job.ID, 1)
+		relay.contents.quarantine.admit(&job)
+		relay.mu.Unlock()
+		if err := relay.Empty(); err != nil {
+			t.Fatal(err)
+		}
+		claims := delivery.Resolve(relay.Claims([]Delivery{delivery.Of(&job)}))
+
+		leader := testChannel(t, testOptions(t))
+		job.Origin = 0
+		leader.mu.Lock()
+		again := newProxy(leader).adopt(job, claims, nil)
+		leader.mu.Unlock()
+		if len(again) > 0 {
+			t.Error("the emptied job is delivered again")
+		}
+		wantAttempts(t, leader, job.ID)
 	})
 }

@@ -208,7 +208,7 @@ func (c *Channel) Move(r Reclaim, topic string) (n int, err error) {
 	ids := idSet(c.inFlightIDs(r))
 	// A relayed message is left to the node that stores it, unless r names its consumer.
 	named := func(f *flight) bool { return ids[f.id] && (f.isOwn() || r.Consumer != "") }
-	sel := selection{states: isInFlight, wantsFlight: named, onMoved: func(m *message.Message) { c.answerRelay(m, Finished, 0) }}
+	sel := selection{states: isInFlight, wantsFlight: named, onMoved: func(m *message.Message) { c.answerRelay(m, Dropped, 0) }}
 	n, err = c.contents.moveOut(sel, func(batch []message.Message) error { return c.contents.republish(topic, "", batch) })
 	c.moved.Add(uint64(n))
 	return n, err

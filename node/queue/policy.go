@@ -47,6 +47,9 @@ func (t *Topic) Enforce() {
 	for _, c := range t.Channels() {
 		own := c.policyUnder(p)
 		c.mu.Lock()
+		if !c.retains {
+			c.retainsSince = c.contents.monotonic()
+		}
 		c.setPolicy(own)
 		c.unlockAndDispatch()
 	}

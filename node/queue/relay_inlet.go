@@ -245,15 +245,19 @@ func (in *Inlet) balance(reserved int, now int64) (answers []Answer) {
 // for their source nodes.
 func (in *Inlet) returnArrived(n int, outcome Outcome) {
 	for _, m := range in.arrived.Take(nil, n, math.MaxInt) {
-		in.answers = append(in.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.RelayTag()})
+		in.channel.answerRelay(&m, outcome, 0)
 	}
 }
 
 // answerRelay queues an answer to the relay if m came through one, and reports whether it came that
-// way. c.mu is held.
+// way. Only a worker's own FIN may be answered as Finished; any other removal is Dropped. c.mu is held.
 func (c *Channel) answerRelay(m *message.Message, outcome Outcome, delay time.Duration) bool {
 	if m.Origin != message.FromRelay {
 		return false
+	}
+	if outcome == Dropped {
+		c.explainToRelay(m, Failure{Outcome: Dropped})
+		outcome = Finished
 	}
 	if c.inlet != nil && m.RelayTag() != noSourceNode { // noSourceNode: from a journal that this node no longer leads
 		c.inlet.answers = append(c.inlet.answers, Answer{ID: m.ID, Outcome: outcome, Source: m.RelayTag(), Delay: delay})
@@ -272,14 +276,14 @@ func (c *Channel) explainToRelay(m *message.Message, why Failure) {
 }
 
 // answerAllRelayed gives up all relayed messages. Those that no consumer has seen are returned,
-// unless the outcome is Finished. c.mu is held.
+// unless the outcome is Dropped. c.mu is held.
 func (c *Channel) answerAllRelayed(outcome Outcome) {
 	relayed := c.contents.take(selection{states: isInFlight, wantsFlight: func(f *flight) bool { return !f.isOwn() }})
 	if c.inlet == nil {
 		return
 	}
 	ofUnseen := outcome
-	if outcome != Finished {
+	if outcome != Dropped {
 		ofUnseen = Returned
 	}
 	c.inlet.returnArrived(c.inlet.arrived.Len(), ofUnseen)

@@ -64,6 +64,7 @@ const (
 	Postponed  = delivery.Postponed
 	Reclaimed  = delivery.Reclaimed
 	CutOff     = delivery.CutOff
+	Dropped    = delivery.Dropped
 )
 
 // Store is a Source whose messages belong to this node: the channel counts them and applies its

@@ -18,6 +18,7 @@ func TestConstantsKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[byte]byte{'u': frameUnsubscribe, 'e': frameEnd, 'd': frameDurable}) // the conversation below has the others
 	wiretest.Constants(t, map[queue.Outcome]queue.Outcome{
 		0: queue.Finished, 1: queue.Requeued, 2: queue.TimedOut, 3: queue.Touched, 4: queue.Returned, 10: queue.Reclaimed, 11: queue.CutOff,
+		12: queue.Dropped,
 	})
 }
 

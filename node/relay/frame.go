@@ -109,7 +109,7 @@ type failure struct {
 func (f *failure) append(b []byte) []byte {
 	b = binary.AppendUvarint(binary.AppendUvarint(binary.AppendUvarint(b, f.channel), uint64(f.id)), uint64(f.why.ID))
 	b = message.AppendText(message.AppendText(b, f.why.Worker), f.why.Error)
-	if o := f.why.Outcome; o.IsVerdict() || o == queue.Reclaimed || o == queue.CutOff {
+	if o := f.why.Outcome; o.IsVerdict() || o == queue.Reclaimed || o == queue.CutOff || o == queue.Dropped {
 		b = append(b, byte(f.why.Outcome))
 	}
 	return b

@@ -36,6 +36,9 @@ type Ending struct {
 	// node" or the like.
 	IsStandIn bool `json:"stand_in,omitempty"`
 
+	// IsOverHTTP is set if the worker polls over HTTP. Only its own node knows that.
+	IsOverHTTP bool `json:"http,omitempty"`
+
 	// NodeID is the id of the worker's node. Only a Source sets it.
 	NodeID string `json:"node_id,omitempty"`
 

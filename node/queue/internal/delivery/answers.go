@@ -181,7 +181,7 @@ func (a *pastAnswer) delivery() Delivery { return Delivery{a.id, a.published, a.
 // ago its delay began.
 func (a *pastAnswer) claim(now int64) Claim {
 	c := Claim{Delivery: a.delivery(), Outcome: a.outcome.WithoutVerdict()}
-	if a.outcome.IsVerdict() {
+	if c.Outcome != a.outcome {
 		c.Verdict = a.outcome
 	}
 	if c.Outcome == Requeued {

@@ -33,20 +33,27 @@ const (
 	// CutOff travels like a verdict too. The consumer's node stops, which ends the delivery unless an
 	// answer comes first.
 	CutOff
+
+	// Dropped travels like a verdict on Finished. The consumer's node has removed a relayed message that
+	// no worker has finished, so its source node removes it too, and records no success.
+	Dropped
 )
 
 // IsVerdict reports whether o is Rejected or Postponed.
 func (o Outcome) IsVerdict() bool { return o == Rejected || o == Postponed }
 
-// WithoutVerdict returns Requeued for a verdict, and otherwise o.
+// WithoutVerdict returns Requeued for a verdict, Finished for Dropped, and otherwise o.
 func (o Outcome) WithoutVerdict() Outcome {
-	if o.IsVerdict() {
+	switch {
+	case o.IsVerdict():
 		return Requeued
+	case o == Dropped:
+		return Finished
 	}
 	return o
 }
 
-// WithVerdict reverses WithoutVerdict. It ignores an unknown verdict.
+// WithVerdict reverses WithoutVerdict for a requeue. It ignores an unknown verdict.
 func (o Outcome) WithVerdict(verdict Outcome) Outcome {
 	if o == Requeued && verdict.IsVerdict() {
 		return verdict
@@ -98,7 +105,7 @@ type Claim struct {
 	Ago   time.Duration `json:"ago,omitempty"`
 
 	// Verdict is Rejected or Postponed if the REQ said so, CutOff while a consumer has the message
-	// at a stopping node, and otherwise zero.
+	// at a stopping node, Dropped if Finished is no worker's answer, and otherwise zero.
 	Verdict Outcome `json:"verdict,omitempty"`
 
 	// Failure names the worker of a last attempt, for its dead letter.

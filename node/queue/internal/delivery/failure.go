@@ -15,7 +15,7 @@ const (
 
 // Failure says who failed a delivery, and why. It travels between nodes.
 type Failure struct {
-	// Outcome says how the delivery has ended. Before that, it is a verdict, Reclaimed, CutOff or zero.
+	// Outcome says how the delivery has ended. Before that, it is a verdict, Reclaimed, CutOff, Dropped or zero.
 	Outcome Outcome `json:"-"`
 
 	// ID is the id that the worker saw, which may be an alias.
