@@ -11,12 +11,19 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
-// HideAttempts removes from an answer the attempts in channels that a user may not consume. The right
-// to one channel lets her search its whole topic, but not read the errors of other channels' workers.
+// HideAttempts removes from an answer the channels that a user may not consume, with their attempts. The
+// right to one channel lets her search its whole topic, but not read the errors of other channels' workers.
 func HideAttempts(found *api.Found, may func(...access.Need) bool) {
-	isHidden := func(a api.Attempt) bool {
-		return !may(access.Need{Rights: access.Consume, Topic: a.Topic, Channel: a.Channel})
+	hides := func(topic, channel string) bool {
+		return !may(access.Need{Rights: access.Consume, Topic: topic, Channel: channel})
 	}
+	for topic, channels := range found.Channels {
+		found.Channels[topic] = slices.DeleteFunc(channels, func(channel string) bool { return hides(topic, channel) })
+		if len(found.Channels[topic]) == 0 {
+			delete(found.Channels, topic)
+		}
+	}
+	isHidden := func(a api.Attempt) bool { return hides(a.Topic, a.Channel) }
 	found.Attempts = slices.DeleteFunc(found.Attempts, isHidden)
 	for i := range found.Messages {
 		found.Messages[i].Attempts = slices.DeleteFunc(found.Messages[i].Attempts, isHidden)
@@ -56,9 +63,21 @@ func DescribeAttempts(all []api.Attempt, format func(time.Time) string) []string
 		if a.Error != "" {
 			line += ": " + a.Error
 		}
+		if mayBeDiscarded(&a) {
+			line += "; it may have been discarded unhandled, as go-nsq and pynsq do by default after five attempts"
+		}
 		lines = append(lines, OneLine(line))
 	}
 	return lines
+}
+
+// libraryAttempts is the default limit of go-nsq and pynsq. They answer any later delivery with a FIN,
+// and run no handler.
+const libraryAttempts = 5
+
+// mayBeDiscarded reports whether a FIN may be that of a library which has given up. No node can tell.
+func mayBeDiscarded(a *api.Attempt) bool {
+	return a.Outcome == api.AttemptFinished && a.Number > libraryAttempts && !a.OverHTTP
 }
 
 // describeWorker names a worker, and the node to which it is connected. Either may be unknown.

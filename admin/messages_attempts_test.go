@@ -59,7 +59,23 @@ func TestRunbookExplainsEachFailedAttempt(t *testing.T) {
 	for outcome, words := range attemptOutcomes {
 		isExplained := strings.Contains(string(runbook), "| "+words+" |") || strings.Contains(string(runbook), `"`+words+`"`)
 		if outcome != api.AttemptFinished && !isExplained {
-			t.Errorf("the runbook does not say what %q means", words)
+			t.Errorf("the code prints %q, which docs/runbook.md does not explain. Either the code is wrong "+
+				"(see attemptOutcomes), or the manual is out of date", words)
+		}
+	}
+}
+
+func TestAFinishBeyondTheLimitOfLibrariesMayBeADiscard(t *testing.T) {
+	for a, want := range map[api.Attempt]bool{
+		{Number: 5, Outcome: api.AttemptFinished}:                 false,
+		{Number: 6, Outcome: api.AttemptFinished}:                 true,
+		{Number: 7, Outcome: api.AttemptFinished}:                 true,
+		{Number: 6, Outcome: api.AttemptRequeued}:                 false,
+		{Number: 6, Outcome: api.AttemptFinished, OverHTTP: true}: false,
+	} {
+		got := strings.Join(DescribeAttempts([]api.Attempt{a}, clockTime), "\n")
+		if strings.Contains(got, "discarded") != want {
+			t.Errorf("%+v reads %q; want a remark: %v", a, got, want)
 		}
 	}
 }

@@ -50,6 +50,9 @@ type foundMessage struct {
 
 	Where []location
 
+	// History has a line for each recent attempt, and one for unknown outcomes.
+	History []string
+
 	// JobActions act on the job in all channels, whereas those of Where act in one queue.
 	JobActions []link
 
@@ -151,11 +154,6 @@ func (m foundMessage) Queue() string {
 }
 
 func queueName(topic, channel string) string { return strings.TrimSuffix(topic+"/"+channel, "/") }
-
-// OutcomeUnknown reports whether the message has left all channels, and no attempt is on record.
-func (m foundMessage) OutcomeUnknown() bool {
-	return len(m.Attempts) == 0 && m.State().Label == api.Retained
-}
 
 // MostAttempts returns the highest number of deliveries in any channel.
 func (m foundMessage) MostAttempts() (most int) {

@@ -62,8 +62,8 @@ type messages struct {
 	Found   []foundMessage
 	Missing []api.Unsearched
 
-	// Attempts lists the recent deliveries of a message that was sought by its id and not found.
-	Attempts []api.Attempt
+	// History says what has become of a message that was sought by its id and not found.
+	History []string
 
 	// Records says in words how complete the attempts on the page are. It may be empty.
 	Records string
@@ -147,7 +147,8 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 		return err
 	}
 	body.Missing = found.Missing
-	body.Attempts = found.Attempts
+	isNarrowed := q.Get("state") != "" || q.Get("node") != ""
+	body.History = admin.DescribeHistory(found, nil, isNarrowed, v.shortTime)
 	body.Records = admin.DescribeRecords(found.Records, v.shortTime)
 	body.Progress = admin.DescribeProgressAs(found, v.FullTime)
 	if found.Withheld {
@@ -168,7 +169,9 @@ func (p *Pages) listMessages(v *visit, body *messages, q url.Values) (err error)
 		if _, known := replayable[m.Topic]; !known {
 			replayable[m.Topic] = p.replayableChannels(v, m.Topic, q.Get("channel"))
 		}
-		body.Found = append(body.Found, p.foundMessage(v, m, replayable[m.Topic]))
+		row := p.foundMessage(v, m, replayable[m.Topic])
+		row.History = admin.DescribeHistory(found, &m, isNarrowed, v.shortTime)
+		body.Found = append(body.Found, row)
 	}
 	p.addQueueActions(v, body)
 	if len(body.Actions) == 0 && !body.ByID {
@@ -226,11 +229,6 @@ func suggestFilters(v *visit) (lines []string) {
 
 // DescribeLetter says where a dead letter comes from, in the reader's zone.
 func (v *visit) DescribeLetter(l *api.Letter) string { return admin.DescribeLetterAs(l, v.FullTime) }
-
-// DescribeAttempts returns a line for each attempt, with times in the reader's zone.
-func (v *visit) DescribeAttempts(all []api.Attempt) []string {
-	return admin.DescribeAttempts(all, v.shortTime)
-}
 
 // choices builds the options of a select from value, name pairs.
 func choices(chosen string, pairs ...string) (all []choice) {

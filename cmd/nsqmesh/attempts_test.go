@@ -80,10 +80,21 @@ func TestAJobWithoutARecordIsNotShownAsASuccess(t *testing.T) {
 	t.Parallel()
 	o := startOperator(t)
 	o.setPolicy("orders", "retain=1h")
+	o.postToAll("/topic/create?topic=orders")
+	o.postToAll("/channel/create?topic=orders&channel=billing")
+	o.postToAll("/channel/create?topic=orders&channel=audit")
 	o.publish(1, "orders", "order", 1)
+	o.run("channel", "empty", "orders/audit")
 	worker, job := o.takeJob(1, "orders", "mailer", 600_000)
 	worker.Send("FIN " + job.ID + "\n")
-	o.await(0, "retained on node2\n"+attemptAt(1, "mailer", "node2", "finished")+"    order 00\n\nnote: .* First successes", "message", "find", "orders", "order 00")
+	history := attemptAt(1, "mailer", "node2", "finished") + "outcome unknown in audit: .*\n"
+	o.await(0, "retained on node2\n"+history+"    order 00\n\nnote: .* First successes", "message", "find", "orders", "order 00")
+	o.shows("/messages?topic=orders&id="+job.ID, "finished after .*<li>Outcome unknown in audit: ")
+	o.await(1, "finished after .*\nnote: ", "message", "find", "orders", "--channel=billing", "--id="+job.ID)
+
+	o.publish(1, "orders", "polled", 1)
+	o.post(2, "/receive?topic=orders&channel=audit&wait=30s", "")
+	o.await(0, `"over_http": ?true`, "message", "find", "orders", "polled", "-o", "json")
 	if out := o.run("message", "find", "orders", "order 00", "-o", "json"); !json.Valid([]byte(out)) || !strings.Contains(out, "first_successes_since") {
 		t.Errorf("got %s", out)
 	}

@@ -275,7 +275,7 @@ func (t *findTool) printRecords(n int, std cli.Stdio) {
 	}
 	onlyUntried := n > 0 && !t.foundTried && len(t.records.Missing) == 0
 	if !std.JSON && !onlyUntried {
-		cli.PrintLines(std.Out, "", admin.DescribeAttempts(gone, localTime))
+		cli.PrintLines(std.Out, "", t.describeHistory(nil))
 		fmt.Fprintln(std.Err, "note:", admin.DescribeRecords(t.records, localTime))
 	}
 }
@@ -333,7 +333,7 @@ func (t *findTool) printOne(m *api.FoundMessage, std cli.Stdio) {
 	fmt.Fprintln(std.Out)
 	cli.PrintLines(std.Out, "", cli.Map(m.Places, t.describePlace))
 	if t.withAttempts {
-		lines := describeAttempts(m)
+		lines := t.describeHistory(m)
 		cli.PrintLines(std.Out, "", lines)
 		hasAttempts := slices.ContainsFunc(m.Places, func(p api.Location) bool { return p.Attempts > 0 })
 		t.foundTried = t.foundTried || len(lines) > 0 || hasAttempts || m.Letter != nil
@@ -348,14 +348,9 @@ func (t *findTool) printOne(m *api.FoundMessage, std cli.Stdio) {
 	fmt.Fprintf(std.Out, "    %s\n\n", strings.ReplaceAll(admin.FormatBody(body, as), "\n", "\n    "))
 }
 
-// describeAttempts returns the lines about a message's attempts. One that has left all channels may
-// have been dropped or given up, so it must not look like a success without any.
-func describeAttempts(m *api.FoundMessage) []string {
-	isUnfinished := slices.ContainsFunc(m.Places, func(p api.Location) bool { return p.State != api.Retained })
-	if len(m.Attempts) == 0 && !isUnfinished {
-		return []string{"outcome unknown: no attempt is on record"}
-	}
-	return admin.DescribeAttempts(m.Attempts, localTime)
+// describeHistory says what has become of a message of the current page or, for nil, of the one that is gone.
+func (t *findTool) describeHistory(m *api.FoundMessage) []string {
+	return admin.DescribeHistory(t.last.Load(), m, len(t.states) > 0, localTime)
 }
 
 func (t *findTool) describePlace(p api.Location) string {

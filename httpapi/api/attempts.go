@@ -35,6 +35,10 @@ type Attempt struct {
 	// Node names the node to which the worker was connected. It is absent if unknown.
 	Node string `json:"node,omitempty"`
 
+	// OverHTTP is set if the worker is known to poll over HTTP. Any other may have a library that
+	// finishes a message unhandled, as go-nsq and pynsq do by default after five attempts.
+	OverHTTP bool `json:"over_http,omitempty"`
+
 	// Outcome is "running", "finished", "requeued", "rejected", "postponed", "timed_out",
 	// "disconnected", "released", "cut_off", "node_lost", "unclaimed" or "taken_back".
 	Outcome string `json:"outcome"`

@@ -49,6 +49,10 @@ type Found struct {
 	// after it was finished. It needs attempts=true.
 	Attempts []Attempt `json:"attempts,omitempty"`
 
+	// Channels lists the searched channels of each topic on this page, without ephemeral ones. A message
+	// has an outcome of its own in each. It needs attempts=true.
+	Channels map[string][]string `json:"channels,omitempty"`
+
 	// Records says how complete the attempts of this page are. It is absent if none were looked for.
 	Records *AttemptRecords `json:"records,omitempty"`
 }

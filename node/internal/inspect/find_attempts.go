@@ -113,6 +113,29 @@ func (in *Inspector) addAttempts(ctx context.Context, s *Search, found *api.Foun
 		}
 	}
 	found.Records = in.showAttempts(ctx, subjects, alone)
+	found.Channels = in.channelsOf(found, s.Channel)
+}
+
+// channelsOf returns the searched channels of each topic on a page. wanted is empty for all.
+func (in *Inspector) channelsOf(found *api.Found, wanted string) map[string][]string {
+	all := map[string][]string{}
+	for i := range found.Messages {
+		all[found.Messages[i].Topic] = nil
+	}
+	for i := range found.Attempts {
+		all[found.Attempts[i].Topic] = nil
+	}
+	for topic := range all {
+		searched := []string{}
+		for _, channel := range in.o.Channels(topic) {
+			if wanted == "" || channel == wanted {
+				searched = append(searched, channel)
+			}
+		}
+		slices.Sort(searched)
+		all[topic] = slices.Compact(searched)
+	}
+	return all
 }
 
 // addWorkers names the workers of a page's messages in flight, and leaves their attempts out.
@@ -137,8 +160,9 @@ func (in *Inspector) showAttempts(ctx context.Context, subjects []subject, alone
 	asked := members.Where(func(m peers.Member) bool { return m.Self || !alone })
 	answers, absent := in.askForAttempts(ctx, asked, subjects)
 	reports := collectReports(answers, members)
+	protocol := in.o.Peers.Protocol()
 	for _, one := range subjects {
-		one.show(reports[messageName{one.topic, one.id}])
+		one.show(reports[messageName{one.topic, one.id}], protocol)
 	}
 	retains := slices.ContainsFunc(subjects, func(one subject) bool { return in.o.PolicyOf(one.topic).Retains() })
 	return describeRecords(answers, absent, retains)
@@ -218,14 +242,17 @@ func collectReports(answers []peers.Answer[*attemptsAnswer], members peers.Membe
 	return all
 }
 
-// show adds the subject's deliveries to its page.
-func (s *subject) show(reports reportsByChannel) {
+// show adds the subject's deliveries to its page. protocol is the lowest in the mesh.
+func (s *subject) show(reports reportsByChannel, protocol int) {
 	isOfAnother := func(r attempts.Received) bool { return s.published != 0 && r.Published != s.published }
 	for _, channel := range slices.Sorted(maps.Keys(reports)) {
 		if s.channel != "" && channel != s.channel {
 			continue
 		}
 		for _, r := range attempts.Merge(slices.DeleteFunc(slices.Clone(reports[channel]), isOfAnother)) {
+			if mayBeDrop(&r, protocol) {
+				continue
+			}
 			a := describeAttempt(s.topic, channel, &r)
 			*s.into = append(*s.into, a)
 			if r.IsInFlight {
@@ -233,6 +260,15 @@ func (s *subject) show(reports reportsByChannel) {
 			}
 		}
 	}
+}
+
+// dropsProtocol is the first protocol in which a relay tells a drop from a worker's FIN.
+const dropsProtocol = 11
+
+// mayBeDrop reports whether a success cannot be trusted, because the worker's node does not confirm it
+// and may have emptied or moved the message instead.
+func mayBeDrop(r *attempts.Received, protocol int) bool {
+	return protocol < dropsProtocol && r.Outcome == api.AttemptFinished && r.Role != attempts.Direct
 }
 
 // nameWorker adds the worker of an attempt to the place where that is in flight.
@@ -249,7 +285,7 @@ func (s *subject) nameWorker(a *api.Attempt) {
 // describeAttempt converts a delivery for the API.
 func describeAttempt(topic, channel string, r *attempts.Received) api.Attempt {
 	texts := queue.Failure{Worker: r.Worker, Error: r.Error}.Cleaned()
-	a := api.Attempt{Topic: topic, Channel: channel, Number: int(r.Attempt), Node: r.Node, Outcome: r.Outcome}
+	a := api.Attempt{Topic: topic, Channel: channel, Number: int(r.Attempt), Node: r.Node, Outcome: r.Outcome, OverHTTP: r.IsOverHTTP}
 	if !r.IsStandIn {
 		a.Worker = texts.Worker
 	}

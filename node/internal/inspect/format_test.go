@@ -48,12 +48,12 @@ func TestAttemptsKeepTheirFormat(t *testing.T) {
 	wiretest.JSON(t, roundQuestion{Attempts: []wantedAttempts{{"t", "c", []message.ID{1}}}},
 		`{"query":{"scopes":null},"cursor":{},"most":0,"attempts":[{"topic":"t","channel":"c","ids":[1]}]}`)
 	report := attempts.Report{
-		Ending: attempts.Ending{Outcome: api.AttemptTimedOut, Role: attempts.Adopted, Worker: "w", IsStandIn: true, NodeID: "n", Error: "e"},
+		Ending: attempts.Ending{Outcome: api.AttemptTimedOut, Role: attempts.Adopted, Worker: "w", IsStandIn: true, IsOverHTTP: true, NodeID: "n", Error: "e"},
 		ID:     1, Published: 2, Attempt: 3, Age: 4, Took: 5, IsInFlight: true,
 	}
 	wiretest.JSON(t, attemptsAnswer{
 		Channels: []channelReports{{"t", "c", []attempts.Report{report}}}, Reach: attempts.Reach{Failures: 6, FirstSuccesses: 7}, IsCut: true,
-	}, `{"channels":[{"topic":"t","channel":"c","reports":[{"outcome":"timed_out","role":2,"worker":"w","stand_in":true,"node_id":"n",
+	}, `{"channels":[{"topic":"t","channel":"c","reports":[{"outcome":"timed_out","role":2,"worker":"w","stand_in":true,"http":true,"node_id":"n",
 		"error":"e","id":1,"published":2,"attempt":3,"age":4,"took":5,"in_flight":true}]}],"reach":{"failures":6,"first_successes":7},"cut":true}`)
 }
 
