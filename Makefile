@@ -34,11 +34,11 @@ SETTING ?= memory
 OTHER ?=
 MATRIX_SECONDS ?= 60
 
-ROUNDS  ?= 3
+ROUNDS  ?= 5
 SHAPES  ?=
 TURN    ?= 0
 SYSTEMS ?=
-LEVELS  ?= replicas
+LEVELS  ?=
 JOBS    ?=
 HISTORY ?= 0
 
@@ -248,7 +248,7 @@ govulncheck: ## look for known vulnerabilities in what the program calls
 ##@ Measurements
 
 .PHONY: peers
-peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and beanstalkd (slow; SHAPES=1kB,tls TURN=1s ROUNDS=1 SYSTEMS=redis LEVELS=fsync; docs/performance.md)
+peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams and RabbitMQ in all workloads of docs/performance.md (an hour; or SHAPES=1kB,tls TURN=5s ROUNDS=1 SYSTEMS=redis LEVELS=fsync)
 	cmd/bench/peers/install bin/peers
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
 		-shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json
@@ -272,18 +272,13 @@ limits: build ## measure what a node takes at its limits, and see it refuse more
 	@cmd/bench/limits $(BIN)
 	go test -count=1 -v -timeout 2h ./cmd/nsqmesh/e2e -run TestMemoryFigures -memory-figures=256
 
-.PHONY: bounds scheduled distance spread
+.PHONY: bounds scheduled
 bounds: ## show the memory for keys and waiting messages, within their limits and at ten times those (three minutes, 1 GB of disk); FLAGS=-ids=N for ids
 bounds: MEASURE := -bounds=10
 scheduled: ## reschedule and cancel jobs among a thousand and among a million, with three replicas (a minute)
 scheduled: MEASURE := -scheduled=1000000
-distance: ## compare replicated publishes with JetStream's at 1, 10 and 40 ms between the nodes (two minutes)
-distance: MEASURE := -distance -rounds=3
-distance: PEER := github.com/nats-io/nats-server/v2
-spread: ## see how evenly 50 nodes spread their replicas, and what an idle one costs (three minutes; FLAGS='-spread=20 -zones=3')
-spread: MEASURE := -spread=50
-bounds scheduled distance spread: build
-	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ . $(PEER)
+bounds scheduled: build
+	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers $(MEASURE) $(FLAGS)
 
 ##@ Releases

@@ -11,7 +11,6 @@ tool (
 )
 
 require (
-	github.com/beanstalkd/go-beanstalk v0.2.0
 	github.com/nats-io/nats.go v1.56.0
 	github.com/nsqio/go-nsq v1.1.0
 	github.com/rabbitmq/amqp091-go v1.17.0

@@ -28,10 +28,10 @@ type natsServer struct {
 type jetStream struct{ synced, transient, perTopic bool }
 
 func (s jetStream) start(v *server, l level) (broker, error) {
-	var listeners, routes []string
+	var routes []string
 	for i := 0; l == copies && i < clusterNodes; i++ {
-		listener, _ := freeAddress()
-		listeners, routes = append(listeners, listener), append(routes, v.wire.to(listener))
+		route, _ := freeAddress()
+		routes = append(routes, route)
 	}
 	var nodes []natsServer
 	for i := range max(len(routes), 1) {
@@ -42,7 +42,7 @@ func (s jetStream) start(v *server, l level) (broker, error) {
 		}
 		text := fmt.Sprintf("server_name: n%d\nlisten: %q\njetstream { store_dir: %q%s }\n", i, address, dir, always)
 		if l == copies {
-			text += fmt.Sprintf("cluster { name: bench, listen: %q, advertise: %q, routes: [nats://%s] }\n", listeners[i], routes[i],
+			text += fmt.Sprintf("cluster { name: bench, listen: %q, routes: [nats://%s] }\n", routes[i],
 				strings.Join(slices.Delete(slices.Clone(routes), i, i+1), ", nats://"))
 		}
 		if v.setup.tls {

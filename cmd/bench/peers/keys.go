@@ -13,16 +13,6 @@ import (
 // keys is how many keys the messages of a job have, in turn. Every system gets the same bodies, and only nsqmesh looks into them.
 const keys = 10_000
 
-func startOrdered(v *server, l level) (broker, error) {
-	v.setup.keyed = true
-	return startNsqmesh(v, l)
-}
-
-func startOrderedOnce(v *server, l level) (broker, error) {
-	v.settings = `,"dedupe":"bytes:0-16"`
-	return startOrdered(v, l)
-}
-
 // A growth is something that a node keeps in memory for a policy, and a load that makes it keep as much as it will.
 type growth struct {
 	name, settings string

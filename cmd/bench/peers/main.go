@@ -66,39 +66,28 @@ var (
 var systems = []system{
 	{"nsqmesh", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmesh, true},
 	{"nsqmesh, its Go client", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmeshOwn, true},
-	{"nsqmesh, 10,000 keys", "nsqmesh", []string{"nsqmesh", "version"}, []level{fsync, copies}, startOrdered, false},
-	{"nsqmesh, keys and dedupe", "nsqmesh", []string{"nsqmesh", "version"}, []level{copies}, startOrderedOnce, false},
 	{"nsqd", "nsqd", []string{"nsqd", "-version"}, oneNode, startNsqd, false},
 	{"NATS JetStream", "nats-server", []string{"nats-server", "-v"}, []level{memory, files, copies}, jetStream{}.start, true},
 	{"NATS JetStream, fsync always", "nats-server", []string{"nats-server", "-v"}, []level{fsync, copies}, jetStream{synced: true}.start, true},
 	{"Redis Streams", "redis-server", []string{"redis-server", "-v"}, oneNode, startRedis, true},
 	{"RabbitMQ, classic queue", "rabbitmq-server", nil, []level{memory, files}, startRabbitClassic, false},
 	{"RabbitMQ, quorum queue", "rabbitmq-server", nil, []level{fsync, copies}, startRabbitQuorum, false},
-	{"beanstalkd", "beanstalkd", []string{"beanstalkd", "-v"}, oneNode, startBeanstalkd, false},
 }
 
 func main() {
 	log.SetFlags(log.Ltime)
-	rounds := flag.Int("rounds", 3, "how many turns each system gets with each load")
+	rounds := flag.Int("rounds", 5, "how many turns each system gets with each load")
 	only := flag.String("systems", "", "regular expression that selects systems")
-	where := flag.String("levels", "replicas", "where confirmed messages are: memory, files, fsync or replicas, with commas")
-	named := flag.String("shapes", "", "shapes to run, with commas (default all): "+strings.Join(shapeNames(), ", "))
-	length := flag.Duration("turn", 0, "length of a turn with a shape (default 4s to 2m, by shape)")
+	where := flag.String("levels", "", "where confirmed messages are: memory, files, fsync or replicas, with commas (default by shape, or replicas)")
+	named := flag.String("shapes", "", "shapes to run, with commas (default those of docs/performance.md): "+strings.Join(shapeNames(), ", "))
+	length := flag.Duration("turn", 0, "length of a turn with a shape (default 1s to 30s, by shape)")
 	what := flag.String("jobs", "", "instead of shapes, run the jobs that this regular expression selects: load, replay, crash")
 	past := flag.Int64("history", 0, "instead of shapes, consume this number of messages again while others are published")
-	distance := flag.Bool("distance", false, "instead of shapes, publish to three replicas that are 1, 10 and 40 ms apart")
-	spread := flag.Int("spread", 0, "instead of shapes, see where the copies are in a mesh of this number of nodes, and what a node costs at rest")
-	zones := flag.Int("zones", 0, "how many zones the nodes of -spread are in")
 	bounds := flag.Float64("bounds", 0, "instead of shapes, show the memory for keys at this multiple of their limits")
 	ids := flag.Int("ids", 0, "instead of shapes, show the memory for this number of ids, and the time to read them again")
 	scheduled := flag.Int("scheduled", 0, "instead of shapes, reschedule and cancel jobs among a thousand and among this number")
 	file := flag.String("compare", "", "file with the figures of the last run: compare with them, then replace them")
 	flag.Parse()
-	if *distance {
-		*only = "^nsqmesh$|JetStream" // they can use a wire
-	} else if *spread > 0 {
-		*only = "^nsqmesh$"
-	}
 	chosen, err := regexp.Compile("(?i)" + *only)
 	if err != nil {
 		log.Fatalf("--systems: %v", err)
@@ -115,7 +104,7 @@ func main() {
 		log.Fatal("--rounds must be at least 1, and --turn must not be negative")
 	}
 	var run []level
-	for l := range strings.SplitSeq(*where, ",") {
+	for l := range strings.FieldsSeq(strings.ReplaceAll(*where, ",", " ")) {
 		if run = append(run, level(l)); !slices.Contains(levels, level(l)) {
 			log.Fatalf("--levels: %q is none of memory, files, fsync and replicas", l)
 		}
@@ -126,10 +115,6 @@ func main() {
 	}
 	begin, busy := time.Now(), otherCPU()
 	switch {
-	case *distance:
-		err = measureDistance(os.Stdout, here, *rounds)
-	case *spread > 0:
-		err = measureSpread(os.Stdout, *spread, *zones)
 	case *ids > 0:
 		here = systems[:1]
 		err = measureIDs(os.Stdout, *ids)
@@ -140,13 +125,15 @@ func main() {
 		here = systems[:1]
 		err = measureBounds(os.Stdout, *bounds)
 	case *what != "" || *past > 0:
+		if run == nil {
+			run = replicated
+		}
 		compare(here, run, work, *rounds, *past, *file)
 	default:
-		if len(selected) == 0 {
-			run = nil
-		}
-		for _, l := range run {
-			contest{selected, *rounds, *length}.run(os.Stdout, here, l)
+		for _, l := range levels {
+			if some := shapesAt(l, selected, run); len(some) > 0 {
+				contest{some, *rounds, *length}.run(os.Stdout, here, l)
+			}
 		}
 		for _, load := range loads {
 			here = append(here, load.measure(os.Stdout, chosen, *length)...)

@@ -59,11 +59,10 @@ func startMeshNode(v *server, number int, seed string, flags ...string) (meshNod
 	if number == 0 {
 		gossip = seed
 	}
-	links, _ := freeAddress()
 	lookup, _ := freeAddress()
 	n, web, err := startNSQ(v, name, append([]string{"nsqmesh", "serve", "--node-name=" + name, "--https-address=", "--lookup-tcp-address=" + any,
 		"--lookup-http-address=" + lookup, "--admin-http-address=" + any, "--gossip-address=" + gossip, "--gossip-seed=" + seed,
-		"--cluster-address=" + links, "--cluster-advertise=" + v.wire.to(links)}, flags...)...)
+		"--cluster-address=" + any}, flags...)...)
 	return meshNode{n, web, lookup}, err
 }
 

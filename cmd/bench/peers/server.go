@@ -28,7 +28,6 @@ type server struct {
 	setup    setup
 	cert     certificate
 	retain   bool   // acknowledged messages stay
-	wire     *wire  // between the nodes of a cluster; nil is none
 	settings string // that nsqmesh's policy has in addition, in JSON with a comma before each
 	groups   []*exec.Cmd
 }
@@ -162,17 +161,12 @@ func awaitListening(address string) error {
 	})
 }
 
-func listen() net.Listener {
+// freeAddress is a loopback address that nobody uses.
+func freeAddress() (address, port string) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		panic(err)
 	}
-	return l
-}
-
-// freeAddress is a loopback address that nobody uses.
-func freeAddress() (address, port string) {
-	l := listen()
 	defer l.Close()
 	_, port, _ = net.SplitHostPort(l.Addr().String())
 	return l.Addr().String(), port

@@ -18,34 +18,44 @@ type shape struct {
 	setup setup
 	run   func(trial) (outcome, error)
 	usual time.Duration // length of a turn, unless -turn is given
+
+	// shownAt lists the levels at which docs/performance.md shows the shape. Without any, it serves only for tuning.
+	shownAt []level
 }
 
 const (
 	kB        = 1024
-	shortTurn = 5 * time.Second
+	shortTurn = time.Second
+	longTurn  = 10 * time.Second
+)
+
+var (
+	replicated          = []level{copies}
+	memoryAndReplicated = []level{memory, copies}
+	everyDurability     = []level{memory, fsync, copies}
 )
 
 // shapes lists all work. Neighbours with the same setup share their servers.
 var shapes = []shape{
-	{"200B", 200, setup{}, trial.fullSpeed, shortTurn},
-	{"1kB", kB, setup{}, trial.fullSpeed, shortTurn},
-	{"batches", kB, setup{}, trial.batches, shortTurn},
-	{"16kB", 16 * kB, setup{}, trial.fullSpeed, shortTurn},
-	{"steady", kB, setup{}, trial.steady, 2 * time.Minute},
-	{"defaults", kB, setup{}, trial.defaults, shortTurn},
-	{"serial", kB, setup{}, trial.serial, shortTurn},
-	{"overload", kB, setup{}, trial.overload, 2 * shortTurn},
-	{"100-topics", kB, setup{topics: 100}, trial.fullSpeed, shortTurn},
-	{"100-topics-steady", kB, setup{topics: 100}, trial.steady, 2 * shortTurn},
-	{"keyed", kB, setup{keyed: true}, trial.fullSpeed, shortTurn},
-	{"keyed-steady", kB, setup{keyed: true}, trial.steady, 2 * shortTurn},
-	{"100-keyed", kB, setup{topics: 100, keyed: true}, trial.fullSpeed, shortTurn},
-	{"100-keyed-steady", kB, setup{topics: 100, keyed: true}, trial.steady, 2 * shortTurn},
-	{"slow-disk", kB, setup{slowDisk: true}, trial.fullSpeed, shortTurn},
-	{"fan-out", kB, setup{groups: 8}, trial.fullSpeed, shortTurn},
-	{"backlog", kB, setup{topics: 2}, trial.backlog, 2 * shortTurn},
-	{"tls", kB, setup{tls: true}, trial.fullSpeed, shortTurn},
-	{"1000-topics", kB, setup{topics: 1000}, trial.fullSpeed, shortTurn},
+	{"200B", 200, setup{}, trial.fullSpeed, shortTurn, memoryAndReplicated},
+	{"1kB", kB, setup{}, trial.fullSpeed, shortTurn, everyDurability},
+	{"batches", kB, setup{}, trial.batches, shortTurn, everyDurability},
+	{"16kB", 16 * kB, setup{}, trial.fullSpeed, shortTurn, replicated},
+	{"steady", kB, setup{}, trial.steady, 3 * shortTurn, everyDurability},
+	{"defaults", kB, setup{}, trial.defaults, shortTurn, everyDurability},
+	{"serial", kB, setup{}, trial.serial, shortTurn, everyDurability},
+	{"overload", kB, setup{}, trial.overload, longTurn, nil},
+	{"100-topics", kB, setup{topics: 100}, trial.fullSpeed, shortTurn, memoryAndReplicated},
+	{"100-topics-steady", kB, setup{topics: 100}, trial.steady, longTurn, nil},
+	{"keyed", kB, setup{keyed: true}, trial.fullSpeed, shortTurn, replicated},
+	{"keyed-steady", kB, setup{keyed: true}, trial.steady, longTurn, nil},
+	{"100-keyed", kB, setup{topics: 100, keyed: true}, trial.fullSpeed, shortTurn, replicated},
+	{"100-keyed-steady", kB, setup{topics: 100, keyed: true}, trial.steady, longTurn, nil},
+	{"slow-disk", kB, setup{slowDisk: true}, trial.fullSpeed, shortTurn, replicated},
+	{"fan-out", kB, setup{groups: 8}, trial.fullSpeed, shortTurn, replicated},
+	{"backlog", kB, setup{topics: 2}, trial.backlog, longTurn, nil},
+	{"tls", kB, setup{tls: true}, trial.fullSpeed, shortTurn, replicated},
+	{"1000-topics", kB, setup{topics: 1000}, trial.fullSpeed, shortTurn, nil},
 }
 
 // A workload is work for a cluster, with a table and systems of its own.
@@ -221,10 +231,11 @@ func (t trial) finish(j *job, start reading, o *outcome) error {
 // limit returns the time after which a trial counts as failed.
 func (t trial) limit() time.Duration { return 2*silence + 15*t.length }
 
-// selectShapes returns the named shapes and workloads in the given order, or all without names.
+// selectShapes returns the named shapes and workloads in the given order, or without names those of docs/performance.md.
 func selectShapes(names []string) (chosen []shape, loads []workload, err error) {
 	if len(names) == 0 {
-		return shapes, workloads, nil
+		chosen = slices.DeleteFunc(slices.Clone(shapes), func(s shape) bool { return s.shownAt == nil })
+		names = []string{"jobs", "everyday"}
 	}
 	for _, name := range names {
 		switch i := slices.Index(shapeNames(), name); {
@@ -237,6 +248,20 @@ func selectShapes(names []string) (chosen []shape, loads []workload, err error) 
 		}
 	}
 	return chosen, loads, nil
+}
+
+// shapesAt returns the shapes that run at a level. Unless levels were asked for, a shape runs where
+// the page shows it, and one for tuning with replicas.
+func shapesAt(l level, chosen []shape, asked []level) []shape {
+	return slices.DeleteFunc(slices.Clone(chosen), func(s shape) bool {
+		switch {
+		case asked != nil:
+			return !slices.Contains(asked, l)
+		case s.shownAt != nil:
+			return !slices.Contains(s.shownAt, l)
+		}
+		return l != copies
+	})
 }
 
 // shapeNames returns the names of the shapes, and then those of the workloads.

@@ -89,3 +89,11 @@ func delaySyncs(listener uintptr, delay time.Duration) {
 		}()
 	}
 }
+
+// sleepUntil replaces time.Sleep, which may be late by a millisecond.
+func sleepUntil(due time.Time) {
+	for time.Now().Before(due) {
+		rest := unix.NsecToTimespec(int64(time.Until(due)))
+		_ = unix.Nanosleep(&rest, nil)
+	}
+}
