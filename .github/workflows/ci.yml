@@ -12,11 +12,11 @@ jobs:
     # Debian has the programs that .ci/needs installs. The tests make network namespaces and mount file systems.
     container: {image: "golang:1.26", options: --privileged}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {fetch-depth: 0}
       - run: |
           git config --global --add safe.directory "$PWD"
           apt-get update -q && apt-get install -qy --no-install-recommends bzip2 nodejs npm
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with: {init-shell: none}
       - run: .ci/run

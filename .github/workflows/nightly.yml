@@ -13,9 +13,9 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {persist-credentials: false}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with: {go-version: "1.26", check-latest: true}
       - name: Simulate
         run: mkdir -p "$TMPDIR" && make ${{ matrix.target }} SEARCH=45m
@@ -23,7 +23,7 @@ jobs:
           TMPDIR: ${{ runner.temp }}/sim
       - name: Keep the traces of failures
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: traces-${{ matrix.target }}
           path: ${{ runner.temp }}/sim
@@ -36,7 +36,7 @@ jobs:
     # The faults make network namespaces and mount file systems.
     container: {image: "golang:1.26", options: --privileged}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {persist-credentials: false}
       - run: |
           git config --global --add safe.directory "$PWD"
@@ -44,7 +44,7 @@ jobs:
       - run: make torture-race SETTING=${{ matrix.setting }} FLAGS=-dir=/tmp/torture
       - name: Keep the logs of the nodes
         if: failure()
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: torture-${{ matrix.setting }}
           path: /tmp/torture/*.log
@@ -55,9 +55,9 @@ jobs:
     runs-on: ${{ matrix.os }}
     timeout-minutes: 30
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {persist-credentials: false}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with: {go-version: "1.26", check-latest: true}
       - run: go test -count=1 -run TestSmoke ./cmd/nsqmesh
       - run: go test -count=1 ./node/syserr ./cmd/internal/service
@@ -65,9 +65,9 @@ jobs:
     runs-on: macos-latest
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {persist-credentials: false}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with: {go-version: "1.26", check-latest: true}
       - run: make test
   others:
@@ -77,14 +77,14 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {persist-credentials: false}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with: {go-version: "1.26", check-latest: true}
       - run: make ${{ matrix.target }} FUZZTIME=1m
       - name: Keep the inputs that failed a fuzzer
         if: failure() && matrix.target == 'fuzz'
-        uses: actions/upload-artifact@v4
+        uses: actions/upload-artifact@v7
         with:
           name: fuzz-inputs
           path: "**/testdata/fuzz"

@@ -1,4 +1,4 @@
-# A tag vX.Y.Z publishes a release. CONTRIBUTING.md has the steps, and what the repository needs once.
+# A tag vX.Y.Z publishes a release, and vX.Y.Z-rc.N a candidate. CONTRIBUTING.md has the steps, and what the repository needs once.
 name: release
 on:
   push: {tags: ["v[0-9]*"]}
@@ -14,12 +14,12 @@ jobs:
     env:
       REGISTRY: ${{ vars.REGISTRY }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with: {persist-credentials: false}
-      - uses: actions/setup-go@v5
+      - uses: actions/setup-go@v7
         with: {go-version: "1.26", check-latest: true, cache: false}
-      - uses: azure/setup-helm@v4
-      - uses: docker/setup-buildx-action@v3
+      - uses: azure/setup-helm@v5
+      - uses: docker/setup-buildx-action@v4
       - name: Log in to the registry
         env:
           LOGIN: ${{ vars.REGISTRY_USER || github.actor }}
