@@ -137,21 +137,26 @@ func TestAReleasedChartUsesTheImageThatIsPublished(t *testing.T) {
 	}
 	helm(t, "version")
 	scripts, _ := filepath.Abs(deployFolder)
-	steps := exec.Command("bash", "-ec", `
-		export REGISTRY=registry.example/team
-		printf '## 1.2.3\nnews\n## 1.2.2\nhistory\n' >CHANGELOG.md
-		"$0/chart" v1.2.3
-		(cd dist && sha256sum *.tgz >SHA256SUMS)
-		helm template dist/nsqmesh-1.2.3.tgz | grep image:
-		"$0/publish" v1.2.3 --preview
-		cat dist/notes.md
-		! "$0/publish" v1.2.4 --preview`, scripts)
-	steps.Dir = t.TempDir()
-	out, err := steps.CombinedOutput()
-	const image = "registry.example/team/nsqmesh:1.2.3"
-	for _, want := range []string{`image: "` + image, "--tag " + image, "news\n### Image", "has no section 1.2.4"} {
-		if err != nil || !strings.Contains(string(out), want) {
-			t.Fatalf("got %v, want %q in:\n%s", err, want, out)
+	for version, isLatest := range map[string]bool{"1.2.3": true, "1.2.3-rc.1": false} {
+		steps := exec.Command("bash", "-ec", `
+			export REGISTRY=registry.example/team
+			printf '## 1.2.3 - 2026-01-02\nnews\n## 1.2.2\nhistory\n' >CHANGELOG.md
+			"$0/chart" "v$1"
+			(cd dist && sha256sum *.tgz >SHA256SUMS)
+			helm template "dist/nsqmesh-$1.tgz" | grep image:
+			"$0/publish" "v$1" --preview
+			cat dist/notes.md
+			! "$0/publish" v1.2.4 --preview`, scripts, version)
+		steps.Dir = t.TempDir()
+		out, err := steps.CombinedOutput()
+		image := "registry.example/team/nsqmesh:" + version
+		for text, want := range map[string]bool{
+			`image: "` + image: true, "--tag " + image: true, "news\n### Image": true, "has no section 1.2.4": true,
+			"nsqmesh:latest": isLatest, "--latest": isLatest, "--prerelease": !isLatest,
+		} {
+			if err != nil || strings.Contains(string(out), text) != want {
+				t.Fatalf("%s: got %v, want the presence of %q to be %v in:\n%s", version, err, text, want, out)
+			}
 		}
 	}
 }

@@ -2,7 +2,7 @@ apiVersion: v2
 name: nsqmesh
 description: NSQ's messaging as a mesh, with durable and replicated topics
 type: application
-version: 0.11.0-dev
+version: 1.0.0-dev
 appVersion: dev
 kubeVersion: ">=1.27.0-0"
 home: https://github.com/nsqmesh/nsqmesh
