@@ -17,10 +17,11 @@ import (
 	"testing"
 )
 
-var writeAPI = flag.Bool("write-api", false, "rewrite "+apiFile)
+var writeAPI = flag.Bool("write-api", false, "rewrite "+apiFile+" and "+jsonFile)
 
 const (
 	apiFile    = "testdata/api.txt"
+	jsonFile   = "testdata/json.txt"
 	apiCommand = "go test ./cmd/nsqmesh -run TestPublicAPI -write-api"
 )
 
@@ -40,19 +41,24 @@ func TestPublicAPI(t *testing.T) {
 			}
 		}
 	}
-	now := slices.Sorted(maps.Keys(w.lines))
+	compareWithList(t, apiFile, w.lines)
+}
+
+// compareWithList fails unless a file has exactly these lines. With -write-api it writes them first.
+func compareWithList(t *testing.T, file string, lines map[string]bool) {
+	now := slices.Sorted(maps.Keys(lines))
 	if *writeAPI {
-		if err := os.WriteFile(apiFile, []byte(strings.Join(now, "\n")+"\n"), 0o644); err != nil {
+		if err := os.WriteFile(file, []byte(strings.Join(now, "\n")+"\n"), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	text, err := os.ReadFile(apiFile)
+	text, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	listed := strings.Split(strings.TrimSpace(string(text)), "\n")
 	for _, line := range listed {
-		if !w.lines[line] {
+		if !lines[line] {
 			t.Errorf("gone or changed, which breaks programs if it was released: %s", line)
 		}
 	}

@@ -56,7 +56,7 @@ func fieldsOf(t *testing.T, description string) (fields []string) {
 	return fields
 }
 
-// Other tests keep the reference, the OpenAPI description and the list of the Go API equal to the code, so a name that has
+// Other tests keep the reference, the OpenAPI description and the lists in testdata equal to the code, so a name that has
 // left them has left the program (docs/stability.md).
 func TestNoNameOfTheLastReleaseIsGone(t *testing.T) {
 	releases := strings.Fields(readPage(t, "../../.ci/releases"))
@@ -83,5 +83,9 @@ func TestNoNameOfTheLastReleaseIsGone(t *testing.T) {
 		compare("docs/reference/"+file, func(page string) []string { return namesOf(file, page) })
 	}
 	compare("admin/openapi.json", func(description string) []string { return fieldsOf(t, description) })
-	compare("cmd/nsqmesh/"+apiFile, func(list string) []string { return strings.Split(list, "\n") })
+	lines := func(list string) []string { return strings.Split(list, "\n") }
+	compare("cmd/nsqmesh/"+apiFile, lines)
+	if version != "0.10.0" { // which has no such list
+		compare("cmd/nsqmesh/"+jsonFile, lines)
+	}
 }
