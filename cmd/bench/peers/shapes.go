@@ -41,7 +41,7 @@ var shapes = []shape{
 	{"1kB", kB, setup{}, trial.fullSpeed, shortTurn, everyDurability},
 	{"batches", kB, setup{}, trial.batches, shortTurn, everyDurability},
 	{"16kB", 16 * kB, setup{}, trial.fullSpeed, shortTurn, replicated},
-	{"steady", kB, setup{}, trial.steady, 3 * shortTurn, everyDurability},
+	{"steady", kB, setup{}, trial.steady, shortTurn, everyDurability},
 	{"defaults", kB, setup{}, trial.defaults, shortTurn, everyDurability},
 	{"serial", kB, setup{}, trial.serial, shortTurn, everyDurability},
 	{"overload", kB, setup{}, trial.overload, longTurn, nil},
