@@ -1,7 +1,6 @@
 package node
 
 import (
-	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -27,16 +26,7 @@ func startDrainer(t *testing.T, nodes ...*testNode) (*Drainer, *testStreams) {
 	syncRegistries(t, nodes...)
 	r := nodes[0].reach(nodes[1:]...)
 	d := nodes[0].NewDrainer(quickDrain)
-	ctx, stop := context.WithCancel(t.Context())
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		d.Run(ctx)
-	}()
-	t.Cleanup(func() {
-		stop()
-		<-done
-	})
+	background(t, d.Run)
 	return d, r
 }
 
@@ -49,7 +39,7 @@ func (n *testNode) channel(t *testing.T, topic, channel string) *queue.Channel {
 	return c
 }
 
-// put publishes one message for each word; "word@1h" is deferred by an hour.
+// put publishes the messages of batchOf one by one.
 func (n *testNode) put(t *testing.T, topic string, words ...string) {
 	t.Helper()
 	q, err := n.Topic(topic)
@@ -57,12 +47,7 @@ func (n *testNode) put(t *testing.T, topic string, words ...string) {
 		t.Fatal(err)
 	}
 	for _, w := range words {
-		body, delay, _ := strings.Cut(w, "@")
-		m := message.Message{Body: body}
-		if d, err := time.ParseDuration(delay); err == nil {
-			m.Due = time.Now().Add(d).UnixNano()
-		}
-		if err := n.Publish(q, []message.Message{m}); err != nil {
+		if err := n.Publish(q, n.batchOf(w)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -192,40 +177,44 @@ func TestDrainWaitsForConsumers(t *testing.T) {
 }
 
 func TestDrainSaysThatItWaitsForReplicas(t *testing.T) {
-	a := newNode(t, 1)
-	var needed atomic.Bool
-	needed.Store(true)
-	a.o.Replicated = func() int {
-		if needed.Load() {
-			return 2
+	synctest.Test(t, func(t *testing.T) {
+		a := newNode(t, 1)
+		var needed atomic.Bool
+		needed.Store(true)
+		a.o.Replicated = func() int {
+			if needed.Load() {
+				return 2
+			}
+			return 0
 		}
-		return 0
-	}
-	d, _ := startDrainer(t, a)
-	must(t, d.Drain(quickDrain))
-	testkit.Wait(t, "the reason", func() bool { return strings.Contains(d.Status().Error, "2 replicated journals") })
-	needed.Store(false)
-	if s := waitForState(t, d, Drained); s.Error != "" {
-		t.Errorf("a drained node still reports %q", s.Error)
-	}
+		d, _ := startDrainer(t, a)
+		must(t, d.Drain(quickDrain))
+		testkit.Wait(t, "the reason", func() bool { return strings.Contains(d.Status().Error, "2 replicated journals") })
+		needed.Store(false)
+		if s := waitForState(t, d, Drained); s.Error != "" {
+			t.Errorf("a drained node still reports %q", s.Error)
+		}
+	})
 }
 
 func TestDrainTransfersUnfinishedMessagesAtTimeout(t *testing.T) {
-	a, b := newNode(t, 1), newNode(t, 2)
-	s := subscribe(t, a.channel(t, "t", "c"))
-	a.put(t, "t", "1", "2")
-	got := s.Take(make([]message.Message, 0, 10))
-	d, _ := startDrainer(t, a, b)
-	must(t, d.Drain(DrainOptions{Timeout: time.Second, Stay: true}))
-	testkit.Wait(t, "it moves", func() bool { return d.Status().State == Moving })
-	s.Finish([]message.ID{got[0].ID}, func(_ int, err error) { t.Error(err) })
-	if st := waitForState(t, d, Drained); st.Moved != 1 || !slices.Equal(b.contents(), []string{"t:c 1+0"}) {
-		t.Errorf("moved %d, %q, want one message", st.Moved, b.contents())
-	}
-	again := subscribe(t, b.channel(t, "t", "c")).Take(make([]message.Message, 0, 10))
-	if len(again) != 1 || again[0].ID != got[1].ID || again[0].Attempts != 2 {
-		t.Errorf("got %+v, want the unfinished message with 2 attempts", again)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, 1), newNode(t, 2)
+		s := subscribe(t, a.channel(t, "t", "c"))
+		a.put(t, "t", "1", "2")
+		got := s.Take(make([]message.Message, 0, 10))
+		d, _ := startDrainer(t, a, b)
+		must(t, d.Drain(DrainOptions{Timeout: time.Second, Stay: true}))
+		testkit.Wait(t, "it moves", func() bool { return d.Status().State == Moving })
+		s.Finish([]message.ID{got[0].ID}, func(_ int, err error) { t.Error(err) })
+		if st := waitForState(t, d, Drained); st.Moved != 1 || !slices.Equal(b.contents(), []string{"t:c 1+0"}) {
+			t.Errorf("moved %d, %q, want one message", st.Moved, b.contents())
+		}
+		again := subscribe(t, b.channel(t, "t", "c")).Take(make([]message.Message, 0, 10))
+		if len(again) != 1 || again[0].ID != got[1].ID || again[0].Attempts != 2 {
+			t.Errorf("got %+v, want the unfinished message with 2 attempts", again)
+		}
+	})
 }
 
 func TestADrainingNodeIsMarkedAndRefusesPublishes(t *testing.T) {
@@ -280,20 +269,22 @@ func TestDrainThatComesDuringACancelStartsAfterIt(t *testing.T) {
 }
 
 func TestANodeLeavesWhenItIsDrained(t *testing.T) {
-	a, b := newNode(t, 1), newNode(t, 2)
-	d, _ := startDrainer(t, a, b)
-	must(t, d.Drain(DrainOptions{Timeout: time.Minute}))
-	select {
-	case <-d.Left():
-	case <-time.After(20 * time.Second):
-		t.Fatal("the drained node did not leave")
-	}
-	if err := d.Cancel(); !errors.Is(err, ErrLeaving) {
-		t.Error(err)
-	}
-	if err := d.Drain(quickDrain); !errors.Is(err, ErrLeaving) {
-		t.Error(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, 1), newNode(t, 2)
+		d, _ := startDrainer(t, a, b)
+		must(t, d.Drain(DrainOptions{Timeout: time.Minute}))
+		select {
+		case <-d.Left():
+		case <-time.After(20 * time.Second):
+			t.Fatal("the drained node did not leave")
+		}
+		if err := d.Cancel(); !errors.Is(err, ErrLeaving) {
+			t.Error(err)
+		}
+		if err := d.Drain(quickDrain); !errors.Is(err, ErrLeaving) {
+			t.Error(err)
+		}
+	})
 }
 
 func TestTransferFailsOverToNextNode(t *testing.T) {
@@ -321,40 +312,44 @@ func TestTransferFailsOverToNextNode(t *testing.T) {
 }
 
 func TestALostAnswerMakesADuplicateAndLosesNothing(t *testing.T) {
-	a, b := newNode(t, 1), newNode(t, 2)
-	a.channel(t, "t", "c")
-	a.put(t, "t", "1", "2")
-	d, r := startDrainer(t, a, b)
-	lost := false
-	r.after = func(string) error {
-		if !lost {
-			lost = true
-			return errors.New("link broke")
+	synctest.Test(t, func(t *testing.T) {
+		a, b := newNode(t, 1), newNode(t, 2)
+		a.channel(t, "t", "c")
+		a.put(t, "t", "1", "2")
+		d, r := startDrainer(t, a, b)
+		lost := false
+		r.after = func(string) error {
+			if !lost {
+				lost = true
+				return errors.New("link broke")
+			}
+			return nil
 		}
-		return nil
-	}
-	must(t, d.Drain(quickDrain))
-	waitForState(t, d, Drained)
-	if got := b.contents(); !slices.Equal(got, []string{"t:c 4+0"}) {
-		t.Errorf("the other node has %q, want both messages twice", got)
-	}
+		must(t, d.Drain(quickDrain))
+		waitForState(t, d, Drained)
+		if got := b.contents(); !slices.Equal(got, []string{"t:c 4+0"}) {
+			t.Errorf("the other node has %q, want both messages twice", got)
+		}
+	})
 }
 
 func TestDrainWithoutOtherNodesKeepsMessages(t *testing.T) {
-	a := newNode(t, 1)
-	s := subscribe(t, a.channel(t, "t", "c"))
-	d, _ := startDrainer(t, a)
-	a.put(t, "t", "1", "2")
-	must(t, d.Drain(DrainOptions{Wait: time.Millisecond, Timeout: 300 * time.Millisecond}))
-	st := waitForState(t, d, Failed)
-	if !errors.Is(st.Err, transfer.ErrNoTarget) || !errors.Is(st.Err, ErrDrainTimeout) || st.Waiting != 2 {
-		t.Errorf("got %+v, want transfer.ErrNoTarget, ErrDrainTimeout and 2 waiting", st)
-	}
-	if got := s.Take(make([]message.Message, 0, 10)); len(got) != 2 {
-		t.Errorf("the consumer got %d messages, want 2", len(got))
-	}
-	must(t, d.Cancel())
-	a.put(t, "t", "3")
+	synctest.Test(t, func(t *testing.T) {
+		a := newNode(t, 1)
+		s := subscribe(t, a.channel(t, "t", "c"))
+		d, _ := startDrainer(t, a)
+		a.put(t, "t", "1", "2")
+		must(t, d.Drain(DrainOptions{Wait: time.Millisecond, Timeout: 300 * time.Millisecond}))
+		st := waitForState(t, d, Failed)
+		if !errors.Is(st.Err, transfer.ErrNoTarget) || !errors.Is(st.Err, ErrDrainTimeout) || st.Waiting != 2 {
+			t.Errorf("got %+v, want transfer.ErrNoTarget, ErrDrainTimeout and 2 waiting", st)
+		}
+		if got := s.Take(make([]message.Message, 0, 10)); len(got) != 2 {
+			t.Errorf("the consumer got %d messages, want 2", len(got))
+		}
+		must(t, d.Cancel())
+		a.put(t, "t", "3")
+	})
 }
 
 func TestDrainingNodeRejectsTransfers(t *testing.T) {

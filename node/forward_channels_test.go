@@ -93,6 +93,7 @@ func TestPublishCreatesNoChannelThatNobodyWouldRead(t *testing.T) {
 		"nor has the target the topic": {policy: noRelay, from: with("a", "b")},
 		"this node has no relay":       {from: with("a", "b").withoutRelay(), to: with("a")},
 		"the target has no relay":      {from: with("a", "b"), to: with("a").withoutRelay()},
+		"a later channel takes none":   {from: with("a", "b"), consumer: queue.Terms{NoRelay: true}},
 		"the consumer takes no relay":  {from: with("a", "b"), to: with("a"), consumer: queue.Terms{NoRelay: true}},
 	} {
 		runInBubble(t, name, func(t *testing.T) {

@@ -83,7 +83,8 @@ func TestLargeBatchIsForwarded(t *testing.T) {
 	syncRegistries(t, a, b)
 	a.reach(b)
 	a.broker.Refuse(queue.ErrDraining)
-	a.put(t, "t", slices.Repeat([]string{strings.Repeat("x", 1<<10)}, 5<<10)...) // the default of --max-body-size
+	batch := slices.Repeat(a.batchOf(strings.Repeat("x", 1<<10)), 5<<10) // the default of --max-body-size
+	noError(t, published.send(a, batch))
 	if got := b.contents(); !slices.Equal(got, []string{"t 5120"}) {
 		t.Errorf("the other node has %q, want the whole batch", got)
 	}

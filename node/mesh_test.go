@@ -28,6 +28,12 @@ type testMesh struct {
 	hung   shared[string]          // id of a member with a document that is silent too
 	called sync.Map                // ids
 	pulls  atomic.Int32            // by this node
+
+	// alsoCalls is a node beside the neighbour that calls reach, or nil.
+	alsoCalls shared[*testNode]
+
+	// beforeCall runs when a call of another node arrives, unless it is nil.
+	beforeCall shared[func(kind string)]
 }
 
 // shared holds a value that a test changes while the goroutines of its nodes read it.
@@ -95,7 +101,13 @@ func (m *testMesh) Call(ctx context.Context, id, kind string, body []byte) ([]by
 	if id == silentID || id == m.hung.get() {
 		return nil, m.of.silent.get()
 	}
-	if other := m.of.neighbour.get(); other != nil && other.registry.ID() == id {
+	for _, other := range []*testNode{m.of.neighbour.get(), m.alsoCalls.get()} {
+		if other == nil || other.registry.ID() != id {
+			continue
+		}
+		if hook := other.mesh.beforeCall.get(); hook != nil {
+			hook(kind)
+		}
 		return other.mesh.handlers[kind](context.WithValue(ctx, callerKey{}, m.of), m.of.registry.ID(), body)
 	}
 	return nil, nil
@@ -116,6 +128,12 @@ type testStreams struct {
 	before func(owner string) error // a batch arrives
 	after  func(owner string) error // it was stored
 	latest atomic.Pointer[fragileConn]
+
+	// cut breaks each stream at its next write, in either direction, and fails new ones.
+	cut atomic.Bool
+
+	// swallows makes all writes vanish.
+	swallows atomic.Bool
 }
 
 // reach lets the streams of a node reach some others.
@@ -130,16 +148,16 @@ func (n *testNode) reach(others ...*testNode) *testStreams {
 
 func (m *testMesh) DialStream(ctx context.Context, id, purpose string) (net.Conn, error) {
 	s := &m.streams
-	if s.to[id] == nil {
+	if s.to[id] == nil || s.cut.Load() {
 		return nil, gossip.ErrUnreachable
 	}
 	near, far := net.Pipe()
 	select {
-	case s.to[id].mesh.listener(purpose).conns <- &fragileConn{far, id, &s.after}:
+	case s.to[id].mesh.listener(purpose).conns <- &fragileConn{far, id, &s.after, s}:
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
-	conn := &fragileConn{near, id, &s.before}
+	conn := &fragileConn{near, id, &s.before, s}
 	s.latest.Store(conn)
 	return conn, nil
 }
@@ -149,11 +167,15 @@ type fragileConn struct {
 	net.Conn
 	owner string
 	hook  *func(owner string) error
+	of    *testStreams
 }
 
 func (c *fragileConn) Write(b []byte) (int, error) {
-	if hook := *c.hook; hook != nil && hook(c.owner) != nil {
+	if hook := *c.hook; (hook != nil && hook(c.owner) != nil) || c.of.cut.Load() {
 		c.Close()
+	}
+	if c.of.swallows.Load() {
+		return len(b), nil
 	}
 	return c.Conn.Write(b)
 }

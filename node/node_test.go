@@ -25,6 +25,8 @@ type testNode struct {
 	*Node
 	broker    *queue.Broker
 	mesh      *testMesh
+	disk      testDisk
+	stop      func()
 	neighbour shared[*testNode] // may be asked
 	silent    shared[error]     // of another one, which does not answer
 }
@@ -45,6 +47,9 @@ func newNodeOn(t *testing.T, disk files.System, number int, dir string, synced <
 	t.Helper()
 	log := slog.New(slog.DiscardHandler)
 	n := &testNode{}
+	if disk == nil {
+		disk = &n.disk
+	}
 	n.mesh = &testMesh{t: t, of: n, handlers: map[string]gossip.Handler{}}
 	queues := NewQueues(queue.Options{
 		DataPath: dir, NodeID: int64(number), MemQueueSize: 100, MaxBytesPerFile: 1 << 20, SyncEvery: 100, SyncTimeout: time.Second,
@@ -55,7 +60,6 @@ func newNodeOn(t *testing.T, disk files.System, number int, dir string, synced <
 	if err := n.broker.Load(); err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { n.broker.Close() })
 	r := registry.New(registry.Options{ID: fmt.Sprintf("%032x", number), Generation: 1, DataPath: dir, Log: log}, n.mesh)
 	r.SetNode(registry.Node{Name: fmt.Sprint(number), BroadcastAddress: "127.0.0.1", TCPPort: number, HTTPPort: 1000 + number})
 	o := Options{Queues: queues, Registry: r, LiveNodes: func() int { return 1 }, Log: log, Mesh: n.mesh}
@@ -67,10 +71,12 @@ func newNodeOn(t *testing.T, disk files.System, number int, dir string, synced <
 	var running sync.WaitGroup
 	running.Go(func() { n.Run(ctx) })
 	running.Go(func() { n.Serve(ctx) })
-	t.Cleanup(func() {
+	n.stop = sync.OnceFunc(func() {
 		stop()
 		running.Wait()
+		n.broker.Close()
 	})
+	t.Cleanup(n.stop)
 	return n
 }
 

@@ -31,3 +31,17 @@ func TestDoubtStaysUntilABatchIsStored(t *testing.T) {
 		t.Errorf("got the outcome %d and %v, want Stored", r.Outcome, r.Err)
 	}
 }
+
+func TestOnlyAClearAnswerCountsAsStored(t *testing.T) {
+	for name, r := range map[string]Result{
+		"no answer":          decodeResult(nil),
+		"half an answer":     decodeResult([]byte{byte(Stored)}),
+		"an unknown outcome": decodeResult([]byte{byte(TryAnother) + 1, 0}),
+		"an unknown cause":   decodeResult([]byte{byte(Refused), 255}),
+		"an unknown text":    ParseText("broken"),
+	} {
+		if r.Outcome == Stored || r.Err == nil {
+			t.Errorf("%s has the result %+v, want a failure", name, r)
+		}
+	}
+}

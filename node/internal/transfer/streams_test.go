@@ -187,3 +187,11 @@ func (w *waitRecorder) Wait() error {
 	w.Store(true)
 	return nil
 }
+
+func TestFrameThatIsTooLateToBeSentFails(t *testing.T) {
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	if answers, lost, err := new(streams).send(ctx, streamKey{}, true, []byte("x")); answers[0] != nil || lost || err == nil {
+		t.Errorf("got %q (%v), and lost is %t; want only an error", answers, err, lost)
+	}
+}
