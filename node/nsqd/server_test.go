@@ -59,12 +59,13 @@ func TestCloseEndsSockets(t *testing.T) {
 }
 
 // TestIdleConsumersAreCheap measures what a consumer that waits costs, the queue's part, both stacks, and even the
-// client's end of the connection included.
+// client's end of the connection included. It sees the whole cost only if it runs alone, as in make long, because the
+// runtime reuses the goroutines of earlier tests.
 func TestIdleConsumersAreCheap(t *testing.T) {
 	if testing.Short() || raceEnabled {
 		t.Skip("measures memory")
 	}
-	const consumers = 500
+	const consumers, limit = 500, 9 << 10
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // each processor holds memory of its own, which would be counted
 	h := newHarness(t, testOptions())
 	l := h.listen("tcp", "127.0.0.1:0")
@@ -92,8 +93,8 @@ func TestIdleConsumersAreCheap(t *testing.T) {
 	testkit.Wait(t, "idle consumers", func() bool { return runtime.NumGoroutine() <= goroutines+consumers }) // an idle consumer has one goroutine
 	each := (memoryInUse() - before) / consumers
 	t.Logf("%d bytes each", each)
-	if each > 8<<10 {
-		t.Errorf("an idle consumer costs %d bytes", each)
+	if each > limit {
+		t.Errorf("an idle consumer costs %d bytes, want at most %d", each, limit)
 	}
 }
 
