@@ -206,7 +206,7 @@ func strikeDrain(t *torture, ctx context.Context, n *node, d time.Duration, _ *r
 }
 
 // strikeWipe replaces a node with one that has the same name and an empty disk. Only one is wiped at a time: the state of the mesh must
-// survive on the other disks, and the catalog group survives the loss of one voter.
+// survive on the other disks, and a raft group survives the loss of one voter.
 func strikeWipe(t *torture, ctx context.Context, n *node, d time.Duration, _ *rand.Rand) error {
 	if err := t.crash(ctx, n, model.Wipe, d, func() error { return emptyFolder(n.dir) }); err != nil {
 		return err
@@ -214,6 +214,9 @@ func strikeWipe(t *torture, ctx context.Context, n *node, d time.Duration, _ *ra
 	t.awaitReady(ctx, n)
 	if settings[t.cfg.setting].raft {
 		t.awaitVoters(ctx)
+	}
+	if settings[t.cfg.setting].replicated() {
+		t.awaitReplicas(ctx)
 	}
 	return nil
 }

@@ -124,8 +124,8 @@ func (t *torture) drain(ctx context.Context) (left []string) {
 	return left
 }
 
-// leaderless names the replicated journals that no node leads. Their messages are in nobody's depth.
-func (t *torture) leaderless(ctx context.Context) (names []string) {
+// journals returns each replicated journal once, as its leader sees it if it has one.
+func (t *torture) journals(ctx context.Context) []api.Journal {
 	var all []api.Journal
 	for _, n := range t.members() {
 		var a api.Journals
@@ -133,7 +133,25 @@ func (t *torture) leaderless(ctx context.Context) (names []string) {
 			all = append(all, a.Journals...)
 		}
 	}
-	for _, j := range api.MergeJournals(all) {
+	return api.MergeJournals(all)
+}
+
+// awaitReplicas waits until every journal would survive the loss of another node. Detecting a loss takes a moment, so that
+// must hold for 3 s.
+func (t *torture) awaitReplicas(ctx context.Context) {
+	isAtRisk := func(j api.Journal) bool { return j.Role != "leader" || j.AtRisk }
+	whole := 0
+	until(ctx, patience, 100*time.Millisecond, func() bool {
+		if whole++; slices.ContainsFunc(t.journals(ctx), isAtRisk) {
+			whole = 0
+		}
+		return whole == 30
+	})
+}
+
+// leaderless names the replicated journals that no node leads. Their messages are in nobody's depth.
+func (t *torture) leaderless(ctx context.Context) (names []string) {
+	for _, j := range t.journals(ctx) {
 		if j.Role != "leader" {
 			names = append(names, "journal "+j.ID+" has no leader")
 		}
