@@ -63,6 +63,9 @@ func promtool(t *testing.T, args ...string) {
 }
 
 func TestAlertsPassTheirRuleTests(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long: make check runs it")
+	}
 	promtool(t, "test", "rules", "../../deploy/prometheus/nsqmesh.rules_test.yml")
 }
 

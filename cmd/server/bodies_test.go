@@ -72,6 +72,9 @@ func routesWithBodies(t *testing.T, n testNode, token string) []string {
 
 // It measures what the whole process allocates, so it must not run in parallel with other tests.
 func TestNoRouteSpendsMuchMemoryOnACallerWithoutTheRight(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long: make check runs it")
+	}
 	if raceEnabled {
 		t.Skip("the race detector makes pools drop their buffers, so requests allocate more")
 	}

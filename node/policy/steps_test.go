@@ -86,7 +86,10 @@ func drawPolicies(draw *rand.Rand) Rules {
 }
 
 func TestNoStepLosesWhatBothEndsKeep(t *testing.T) {
-	const pairs = 200
+	pairs := 200
+	if testing.Short() {
+		pairs = 40
+	}
 	for seed := range uint64(pairs) {
 		draw := rand.New(rand.NewPCG(seed, 0))
 		from, to := drawPolicies(draw), drawPolicies(draw)

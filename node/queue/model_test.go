@@ -333,6 +333,9 @@ func TestModel(t *testing.T) {
 		"durable, with restarts":     {seeds: 10, size: 10, durable: true, restarts: true},
 	} {
 		t.Run(name, func(t *testing.T) {
+			if testing.Short() {
+				v.seeds = min(v.seeds, 8)
+			}
 			for seed := range v.seeds {
 				synctest.Test(t, func(t *testing.T) { v.run(t, seed) })
 			}

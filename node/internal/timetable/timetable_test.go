@@ -39,6 +39,9 @@ func TestTicks(t *testing.T) {
 
 // The zones change at midnight, by half an hour, by two hours, and backwards for a month.
 func TestAYearHasEachTickOnce(t *testing.T) {
+	if testing.Short() {
+		t.Skip("takes long: make check runs it")
+	}
 	for _, zone := range []string{"Europe/Berlin", "America/New_York", "America/Havana", "America/Santiago", "America/Nuuk",
 		"Australia/Lord_Howe", "Antarctica/Troll", "Africa/Casablanca", "Pacific/Chatham"} {
 		lines := map[string]int{"*/15 * * * *": 365 * 96}

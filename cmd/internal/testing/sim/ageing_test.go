@@ -49,6 +49,7 @@ const (
 )
 
 func TestAgedMeshKeepsOnlyWhatItMust(t *testing.T) {
+	long(t)
 	const nodes, rounds = 3, 4
 	// Each round leaves these entries in the registry.
 	var (
@@ -79,10 +80,11 @@ func TestAgedMeshKeepsOnlyWhatItMust(t *testing.T) {
 			t.Errorf("the nodes have %d files, and had %d after the first round", got, files)
 		}
 		want := entries + rounds*(removals+homes+deletes)
-		if !testing.Short() {
-			take("wait for=1h")
-			want -= (1 + rounds) * deletes
+		if got := w.registryEntries(); got > want {
+			t.Errorf("the registry has %d entries within the hour of its deletes, want at most %d", got, want)
 		}
+		take("wait for=1h")
+		want -= (1 + rounds) * deletes
 		if got := w.registryEntries(); got > want {
 			t.Errorf("the registry has %d entries, want at most %d", got, want)
 		}

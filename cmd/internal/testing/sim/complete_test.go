@@ -29,6 +29,7 @@ var leftOut = map[string]string{
 
 // TestNothingIsLeftOut fails for a route, a TCP command or a setting of policies that is neither in the plans nor in leftOut, or in both.
 func TestNothingIsLeftOut(t *testing.T) {
+	long(t)
 	used := usedByPlans(t)
 	for _, name := range offered(t) {
 		listed := false

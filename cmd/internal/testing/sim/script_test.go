@@ -38,6 +38,7 @@ func TestShrinkKeepsWhatMatters(t *testing.T) {
 }
 
 func TestAStoppedClockIsReported(t *testing.T) {
+	long(t)
 	stacks := inBubble(t, func() {
 		var mu sync.Mutex
 		mu.Lock()
