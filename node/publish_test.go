@@ -185,6 +185,18 @@ func TestPassedOnBatchFailsUnlessItsTargetStoresIt(t *testing.T) {
 	}
 }
 
+func TestPassedOnBatchFailsIfNoTargetIsLeftToAsk(t *testing.T) {
+	for name, d := range detours {
+		runInBubble(t, name, func(t *testing.T) {
+			from, to := d.pair(t)
+			targetDrains.set(from, to, true)
+			to.registry.SetDraining(true)
+			syncRegistries(t, from, to)
+			from.wantFailure(t, "the only other node is known to drain", d.entrances...)
+		})
+	}
+}
+
 func TestBatchFailsOnANodeThatCanNeitherStoreNorPassItOn(t *testing.T) {
 	for why, disable := range map[string]func(*testing.T, *testNode){
 		"the disk has failed": func(t *testing.T, n *testNode) {
