@@ -118,7 +118,12 @@ func splitByIDs(act admin.Action) (parts []admin.Action, _ error) {
 			return nil, fmt.Errorf("INVALID_ID: %q is not the id of a message, which has 16 hex digits", id)
 		}
 	}
-	for act.IDs = range slices.Chunk(act.IDs, idsPerAction) {
+	// Ids sort by age, so moved messages keep their order. The parts have equal sizes, because only the
+	// preview of a small one has details, which would seem to be those of all.
+	ids := slices.Sorted(slices.Values(act.IDs))
+	count := (len(ids) + idsPerAction - 1) / idsPerAction
+	for i := range count {
+		act.IDs = ids[i*len(ids)/count : (i+1)*len(ids)/count]
 		parts = append(parts, act)
 	}
 	return parts, nil
