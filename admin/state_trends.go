@@ -156,7 +156,8 @@ func isOneBatch(t api.Trend) bool {
 		start++
 	}
 	// The beginning of a batch leaves the samples before its end does, which must not bring the alert back.
-	isLeaving := start == oldest && time.Duration(start-peak)*api.DepthsStep <= time.Minute
+	rise, fall := start-peak, peak
+	isLeaving := start == oldest && rise <= fall
 	finishedInAStep := float64(t.OutLastMinute) * api.DepthsStep.Minutes()
 	return isLeaving || float64(depths[start]) <= finishedInAStep
 }

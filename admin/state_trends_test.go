@@ -155,6 +155,11 @@ func TestOneBatchThatClearsIsNotFallingBehind(t *testing.T) {
 			}
 		}
 	}
+	for seconds := 180; seconds < 500; seconds += 10 {
+		if c := diagnoseAfter(seconds, func(s int) int64 { return 20 * int64(oneIf(s <= 120)) }); c.Stuck != "" {
+			t.Errorf("within two minutes, after %d s: got the alert %q, want none", seconds, c.Why)
+		}
+	}
 	deep := diagnoseAfter(100, func(s int) int64 { return 144_200 * int64(oneIf(s == 1)) })
 	if want := "144,000 messages waiting; at the present pace it clears in about 20 h"; deep.Why != want {
 		t.Errorf("got %q, want %q", deep.Why, want)
