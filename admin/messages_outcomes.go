@@ -58,10 +58,12 @@ func withUnknown(lines, channels []string) []string {
 		return lines
 	}
 	slices.Sort(channels)
-	return append(lines, OneLine("outcome unknown in "+JoinNames(channels)+": this search found no record of how it ended there"))
+	// A search lists a message where it first meets it, and may not have read a longer backlog that far.
+	const advice = ": this search found no end there; a search of one channel shows if it still waits"
+	return append(lines, OneLine("outcome unknown in "+JoinNames(channels)+advice))
 }
 
-// unknownOutcomes returns the channels that do not hold a message, and have no record of its final end:
+// unknownOutcomes returns the channels in which a search has found neither a message nor its final end:
 // a last attempt that was finished or rejected, or a dead letter on the page.
 func unknownOutcomes(page *api.Found, m *api.FoundMessage) []string {
 	isKnown := map[string]bool{}
