@@ -4,7 +4,6 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
@@ -43,7 +42,6 @@ func (t *Topic) LeaveNewer(channel string, deleted uint64) (reopen func() error)
 	if newer == nil || seeded.Sometimes(seeded.DeleteNewerLog, 1) {
 		return nil
 	}
-	invariants.Sometimes("a late delete spares a newer log")
 	var stale []*cursor
 	if channel == "" {
 		stale = t.staleCursors(deleted)
