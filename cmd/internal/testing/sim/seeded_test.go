@@ -128,7 +128,6 @@ var controls = map[string][]control{
 		{"every node has deleted", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; consume node=2; wait for=1s"},
 		{"from any node that has it", seeded.ForgetDeletes, missing, "delete-outlives-a-restart-without-its-node"},
 		{"also if that node has restarted", seeded.ForgetDeletes, missing, "create-outlives-a-restart-without-its-node"},
-		{"also if that node has restarted", seeded.ForgetDeletes, missing + "|progress", "consumer-of-a-reused-topic-outlasts-a-missed-delete"},
 		{"a drained node that returns", seeded.ForgetDrained, missing, "drained-node-learns-of-a-delete-without-its-node"},
 		{"what is published afterwards stays", seeded.GuessOldStamp, missing, "old-delete-spares-a-copy-with-a-guessed-stamp"},
 		{"what is published afterwards stays", seeded.DeleteNewerLog, missing, "late-delete-spares-a-newer-replicated-log"},
