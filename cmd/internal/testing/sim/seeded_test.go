@@ -212,7 +212,7 @@ func (c control) test(t *testing.T) {
 	}
 	seeded.Choose(c.fault)
 	defer seeded.Choose("")
-	for range 30 { // runs differ a little, and some faults show only in most of them
+	for range 100 { // runs differ a little, and some faults show only in one of five
 		f := try(t, script)
 		t.Log(f.how)
 		if regexp.MustCompile("^(" + c.promise + ")$").MatchString(f.promise) {
