@@ -85,7 +85,5 @@ func TestNoNameOfTheLastReleaseIsGone(t *testing.T) {
 	compare("admin/openapi.json", func(description string) []string { return fieldsOf(t, description) })
 	lines := func(list string) []string { return strings.Split(list, "\n") }
 	compare("cmd/nsqmesh/"+apiFile, lines)
-	if version != "0.10.0" { // which has no such list
-		compare("cmd/nsqmesh/"+jsonFile, lines)
-	}
+	compare("cmd/nsqmesh/"+jsonFile, lines)
 }

@@ -102,7 +102,7 @@ func (g *group) bestOf(members []raftstore.ReplicaStatus, nodes map[string]Node)
 }
 
 // declinesLeadership reports whether this disk is slow, and the leader that offers its place could just as well
-// keep it. A leader of release 0.10.0 knows nothing of slow disks, and offers an owner its journal again and again.
+// keep it. That leader has not yet received the gossip about this disk.
 func (g *group) declinesLeadership(from string) bool {
 	nodes := g.r.nodes()
 	leader := nodes[NodeOf(from)]

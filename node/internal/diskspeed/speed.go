@@ -13,7 +13,7 @@ import "time"
 type Speed string
 
 const (
-	// Usual says nothing against the disk. It is also the Speed of a node of release 0.10.0.
+	// Usual says nothing against the disk.
 	Usual Speed = ""
 
 	// Quick means that the disk has just proved to be clearly better than a slow one. A node says so only

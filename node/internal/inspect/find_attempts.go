@@ -160,9 +160,8 @@ func (in *Inspector) showAttempts(ctx context.Context, subjects []subject, alone
 	asked := members.Where(func(m peers.Member) bool { return m.Self || !alone })
 	answers, absent := in.askForAttempts(ctx, asked, subjects)
 	reports := collectReports(answers, members)
-	protocol := in.o.Peers.Protocol()
 	for _, one := range subjects {
-		one.show(reports[messageName{one.topic, one.id}], protocol)
+		one.show(reports[messageName{one.topic, one.id}])
 	}
 	retains := slices.ContainsFunc(subjects, func(one subject) bool { return in.o.PolicyOf(one.topic).Retains() })
 	return describeRecords(answers, absent, retains)
@@ -242,17 +241,14 @@ func collectReports(answers []peers.Answer[*attemptsAnswer], members peers.Membe
 	return all
 }
 
-// show adds the subject's deliveries to its page. protocol is the lowest in the mesh.
-func (s *subject) show(reports reportsByChannel, protocol int) {
+// show adds the subject's deliveries to its page.
+func (s *subject) show(reports reportsByChannel) {
 	isOfAnother := func(r attempts.Received) bool { return s.published != 0 && r.Published != s.published }
 	for _, channel := range slices.Sorted(maps.Keys(reports)) {
 		if s.channel != "" && channel != s.channel {
 			continue
 		}
 		for _, r := range attempts.Merge(slices.DeleteFunc(slices.Clone(reports[channel]), isOfAnother)) {
-			if mayBeDrop(&r, protocol) {
-				continue
-			}
 			a := describeAttempt(s.topic, channel, &r)
 			*s.into = append(*s.into, a)
 			if r.IsInFlight {
@@ -260,15 +256,6 @@ func (s *subject) show(reports reportsByChannel, protocol int) {
 			}
 		}
 	}
-}
-
-// dropsProtocol is the first protocol in which a relay tells a drop from a worker's FIN.
-const dropsProtocol = 11
-
-// mayBeDrop reports whether a success cannot be trusted, because the worker's node does not confirm it
-// and may have emptied or moved the message instead.
-func mayBeDrop(r *attempts.Received, protocol int) bool {
-	return protocol < dropsProtocol && r.Outcome == api.AttemptFinished && r.Role != attempts.Direct
 }
 
 // nameWorker adds the worker of an attempt to the place where that is in flight.

@@ -35,8 +35,7 @@ type Batch struct {
 	// Drained is set if a drain has taken the messages from a queue of the sending node.
 	Drained bool
 
-	// Diverted is set if the sending node forwards the messages only because it stops. A node of 0.10.0
-	// ignores that.
+	// Diverted is set if the sending node forwards the messages only because it stops.
 	Diverted bool
 
 	// Epoch is the producer's epoch, by which the home rejects commands that the producer has given
