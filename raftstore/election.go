@@ -3,6 +3,7 @@ package raftstore
 import (
 	"errors"
 	"math/rand/v2"
+	"slices"
 	"sync"
 	"time"
 
@@ -33,9 +34,19 @@ const (
 	staleConnWithin = 100 * time.Millisecond
 )
 
-// voteTime estimates how long a vote takes, from one of its writes that has just ended.
-func voteTime(began time.Time) time.Duration {
-	return min(writesPerVote*time.Since(began), diskPatience)
+// voteWrites holds the durations of the latest writes of terms and votes, the newest first.
+type voteWrites [writesPerVote]time.Duration
+
+func (w *voteWrites) add(took time.Duration) {
+	copy(w[1:], w[:])
+	w[0] = took
+}
+
+// voteTime estimates how long a vote takes. It goes by the median, because a single slow write is a stall
+// that is over, and because one of a journal's three writes needs no sync.
+func (w *voteWrites) voteTime() time.Duration {
+	median := slices.Sorted(slices.Values(w[:]))[len(w)/2]
+	return min(writesPerVote*median, diskPatience)
 }
 
 // vote is one that this server has given.

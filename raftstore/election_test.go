@@ -75,6 +75,43 @@ func TestCatalogWithSlowDisksElectsALeader(t *testing.T) {
 	}
 }
 
+func TestOneStallDoesNotLengthenElections(t *testing.T) {
+	const sync, stall, syncsPerVote = 10 * time.Millisecond, 5 * time.Second, 4
+	for synced := range time.Duration(syncsPerVote) {
+		simulateMembers(t, func(c *memberSim) {
+			all := c.withSyncTimes(sync, sync, sync)
+			all[0].crash()
+			for _, h := range all[1:] {
+				h.Elect() // so they split the vote
+			}
+			time.Sleep(synced*sync + sync/2)
+			for _, h := range all[1:] {
+				h.stallEnd.Store(time.Now().Add(stall).UnixNano())
+			}
+			time.Sleep(stall)
+			testkit.WaitWithin(c.t, 10*memberTimeout, "a new leader commits", c.commits)
+		})
+	}
+}
+
+func TestVoteTimeFollowsASlowDiskButNoStall(t *testing.T) {
+	for writes, want := range map[voteWrites]time.Duration{
+		{slowSync, 0, 0}:                0,
+		{0, 0, slowSync}:                0,
+		{slowSync, 0, slowSync}:         3 * slowSync, // as in a journal
+		{slowSync, slowSync, time.Hour}: 3 * slowSync,
+		{time.Hour, 0, time.Hour}:       diskPatience,
+	} {
+		var w voteWrites
+		for _, took := range writes {
+			w.add(took)
+		}
+		if got := w.voteTime(); got != want {
+			t.Errorf("after writes of %v a vote takes %v, want %v", writes, got, want)
+		}
+	}
+}
+
 func TestLongElectionEndsSoonAfterAPartition(t *testing.T) {
 	simulateMembers(t, func(c *memberSim) {
 		all := c.withSyncTimes(0, 0, 0)

@@ -38,7 +38,7 @@ type guardedDisk struct {
 	// room reports whether this member should store some more bytes from its leader. Nil means yes.
 	room func(bytes int64) bool
 
-	// voteTakes is told how long a vote would take, judging by the last write of one. It may be nil.
+	// voteTakes is told how long a vote would take, after each write of one. It may be nil.
 	voteTakes func(time.Duration)
 
 	// voting is set while a term or a vote is written.
@@ -81,8 +81,10 @@ type guardedDisk struct {
 	// raft points to group.started, which holds nil until raft has started.
 	raft *atomic.Pointer[raft.Raft]
 
-	// mu guards closed. It is held while a term is written, so that close waits for that write.
+	// mu guards the fields below. It is held while a term or a vote is written, so that close waits for that write.
 	mu sleep.Mutex
+
+	voteWrites voteWrites
 
 	// closed is set just before the files are closed. No term is written afterwards.
 	closed bool
@@ -247,7 +249,7 @@ func (d *guardedDisk) SetUint64(key []byte, value uint64) error {
 	if string(key) == termKey && d.term.Swap(value) == value && value > 0 {
 		return nil // a candidate that finds a leader stores its term again, and would answer nobody meanwhile
 	}
-	if err := d.writeVote(func() error { return d.StableStore.SetUint64(key, value) }); err != nil {
+	if err := d.writeVote("", func() error { return d.StableStore.SetUint64(key, value) }); err != nil {
 		d.fail(fmt.Errorf("save raft's term: %w", err))
 		runtime.Goexit()
 	}
@@ -259,24 +261,27 @@ const termKey = "CurrentTerm"
 
 // Set stores the candidate of a vote.
 func (d *guardedDisk) Set(key, value []byte) error {
-	began := time.Now()
-	return d.writeVote(func() error {
-		err := d.StableStore.Set(key, value)
-		d.lastVote.Store(&vote{string(value), time.Now().Add(voteTime(began))})
-		return err
-	})
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	return d.writeVote(string(value), func() error { return d.StableStore.Set(key, value) })
 }
 
-// writeVote runs and measures one of the writes of an election.
-func (d *guardedDisk) writeVote(write func() error) error {
+// writeVote runs and measures one of the writes of an election. candidate is empty unless the write
+// completes a vote. The caller holds d.mu.
+func (d *guardedDisk) writeVote(candidate string, write func() error) error {
 	began := time.Now()
 	d.writeBegan.Store(&began)
 	defer d.writeBegan.Store(nil)
 	d.voting.Store(true)
 	defer d.voting.Store(false)
 	err := write()
+	d.voteWrites.add(time.Since(began))
+	voteTime := d.voteWrites.voteTime()
+	if candidate != "" {
+		d.lastVote.Store(&vote{candidate, time.Now().Add(voteTime)})
+	}
 	if d.voteTakes != nil {
-		d.voteTakes(voteTime(began))
+		d.voteTakes(voteTime)
 	}
 	return err
 }

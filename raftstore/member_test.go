@@ -141,6 +141,7 @@ type memberHost struct {
 	full     atomic.Bool  // its disk has no room for the leader's bytes
 	distance atomic.Int64 // nanoseconds that its answers take
 	syncTime atomic.Int64 // nanoseconds, with a disk
+	stallEnd atomic.Int64 // Unix nanoseconds, before which no sync ends
 	syncs    atomic.Int64
 	declines func(from string) bool
 }

@@ -29,6 +29,7 @@ type slowFile struct {
 func (f slowFile) Sync() error {
 	f.of.syncs.Add(1)
 	time.Sleep(time.Duration(f.of.syncTime.Load()))
+	time.Sleep(time.Until(time.Unix(0, f.of.stallEnd.Load())))
 	return f.Handle.Sync()
 }
 
