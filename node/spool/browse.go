@@ -13,6 +13,9 @@ func (p position) bookmark() uint64 { return uint64(p.file)<<offsetBits | uint64
 // Browse calls yield with each message from a bookmark on, and with its bookmark, until yield returns false. 0 is the front of the queue.
 // It returns where to continue. The messages stay, and nobody waits while the files are read: a stored record never changes.
 func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Message) bool) (next uint64, err error) {
+	if err := q.Unreadable(); err != nil {
+		return from, err
+	}
 	q.mu.Lock()
 	at, end := q.read, q.write
 	q.mu.Unlock()

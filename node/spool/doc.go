@@ -7,6 +7,7 @@
 // # Files
 //
 //	queue, options  opening a Queue, appending, syncing, and closing idle files
+//	unreadable      files that cannot be opened, and trying them again
 //	read, browse    taking messages out, and reading them without that
 //	files, usage    data files and the meta file, recovery after a crash, and their size
 //	engine, large   reading through go-diskqueue, and past it for large records

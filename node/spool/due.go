@@ -77,10 +77,10 @@ func CheckOn(disk files.System, dir string) error {
 			}
 		case strings.HasSuffix(path, ".due.dat"), holdsDelays && filepath.Ext(path) == indexSuffix:
 			content, readErr := files.On(disk).ReadFile(path)
-			if files.IOError(readErr) { // its queue tries again, and checks the format then
+			if readErr != nil { // its queue tries again, and checks the format then
 				continue
 			}
-			err = errors.Join(err, readErr, checkFormat(path, content))
+			err = errors.Join(err, checkFormat(path, content))
 		}
 	}
 	return err

@@ -64,13 +64,13 @@ type Queue struct {
 	depth atomic.Int64
 
 	// delivering counts the messages that were read for deliver, until Arrived is called.
-	delivering atomic.Int64
+	delivering atomic.Int32
+
+	// deliveringDeferred is the part of readDeferred that is in delivering.
+	deliveringDeferred atomic.Int32
 
 	// readDeferred counts the deferred messages that were read, and are still in depth.
 	readDeferred atomic.Int64
-
-	// deliveringDeferred is the part of readDeferred that is in delivering.
-	deliveringDeferred atomic.Int64
 
 	// oldest is roughly the publish time of the first message; see OldestTime.
 	oldest atomic.Int64
@@ -83,6 +83,10 @@ type Queue struct {
 
 	// halted is set for good by Halt, and ends deliveries and the timer of delays.
 	halted atomic.Bool
+
+	// unreadable is nil unless the files cannot be opened. It is replaced under mu, and only
+	// retryFiles clears it.
+	unreadable atomic.Pointer[openFailure]
 
 	// deliverMu is held from reading messages until deliver has returned. It is taken before mu.
 	deliverMu sync.Mutex
@@ -136,14 +140,13 @@ func Open(name string, o *Options, deliver func([]message.Message)) *Queue {
 	q.files = queueFiles{disk: files.On(o.Disk), dir: o.Dir, name: name, maxRecord: o.MaxMsgSize + message.HeaderSize}
 	q.due = dueFile{queue: &q.files}
 	q.delays = Delays{q: q, store: delayStore{queue: &q.files, log: o.Log}, wakeAt: never}
-	if err := q.load(); err != nil {
-		o.Log.Error("failed to open disk queue, trying again every second", "queue", name, "err", err)
-		time.AfterFunc(pullRetry, q.retryLoad)
-	}
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.checkReadable()
 	return q
 }
 
-// load finds the messages in the files, once. Until it succeeds the queue looks empty and writes nothing: with unknown positions a
+// load finds the messages in the files, once. Until it succeeds the queue is Unreadable and writes nothing: with unknown positions a
 // write would hide those messages for good.
 func (q *Queue) load() error {
 	if q.loaded {
@@ -166,7 +169,6 @@ func (q *Queue) load() error {
 	q.setUnread(s.depth)
 	if s.depth > 0 {
 		q.readOldestTime()
-		_ = q.due.load(q.o.Clock.Now(), q.o.MaxDefer) // Deferred needs it; the first read tries again, and reports the error
 	}
 	if q.belongsToChannel() && !exact {
 		q.recountDue()
@@ -218,15 +220,6 @@ func (q *Queue) recountDue() {
 		at = at.after(p)
 	}
 	q.due.keepOnly(found, now)
-}
-
-func (q *Queue) retryLoad() {
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	if !q.closed && q.load() != nil {
-		time.AfterFunc(pullRetry, q.retryLoad)
-	}
-	q.pullIfWanted()
 }
 
 // Depth returns the number of messages on disk, with those being delivered, and without those that Delays counts.
@@ -760,6 +753,9 @@ func (q *Queue) Remove() error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	_, err := q.delays.clear()
+	if !q.loaded {
+		err = errors.Join(err, q.files.removeByName())
+	}
 	err = errors.Join(err, q.clear(), q.due.remove())
 	q.closeAll()
 	q.closed = true

@@ -55,8 +55,8 @@ func (q *Queue) pullSome() bool {
 		deferred += more
 	}
 	q.mu.Unlock()
-	q.delivering.Store(int64(len(batch)))
-	q.deliveringDeferred.Store(deferred)
+	q.delivering.Store(int32(len(batch)))
+	q.deliveringDeferred.Store(int32(deferred))
 	if err != nil {
 		q.retryLater(err)
 	}
@@ -80,7 +80,9 @@ func isShortDeferredRun(batch []message.Message, deferred int64) bool {
 }
 
 // Arrived signals, from within deliver, that its batch no longer counts for Depth. It takes no lock.
-func (q *Queue) Arrived() { q.subtract(q.delivering.Swap(0), q.deliveringDeferred.Swap(0)) }
+func (q *Queue) Arrived() {
+	q.subtract(int64(q.delivering.Swap(0)), int64(q.deliveringDeferred.Swap(0)))
+}
 
 // subtract stops counting messages that take has read. Depth falls first, so that a deferred one never looks as if it were waiting.
 func (q *Queue) subtract(read, deferred int64) {
@@ -203,6 +205,7 @@ func (q *Queue) advance() (more bool, err error) {
 	for q.read != q.write {
 		p, err := q.files.scan(q.read, q.write.limitFor(q.read.file), nil)
 		if err != nil {
+			q.checkReadable()
 			return false, err
 		}
 		if q.read.file == q.write.file && p.end < q.write.offset { // never append after damage
