@@ -46,9 +46,10 @@ NODE is a name, an id or an address as nsqmesh mesh info shows them, or
 host:port of the nsqd's HTTP API for a node without a mesh. A message is removed
 only after another node has stored it, so none is lost, but there may be
 duplicates. --grace and --timeout default to the node's --drain-wait and
---drain-timeout. The command fails (exit status 1) if messages remain. It warns
-if too few nodes remain for all replicas, or if ephemeral
-ones have messages, and at a terminal asks first.
+--drain-timeout. The command fails (exit status 1) if messages remain, if the
+node cannot count them, or if it stops first. It warns if too few nodes remain
+for all replicas, or if ephemeral queues have messages, and at a terminal asks
+first.
 `
 
 func Drain() cli.Command {
@@ -178,8 +179,11 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 			if ctx.Err() != nil {
 				continue // the sleep above reports the interruption
 			}
-			if last.State != "drained" && !leftCleanly(ctx, c, node) {
-				return last, fmt.Errorf("%s stopped before it was empty: %w", node.Name, err)
+			if last.State != "drained" {
+				if !leftDrained(ctx, c, node) {
+					return last, fmt.Errorf("%s stopped before it was empty: %w", node.Name, err)
+				}
+				last.Waiting, last.InFlight, last.Deferred, last.Copying, last.Error = 0, 0, 0, 0, ""
 			}
 			last.State = "left"
 			return last, nil
@@ -189,21 +193,37 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 	}
 }
 
-// leftCleanly reports whether the other members saw the node leave, rather than crash.
-func leftCleanly(ctx context.Context, c *cluster.Cluster, node cluster.Member) (left bool) {
+// leftDrained reports whether a node has completed its drain between two requests for its progress.
+// The mesh forgets a drained node, whereas it lists one that has stopped or crashed.
+func leftDrained(ctx context.Context, c *cluster.Cluster, node cluster.Member) bool {
 	if node.ID == "" {
 		return false
 	}
+	forgotten := false
 	_ = cluster.Await(ctx, leaveTimeout, func() bool {
 		report, err := c.Mesh(ctx)
 		if err != nil {
 			return false
 		}
 		m, err := report.Find(node.ID)
-		left = err != nil || m.Status == "left" // the mesh forgets a drained node
-		return left || m.Status == "dead"
+		forgotten = cli.IsNotFound(err)
+		return forgotten || m.Status == "dead"
 	})
-	return left
+	return forgotten && !wasGivenUp(ctx, c, node)
+}
+
+// wasGivenUp reports whether the audit log says that somebody has made the mesh forget a node.
+func wasGivenUp(ctx context.Context, c *cluster.Cluster, node cluster.Member) bool {
+	var log admin.Audit
+	_ = c.View(ctx, "/audit", nil, &log) // a drain needs no audit log
+	for _, e := range log.Latest() {
+		act := e.Action
+		isAboutNode := slices.Contains(act.Nodes, node.Name) || slices.Contains(act.Nodes, node.ID)
+		if isAboutNode && e.Result.OK && (act.Kind == admin.Drained || act.Kind == admin.ForgetNode) {
+			return act.Kind == admin.ForgetNode
+		}
+	}
+	return false
 }
 
 func (r *drainReport) line() string {
