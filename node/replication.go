@@ -226,6 +226,9 @@ func (rn *Replication) replicasOf(topic string) (all []Copy) {
 		if !mayHaveTopic {
 			continue
 		}
+		if j.Replicas == 0 {
+			j.Owner = rn.names()[rn.o.Registry.ID()] // the real one is unknown, and this node has the messages
+		}
 		voters, alive := 0, 0
 		for _, c := range j.Members {
 			if c.Voter {

@@ -18,7 +18,8 @@ type Journal struct {
 	// permanently gone.
 	Owner string `json:"owner"`
 
-	// Replicas is the number of replicas that the policy asks for.
+	// Replicas is the number of replicas that the policy asks for. It is 0, and the owner is unknown, if
+	// the node cannot read even that.
 	Replicas int `json:"replicas"`
 
 	// Role is the answering node's role: "leader", "follower", or "closed" if its replica cannot be used.
@@ -73,10 +74,11 @@ type JournalCopy struct {
 func MergeJournals(all []Journal) []Journal {
 	rank := map[string]int{"leader": -2, "follower": -1}
 	slices.SortStableFunc(all, func(a, b Journal) int {
-		return cmp.Or(cmp.Compare(a.Owner, b.Owner), cmp.Compare(a.ID, b.ID), cmp.Compare(rank[a.Role], rank[b.Role]),
-			cmp.Compare(b.waiting(), a.waiting()))
+		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(rank[a.Role], rank[b.Role]), cmp.Compare(b.waiting(), a.waiting()),
+			cmp.Compare(b.Replicas, a.Replicas))
 	})
 	all = slices.CompactFunc(all, func(a, b Journal) bool { return a.ID == b.ID })
+	slices.SortStableFunc(all, func(a, b Journal) int { return cmp.Compare(a.Owner, b.Owner) }) // last, because not every replica knows it
 	for i := range all {
 		if j := &all[i]; j.Role != "leader" && len(j.Warnings) == 0 {
 			j.Warnings = []string{"no node reports that it delivers its messages"}

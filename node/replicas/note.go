@@ -75,13 +75,9 @@ func (r *Replicas) announce() {
 }
 
 // announced returns the replicas that this node gossips: up to maxAnnounced, without those of deleted journals.
-func (r *Replicas) announced() (all []state) {
-	for _, g := range r.all() {
-		if s := g.currentState(); s.Ended == 0 && len(all) < maxAnnounced {
-			all = append(all, s)
-		}
-	}
-	return all
+func (r *Replicas) announced() []state {
+	all := r.states()
+	return all[:min(len(all), maxAnnounced)]
 }
 
 // diskFlags returns the first word of the node's note, such as "1f-4096".

@@ -25,6 +25,7 @@
 //	dispute.go     what happens if an entry contradicts a replica
 //	recover.go     checks and recovers a stopped node's replicas
 //	diskspace.go   what a replica does when its disk fills
+//	closed.go      replicas that cannot be opened, and messages that no leader counts
 //	status.go      whether the next loss would be survived
 //	stats.go       sizes and counters
 //	note.go        what a node announces about its replicas
@@ -231,6 +232,8 @@ type Replicas struct {
 	// counters counts damage and failures for all replicas together.
 	counters journal.Counters
 
+	closed closedReplicas
+
 	// joining is held while a replica is created, so that none is created twice. It is taken before mu.
 	joining sleep.Mutex
 
@@ -306,7 +309,7 @@ func (r *Replicas) Run(ctx context.Context) error {
 		}
 		r.announce()
 		due := ticks.C
-		if len(r.all()) == 0 && (r.o.Sidecar || len(r.o.Wanted()) == 0) {
+		if len(r.all()) == 0 && !r.HasCopies() && (r.o.Sidecar || len(r.o.Wanted()) == 0) {
 			due = nil // a node without replicas is not woken
 		}
 		select {
@@ -318,6 +321,7 @@ func (r *Replicas) Run(ctx context.Context) error {
 		case <-due:
 			ticks.Reset(sleep.ToTick(tick))
 			r.dropLeftoverReplicas(ctx)
+			r.checkClosed(ctx)
 			r.CatchingUp() // it remembers replicas that have caught up, even if nobody asks
 		}
 	}
@@ -330,23 +334,29 @@ func (r *Replicas) load() error {
 		return fmt.Errorf("read replicated journals: %w", err)
 	}
 	for _, replica := range all {
-		s, damage, err := replica.read(r.o.Node)
-		if damage != nil {
-			r.counters.Damaged.Add(1)
-			r.o.Log.Error("the membership file of a replicated journal is damaged or missing", "keeps_vote", !s.Damaged, "err", damage)
-		}
-		switch {
-		case errors.Is(err, fs.ErrNotExist): // created or removed halfway
-			_ = replica.disk.RemoveAll(replica.dir)
-		case err != nil:
-			r.o.Log.Error("failed to read a replicated journal, it stays closed", "dir", replica.dir, "err", err)
-		case s.Ended != 0 && time.Since(time.Unix(s.Ended, 0)) > rememberEnded:
-			_ = replica.disk.RemoveAll(replica.dir)
-		case s.Ended != 0 && damage == nil: // a damaged file is rewritten below
-			r.start(s) // only registers a journal that has ended
-		default:
-			r.start(r.withNewMark(s)).catchingUp.Store(true)
-		}
+		r.setUnloaded(filepath.Base(replica.dir), r.loadReplica(replica))
+	}
+	return nil
+}
+
+// loadReplica is load for one directory. It fails if the replica's membership cannot be read.
+func (r *Replicas) loadReplica(replica replicaDir) error {
+	s, damage, err := replica.read(r.o.Node)
+	if damage != nil {
+		r.counters.Damaged.Add(1)
+		r.o.Log.Error("the membership file of a replicated journal is damaged or missing", "keeps_vote", !s.Damaged, "err", damage)
+	}
+	switch {
+	case errors.Is(err, fs.ErrNotExist): // created or removed halfway
+		_ = replica.disk.RemoveAll(replica.dir)
+	case err != nil:
+		return err
+	case s.Ended != 0 && time.Since(time.Unix(s.Ended, 0)) > rememberEnded:
+		_ = replica.disk.RemoveAll(replica.dir)
+	case s.Ended != 0 && damage == nil: // a damaged file is rewritten below
+		r.start(s) // only registers a journal that has ended
+	default:
+		r.start(r.withNewMark(s)).catchingUp.Store(true)
 	}
 	return nil
 }

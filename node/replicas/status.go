@@ -22,7 +22,8 @@ type Journal struct {
 	// OwnerID is the id of that node.
 	OwnerID string
 
-	// Replicas is the number of replicas that the journal should have.
+	// Replicas is the number of replicas that the journal should have. It is 0, and the owner is
+	// unknown, if not even that can be read.
 	Replicas int
 
 	// Role is that of this node's replica: RoleLeader, RoleFollower or RoleClosed.
@@ -40,8 +41,8 @@ type Journal struct {
 	// if the journal has no leader, or no majority of usable replicas.
 	Waiting map[string]int64
 
-	// Unread is set while the replica waits for a leader to apply its log, so that Holds may not know
-	// all topics.
+	// Unread is set while the replica is closed, or waits for a leader to apply its log, so that Holds
+	// may not know all topics.
 	Unread bool
 
 	Warnings []string
@@ -90,9 +91,11 @@ func (r *Replicas) Status() (all []Journal) {
 		return nil
 	}
 	nodes := r.namedNodes()
-	for _, g := range r.all() {
-		if g.membership().Ended == 0 {
+	for _, s := range r.states() {
+		if g := r.group(s.ID); g != nil {
 			all = append(all, g.status(nodes))
+		} else if !s.isUsable() {
+			all = append(all, s.closedStatus(nodes))
 		}
 	}
 	return all
@@ -126,12 +129,18 @@ func (j *Journal) warn(format string, args ...any) {
 	j.Warnings = append(j.Warnings, fmt.Sprintf(format, args...))
 }
 
+// closedStatus describes a replica as far as that is possible without opening it.
+func (s state) closedStatus(nodes map[string]Node) Journal {
+	j := Journal{ID: s.ID, Owner: nodes[NodeOf(s.Owner)].Name, Replicas: s.Replicas, Role: RoleClosed, Members: []Copy{}, Warnings: []string{}}
+	j.OwnerID, j.Unread = NodeOf(s.Owner), s.Joined
+	j.warnOfDamage(s, nodes)
+	return j
+}
+
 // status describes the journal as this replica sees it, with warnings for the operator.
 func (g *group) status(nodes map[string]Node) Journal {
 	s := g.currentState()
-	j := Journal{ID: s.ID, Owner: nodes[NodeOf(s.Owner)].Name, Replicas: s.Replicas, Role: RoleClosed, Members: []Copy{}, Warnings: []string{}}
-	j.OwnerID = NodeOf(s.Owner)
-	j.warnOfDamage(s, nodes)
+	j := s.closedStatus(nodes)
 	if s.member == nil {
 		return j
 	}

@@ -489,9 +489,16 @@ func (m *fakeMember) Lost() (lost <-chan struct{}) {
 	return lost
 }
 
-func (*fakeMember) Follow()                         {}
-func (*fakeMember) Has(string) bool                 { return true }
-func (*fakeMember) Usage() map[string]journal.Usage { return nil }
+func (*fakeMember) Follow()         {}
+func (*fakeMember) Has(string) bool { return true }
+
+func (m *fakeMember) Usage() map[string]journal.Usage {
+	all := map[string]journal.Usage{}
+	for topic, n := range m.Unfinished() {
+		all[topic] = journal.Usage{Unfinished: n}
+	}
+	return all
+}
 
 func (m *fakeMember) Unfinished() (all map[string]int64) {
 	m.locked(func() { all = map[string]int64{"orders": int64(m.w.messages[m.id])} })
