@@ -20,7 +20,7 @@ var StuckKinds = func() (kinds []string) {
 
 var problemsByKind = func() map[string]problem {
 	all := map[string]problem{}
-	for _, p := range slices.Concat(meshProblems, queueProblems) {
+	for _, p := range slices.Concat(meshProblems, strictProblems, queueProblems) {
 		all[p.kind] = p
 	}
 	return all
@@ -105,13 +105,16 @@ func (a Alert) failsCheck() bool {
 	return p.failsCheck || a.FailsPublishers() || (!known && a.Grave)
 }
 
-// checkAlerts returns the first alert that fails nsqmesh mesh --check as an error, with the advice what to do.
+// checkAlerts returns the first alert that fails nsqmesh mesh --check as an error.
 func checkAlerts(all []Alert) error {
 	if i := slices.IndexFunc(all, Alert.failsCheck); i >= 0 {
-		return errors.New(OneLine(all[i].String() + ". " + all[i].Next))
+		return all[i].asError()
 	}
 	return nil
 }
+
+// asError returns the alert with the advice what to do.
+func (a Alert) asError() error { return errors.New(OneLine(a.String() + ". " + a.Next)) }
 
 // CheckMembers returns the first problem that fails mesh --check and shows in the member list, which needs no rights.
 func CheckMembers(mesh *api.Mesh) error {

@@ -23,6 +23,9 @@ type problem struct {
 	// failsCheck is set if it is not safe to restart a node meanwhile, so that mesh --check fails.
 	failsCheck bool
 
+	// failsStrict is set if it is not safe to destroy a node's disk meanwhile, so that mesh --check --strict fails.
+	failsStrict bool
+
 	// next says what to do, unless the alert has its own advice. {topic}, {queue} and {node} stand for
 	// the subject, and {noun} for topic or channel.
 	next string
@@ -78,13 +81,22 @@ var meshProblems = []problem{
 		next: "Remove the cause, and run `nsqmesh node drain {node}` again."},
 	{kind: "replicas", ofMesh: lacksReplicas, failsCheck: true,
 		next: "Stop no further node; `nsqmesh journal status` says which replicas do not count."},
-	{kind: "safety", label: "less safe", ofMesh: hasLessSafeMessages,
+	{kind: "safety", label: "less safe", ofMesh: hasLessSafeMessages, failsStrict: true,
 		next: "Stop no node until they have moved; `nsqmesh topic info {topic}` shows what holds them up."},
 	{kind: "ids", label: "jobs without ids", ofMesh: lacksJobIDs,
 		next: "Compare the field, also its case, with the bodies in `nsqmesh message list {topic}`. If the topic needs no ids, set replace=off for it."},
 	// Scripts wait for the check while they secure one node after another, so this must not fail it.
 	{kind: "security", ofNode: isExposed, ofMesh: hasWeakerNodes,
 		next: "Run `nsqmesh config check` with the options of that node."},
+}
+
+// strictProblems fail mesh --check --strict, and raise no alert: they pass by themselves, or may be meant.
+var strictProblems = []problem{
+	{kind: "joining", ofNode: hasNotJoined, next: "Wait, or check its seeds and its log."},
+	{kind: "unseen", ofNode: isUnseen, next: "Look at the HTTP port, the load and the log of that node."},
+	{kind: "open-replicas", ofMesh: lacksOpenReplicas, next: "Wait until `nsqmesh journal status` succeeds."},
+	{kind: "weaker", ofMesh: hasWeakerPolicies,
+		next: "Give all nodes the same policy, and take the topic off stock nsqds; `nsqmesh policy list` shows where each comes from."},
 }
 
 // queueProblems are those of topics and channels, the most urgent first. A queue has at most one, which stuckDetector

@@ -33,6 +33,7 @@ type fakeNode struct {
 	stock        bool           // a stock nsqd has registered with its address
 	fails        map[string]int // the status of its answer, by path
 	vitals       *api.Vitals    // instead of those of the fleet
+	answers      map[string]any // by path, instead of those of the fleet
 }
 
 // fakeFleet is a mesh of fakes, the first of which is the node that answers.
@@ -122,6 +123,9 @@ func (f *fakeFleet) RoundTrip(req *http.Request) (*http.Response, error) {
 func (f *fakeFleet) answer(n *fakeNode, req *http.Request) (*http.Response, error) {
 	f.mu.Lock()
 	slow, hangs, other := n.slow, n.hangs, f.answers[req.URL.Path]
+	if own := n.answers[req.URL.Path]; own != nil {
+		other = own
+	}
 	if req.URL.Path == vitalTarget && n.vitals != nil {
 		other = n.vitals
 	}

@@ -111,6 +111,10 @@ type Overview struct {
 	// Alerts has the most severe first.
 	Alerts []Alert `json:"alerts"`
 
+	// Hazards lists what fails `nsqmesh mesh --check --strict` beyond the plain check. Beside those of alerts, its
+	// kinds are joining, unseen, open-replicas and weaker. It is empty for a user who sees only some topics.
+	Hazards []Alert `json:"hazards"`
+
 	// Deepest has up to ten channels with the highest depth.
 	Deepest []ChannelRow `json:"deepest"`
 

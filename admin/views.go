@@ -40,7 +40,7 @@ func (s *MeshState) Overview() *Overview {
 		nodes = append(nodes, NodeRisk{Node: m.Name, Down: !m.Answers, HomeOf: homes[m.Name]})
 	}
 	return &Overview{
-		Coverage: s.Coverage, Totals: s.Totals, NodeRows: s.Nodes, Alerts: s.Alerts(),
+		Coverage: s.Coverage, Totals: s.Totals, NodeRows: s.Nodes, Alerts: s.Alerts(), Hazards: s.hazards(),
 		Notes:   slices.Concat(unreplicatedHomeNotes(nodes), s.seedNotes(), s.fieldNotes()),
 		Deepest: topRows(s.Channels, func(c *ChannelRow) float64 { return float64(c.Depth) }),
 		Busiest: topRows(s.Topics, func(t *TopicRow) float64 { return float64(t.Rates.In) }),

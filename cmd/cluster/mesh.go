@@ -68,6 +68,18 @@ func (r *Report) Check(expect int) error {
 	return nil
 }
 
+// CheckStrictly is like Check, but treats a stopped member like a dead one, because its disk cannot be checked.
+func (r *Report) CheckStrictly(expect int) error {
+	if _, permanent := r.alive(); expect == 0 || permanent < expect {
+		for i := range r.Members {
+			if m := &r.Members[i]; m.Status == "left" && !m.Empty && !m.Sidecar {
+				return fmt.Errorf("member %s is stopped; if it is gone for good: nsqmesh mesh forget %s", label(m), label(m))
+			}
+		}
+	}
+	return r.Check(expect)
+}
+
 // Print writes the members and whether all is well. releases is the result of Cluster.Releases.
 func (r *Report) Print(std cli.Stdio, releases map[string]string) {
 	p := cli.NewPaint(std.Out, std.Environ)

@@ -13,7 +13,7 @@ import (
 func (s *Server) linkVitals() *api.Links {
 	links := &api.Links{
 		Failing: s.mesh.FailingLinks(), Addresses: map[string]string{},
-		NoSeeds: !s.hasSeeds(), RefusedBy: s.mesh.SeedRefusal(),
+		NoSeeds: !s.hasSeeds(), RefusedBy: s.mesh.SeedRefusal(), Joining: s.hasOthers && s.mesh.Arrived() != nil,
 		LostAddress: lostIP(s.mesh.LinkAddr(), s.ipsAtStart, hostIPs()),
 	}
 	for _, id := range links.Failing {

@@ -26,6 +26,10 @@ usage: nsqmesh mesh info [options]
         wait until three members are alive and agree, and all replicas
         are in step; fail if that takes longer: for scripts
 
+    nsqmesh mesh info --check --strict --expect=3 --wait=1h
+        also wait until every replicated message survives the loss of any
+        one node: run this before you destroy a disk or a machine
+
     nsqmesh mesh info -o json
         everything that the node knows about its mesh
 
@@ -46,6 +50,7 @@ func MeshWith(leave func(dataPath string) error) cli.Command {
 		t := &meshTool{leave: leave, review: cli.NewReview(f)}
 		f.Add(&t.dataPath, "data-path", "with leave, the data `directory` of the stopped node")
 		f.Add(&t.check, "check", "fail (exit status 1) unless all members except sidecars are alive and answer, all that run reach each other and agree, also on the time, no config file fails to reload, no topic refuses publishes except at its own limits, and all replicas are in step")
+		f.Add(&t.strict, "strict", "like --check, but also fail if something cannot be checked, as without a viewer's token, if a backlog is less safe than its policy, or if a node's policy gives a topic fewer replicas")
 		f.Add(&t.expect, "expect", "with --check, also fail unless this `number` of members are alive")
 		f.Add(&t.wait, "wait", "with --check, wait up to this `duration` for that")
 		return cluster.NewFlags().Add(f).With(t.run)
@@ -57,6 +62,7 @@ type meshTool struct {
 	review   *cli.Review
 	dataPath string
 	check    bool
+	strict   bool
 	expect   int
 	wait     time.Duration
 }
@@ -76,12 +82,17 @@ func (t *meshTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	var report *cluster.Report
 	var skipped []string
 	var unhealthy error
+	checks := t.check || t.strict
 	interrupted := cluster.Await(ctx, t.wait, func() bool {
 		report, err = c.Mesh(ctx)
-		if t.check && err == nil {
+		switch {
+		case err != nil:
+		case t.strict:
+			unhealthy = checkMeshStrictly(ctx, c, report, t.expect)
+		case t.check:
 			skipped, unhealthy = checkMesh(ctx, c, report, t.expect)
 		}
-		return !t.check || (err == nil && unhealthy == nil)
+		return !checks || (err == nil && unhealthy == nil)
 	})
 	if cluster.IsNotFound(err) {
 		return fmt.Errorf("%w (a stock nsqlookupd has no mesh: give the --address of an nsqmesh node, or use nsqmesh node list)", err)
@@ -107,6 +118,18 @@ func checkMesh(ctx context.Context, c *cluster.Cluster, report *cluster.Report, 
 		return nil, fmt.Errorf("the mesh cannot be checked: %w", err)
 	}
 	return o.Check()
+}
+
+// checkMeshStrictly returns an error unless it has seen that it is safe to destroy a node's disk.
+func checkMeshStrictly(ctx context.Context, c *cluster.Cluster, report *cluster.Report, expect int) error {
+	if err := report.CheckStrictly(expect); err != nil {
+		return err
+	}
+	var o admin.Overview
+	if err := c.View(ctx, "/overview", nil, &o); err != nil {
+		return fmt.Errorf("the mesh cannot be checked: %w", err)
+	}
+	return o.CheckStrictly()
 }
 
 // forget makes the mesh forget a member.

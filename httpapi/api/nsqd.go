@@ -555,6 +555,9 @@ type Links struct {
 	// Addresses maps each id in Failing to the address that the node dials.
 	Addresses map[string]string `json:"addresses,omitempty"`
 
+	// Joining is set until the node has heard from its mesh, or has found that it is the first node.
+	Joining bool `json:"joining,omitempty"`
+
 	// RefusedBy names a seed that does not let the node join, if any, with the reason.
 	RefusedBy string `json:"refused_by,omitempty"`
 
