@@ -166,6 +166,8 @@ func (s *Store) Leave(ctx context.Context) error {
 				return errLastVoter
 			}
 			_ = g.Transfer(ctx, s.successor(g)) // fails until another server is a voter
+		} else if s.awaitsSpare(g) {
+			s.log.Debug("a spare gets its vote before this node leaves the catalog group")
 		} else if _, err := s.askLeader(ctx, askRemove, []byte(g.o.Server)); err == nil {
 			s.log.Info("this node has left the catalog group")
 			return nil
@@ -173,4 +175,22 @@ func (s *Store) Leave(ctx context.Context) error {
 		sleep.For(ctx, maxRetryDelay)
 	}
 	return s.noQuorum()
+}
+
+// awaitsSpare reports whether the other voters lack a live majority, which a spare is about to give them.
+func (s *Store) awaitsSpare(g *group) bool {
+	peers := s.peers()
+	voters, alive, spares := 0, 0, 0
+	for _, m := range g.Status().Members {
+		switch p, _ := byServer(peers, m.Server); {
+		case p.Self:
+		case m.Voter && p.Alive:
+			voters, alive = voters+1, alive+1
+		case m.Voter:
+			voters++
+		case p.Alive && !p.Leaving:
+			spares++
+		}
+	}
+	return g.hasVoter(g.o.Server) && 2*alive <= voters && spares > 0
 }
