@@ -1,6 +1,7 @@
 package raftstore
 
 import (
+	"cmp"
 	"errors"
 	"math/rand/v2"
 	"slices"
@@ -142,9 +143,32 @@ func retryStale(ask func() error) (err error) {
 	return err
 }
 
+// vouchFor lets a candidate with a newer log stand although this server has missed its promotion. Raft v1.7 refuses
+// an id that does not vote in the receiver's own log, and only a leader could bring that log up to date.
+//
+// So the request gets the id of a known voter. That is safe, because requestVote and requestPreVote read the id for
+// this test alone: they still compare terms and logs, and store the one vote of a term under the address. The
+// candidate counts the votes among its own voters. The test only keeps removed servers from disturbing a group, and
+// their logs are older than the entry that has removed them.
+func (g *group) vouchFor(candidate *raft.RPCHeader, lastTerm, last uint64) {
+	r, id := g.started.Load(), string(candidate.ID)
+	if r == nil || g.hasVoter(id) || (g.o.belongs != nil && !g.o.belongs(id)) {
+		return
+	}
+	st := g.Status()
+	if isNewer := cmp.Or(cmp.Compare(lastTerm, st.LastTerm), cmp.Compare(last, st.Last)) > 0; !isNewer {
+		return
+	}
+	for _, m := range st.Members {
+		if m.Voter && m.Server != g.o.Server { // a sole voter has missed no change
+			candidate.ID = []byte(m.Server)
+		}
+	}
+}
+
 // receivePreVote passes a pre-vote to raft, unless another election is under way.
 func (t *transport) receivePreVote(rpc raft.RPC, req *raft.RequestPreVoteRequest) {
-	if d := t.group.disk; d.voting.Load() || d.lastVote.Load().excludes(string(req.ID)) {
+	if d := t.group.disk; d.voting.Load() || d.lastVote.Load().excludes(string(req.Addr)) {
 		rpc.Respond(&raft.RequestPreVoteResponse{RPCHeader: t.header(), Term: req.Term}, nil)
 		return
 	}

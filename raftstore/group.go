@@ -62,6 +62,10 @@ type groupOptions struct {
 	// sent at once, which VerifyLeader needs.
 	heartbeatEvery time.Duration
 
+	// belongs reports whether a server that the log does not name shares this group's history. It is nil for a
+	// journal, whose servers only their own group can reach.
+	belongs func(server string) bool
+
 	// tune adjusts raft's configuration after the defaults. It is optional.
 	tune func(*raft.Config)
 }

@@ -65,6 +65,9 @@ type guardedDisk struct {
 	// last is the index of the newest stored entry.
 	last atomic.Uint64
 
+	// lastTerm is the term of that entry. A snapshot may have a later one.
+	lastTerm atomic.Uint64
+
 	// lastChange is an index after which no entry changes the group's members. It shows whether such a
 	// change may still be uncommitted, or may be among the entries that raft overwrites.
 	lastChange atomic.Uint64
@@ -173,6 +176,7 @@ func (d *guardedDisk) store(logs []*raft.Log) error {
 		return err
 	}
 	d.last.Store(logs[len(logs)-1].Index)
+	d.lastTerm.Store(logs[len(logs)-1].Term)
 	return nil
 }
 
@@ -218,6 +222,9 @@ func (d *guardedDisk) GetLog(index uint64, log *raft.Log) error {
 	}
 	r := d.raft.Load()
 	starting := r == nil // at its start raft reads all entries after the snapshot, in order
+	if starting && err == nil {
+		d.lastTerm.Store(log.Term)
+	}
 	if starting && err == nil && log.Type == raft.LogConfiguration {
 		d.lastChange.Store(index)
 	}

@@ -198,8 +198,8 @@ type MemberStatus struct {
 
 	Term uint64
 
-	// Last is the index of the newest entry in this member's log.
-	Last uint64
+	// Last is the index of the newest entry in this member's log, and LastTerm its term.
+	Last, LastTerm uint64
 
 	Members []ReplicaStatus
 
@@ -247,7 +247,7 @@ type ReplicaStatus struct {
 // Status returns this member's view of its group. All members list the group in the same order.
 func (g *group) Status() MemberStatus {
 	_, leader := g.raft.LeaderWithID()
-	s := MemberStatus{Leader: string(leader), Term: g.raft.CurrentTerm(), Last: g.raft.LastIndex()}
+	s := MemberStatus{Leader: string(leader), Term: g.raft.CurrentTerm(), LastTerm: g.disk.lastTerm.Load(), Last: g.raft.LastIndex()}
 	s.Unapplied, s.CaughtUp = g.raft.AppliedIndex() < s.Last, g.transport.caughtUp()
 	leads := g.Leads()
 	for _, one := range g.servers() {
@@ -268,6 +268,7 @@ func (g *group) Status() MemberStatus {
 	if log := g.o.Files; log != nil {
 		for _, snap := range log.Snapshots() {
 			s.Applied = max(s.Applied, snap.Index)
+			s.LastTerm = max(s.LastTerm, snap.Term)
 		}
 	}
 	return s

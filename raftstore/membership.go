@@ -146,6 +146,13 @@ func (s *Store) dial(server string, timeout time.Duration) (net.Conn, error) {
 	return conn, nil
 }
 
+// sharesHistory reports whether a server announces this catalog group, and the same number of recoveries.
+func (s *Store) sharesHistory(server string) bool {
+	p, ok := byServer(s.peers(), server)
+	at := s.replica.position()
+	return ok && at.Cluster != "" && p.Cluster == at.Cluster && p.Generation == at.Generation
+}
+
 // leader returns the node that leads the group, as far as this node knows.
 func (s *Store) leader(peers []peer) (found peer, ok bool) {
 	if g := s.group.Load(); g != nil && !g.hung() {

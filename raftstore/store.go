@@ -270,7 +270,7 @@ func (s *Store) join() error {
 		MemberOptions: MemberOptions{
 			Server: server, Timeout: s.o.Timeout, Listener: s.o.Network.StreamListener(PurposeRaft), Dial: s.dial, Changed: s.Look, Log: s.log,
 		},
-		disk: d, machine: fsm{replica: s.replica}, tune: s.o.tune,
+		disk: d, machine: fsm{replica: s.replica}, belongs: s.sharesHistory, tune: s.o.tune,
 	})
 	if err != nil {
 		return err

@@ -87,7 +87,11 @@ func (t *transport) receive() {
 		case rpc := <-t.NetworkTransport.Consumer():
 			switch req := rpc.Command.(type) {
 			case *raft.RequestPreVoteRequest:
+				t.group.vouchFor(&req.RPCHeader, req.LastLogTerm, req.LastLogIndex)
 				go t.receivePreVote(rpc, req) // one that waits for raft must not hold up the refusal of later ones
+			case *raft.RequestVoteRequest:
+				t.group.vouchFor(&req.RPCHeader, req.LastLogTerm, req.LastLogIndex)
+				t.admit(rpc)
 			case *raft.TimeoutNowRequest:
 				t.receiveTransfer(rpc, req)
 			default:
