@@ -1,15 +1,30 @@
 package node
 
 import (
+	"context"
+	"slices"
+
 	"github.com/nsqmesh/nsqmesh/node/internal/drain"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // NewDrainer returns a Drainer, which moves all messages off this node, with the default options for a drain.
 func (n *Node) NewDrainer(defaults DrainOptions) *Drainer {
 	return drain.New(drain.Node{
 		Broker: n.broker, Registry: n.registry, Homes: n.homes, Mover: n.mover, Sender: n.sender,
-		Refuse: n.refuse, Replicated: n.o.Replicated,
+		Refuse: n.refuse, Obstacles: n.obstaclesToLeaving(),
 	}, defaults, n.o.Log)
+}
+
+// obstaclesToLeaving returns the function that says which journals still need this node, or nil without replication.
+func (n *Node) obstaclesToLeaving() func(context.Context) []error {
+	switch own, count := n.Replication.replicas, n.o.Replicated; {
+	case own != nil:
+		return own.Obstacles
+	case count != nil: // the caller of New keeps the replicas, and only counts them
+		return func(context.Context) []error { return slices.Repeat([]error{queue.ErrNoQuorum}, max(0, count())) }
+	}
+	return nil
 }
 
 // Ready reports whether the node takes publishes: not while it drains or stops.

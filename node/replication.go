@@ -66,7 +66,7 @@ func newReplication(o *Options, p *peers.Peers, rules *policies.Store, homes fun
 		Open: rn.open, Space: o.Disk.Space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
 	})
 	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)
-	o.Replicated, o.Copies, o.OwnJournal = rn.replicas.Needed, rn.replicasOf, rn.replicas.OwnJournal
+	o.Copies, o.OwnJournal = rn.replicasOf, rn.replicas.OwnJournal
 	return rn
 }
 

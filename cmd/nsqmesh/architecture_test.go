@@ -50,7 +50,7 @@ var allowedImports = map[string][]string{
 	"node/queue":      {"node/queue/internal/dispatch", "node/queue/internal/keyed", "node/queue/internal/delivery", "node/queue/internal/deadletter", "node/queue/internal/memqueue", "node/queue/internal/latency", "node/queue/internal/absence", "httpapi/api", "node/internal/attempts", "node/internal/limits", "node/internal/membudget", "node/internal/search", "node/internal/stack", "node/message", "node/spool", "node/policy", "node/names", "node/seeded", "node/files"},
 	"node/spool":      {"node/message", "node/seeded", "node/files"},
 	"node/journal":    {"node/internal/groupcommit", "node/internal/stack", "node/files", "node/message", "node/seeded", "raftstore/wal"},
-	"node/replicas":   {"httpapi/api", "node/internal/diskspeed", "node/internal/peers", "node/journal", "node/files", "raftstore", "raftstore/wal"},
+	"node/replicas":   {"node/seeded", "httpapi/api", "node/internal/diskspeed", "node/internal/peers", "node/journal", "node/files", "raftstore", "raftstore/wal"},
 	"node/diskuse":    {"node/files", "httpapi/api", "node/journal", "node/queue", "node/spool"},
 	"node/message":    {},
 	"node/registry":   {"httpapi/api", "node/names", "node/seeded", "node/files"},
@@ -119,7 +119,7 @@ var allowedImports = map[string][]string{
 	"raftstore/wal/simdisk":       {"node/files"},
 	"cmd/internal/sockets":        {"node/files", "gossip", "node/message"},
 	"cmd/internal/testing/model":  {},
-	"cmd/internal/testing/sim":    {"node/access", "node/seeded", "cmd/internal/testing/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup", "node/message"},
+	"cmd/internal/testing/sim":    {"admin", "cmd/cluster", "httpapi/nodehttp", "node/access", "node/seeded", "cmd/internal/testing/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup", "node/message"},
 
 	"node/internal/timetable":  {},
 	"node/internal/schedule":   {"node/internal/clocks", "node/internal/durable", "node/internal/homes", "node/internal/peers", "node/internal/policies", "node/internal/timetable", "node/queue", "node/registry"},

@@ -62,8 +62,9 @@ export prints all that it can read, and then fails if it has met damage.
 
 recover without a JOURNAL lists the journals of which the node has a replica.
 With one, the node delivers that journal's messages after its next start. Use it
-only if the other replicas are damaged or permanently lost. Messages that only
-they had are missing; others may be redelivered, also if a lost node returns.
+only if the other replicas are damaged or permanently lost, and on the node that
+status names, which has the newest log. Messages that only the lost replicas had
+are missing; others may be redelivered, also if a lost node returns.
 A topic with a home then needs "nsqmesh policy change TOPIC home=auto".
 
 discard deletes journals with all their messages, so export those first. JOURNAL

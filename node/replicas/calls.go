@@ -5,13 +5,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
-	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 
@@ -76,7 +76,7 @@ const (
 	doOwn    = "own"    // name the journal with that many replicas that the node owns, and create it if necessary
 	doAsk    = "ask"    // report the member's progress
 	doSupply = "supply" // send the entries that another replica cannot read
-	doDrop   = "drop"   // remove the replica, because the journal has ended
+	doDrop   = "drop"   // consider ending the replica, because the sender's has ended
 	doLeave  = "leave"  // remove the replica, because it is no longer a member
 )
 
@@ -92,6 +92,15 @@ type answer struct {
 
 	// Last is the index of the member's last log entry, or 0 if its replica is closed.
 	Last uint64 `json:"last,omitempty"`
+
+	// LastTerm is the raft term of that entry.
+	LastTerm uint64 `json:"last_term,omitempty"`
+
+	// Voters lists the raft servers that vote, according to the member's own log.
+	Voters []string `json:"voters,omitempty"`
+
+	// Seats holds the names in state.seats.
+	Seats []string `json:"seats,omitempty"`
 
 	// Members lists the raft servers of the group. Only a leader sends it, and only while no change of
 	// members is pending.
@@ -125,6 +134,11 @@ type answer struct {
 	// Remembered is the latest mark of the asker that the member knows.
 	Remembered mark `json:"remembered,omitzero"`
 }
+
+func (a answer) isOpen() bool { return a.Applied != nil }
+
+// isOfOlderRelease reports whether a node of 0.11.0 has answered, which sends no term, voters or seats.
+func (a answer) isOfOlderRelease() bool { return a.Last > 0 && a.LastTerm == 0 }
 
 // ask sends a request to another node.
 func (r *Replicas) ask(ctx context.Context, node string, q request) (a answer, err error) {
@@ -188,7 +202,7 @@ func (r *Replicas) handle(q request) (answer, error) {
 // answerInvite describes this node's member of a group, which it creates if needed.
 func (r *Replicas) answerInvite(q request) (answer, error) {
 	g := r.group(q.ID)
-	if g == nil {
+	if g == nil || g.membership().Ended != 0 {
 		if err := r.accept(q); errors.Is(err, errBusy) {
 			return answer{Busy: true}, nil
 		} else if err != nil {
@@ -210,7 +224,7 @@ func (g *group) handle(q request) (answer, error) {
 		entries, err := g.supply(q.Gap, q.Offset)
 		return answer{Entries: entries}, err
 	case doDrop:
-		g.drop()
+		g.followEnd(g.askWitnesses(context.Background())) // that may take longer than the caller waits
 	case doLeave:
 		g.leave(q.Server)
 	case doAsk:
@@ -244,10 +258,14 @@ func (g *group) answer(asker string) answer {
 	if m := s.member; m != nil {
 		st := m.Status()
 		a.Applied = &st.Applied
-		a.Last = st.Last
+		a.Last, a.LastTerm = st.Last, st.LastTerm
+		a.Seats = slices.Sorted(maps.Values(s.seats))
 		a.Leads = m.Leads()
 		a.Follows = st.Leader != "" && !g.leaderDead.Load()
 		for _, one := range st.Members {
+			if one.Voter {
+				a.Voters = append(a.Voters, one.Server)
+			}
 			if a.Leads && !st.Changing { // only a settled list is given out, because a replica that is not in it removes its files
 				a.Members = append(a.Members, one.Server)
 			}
@@ -261,7 +279,8 @@ func (g *group) answer(asker string) answer {
 func (r *Replicas) accept(q request) error {
 	r.joining.Lock()
 	defer r.joining.Unlock()
-	if r.group(q.ID) != nil {
+	old := r.group(q.ID)
+	if old != nil && old.membership().Ended == 0 {
 		return nil
 	}
 	r.mu.Lock()
@@ -277,6 +296,9 @@ func (r *Replicas) accept(q request) error {
 	if !r.hasFreeSpace(q.Bytes) {
 		return fmt.Errorf("its disk has no room for %d MB", q.Bytes>>20)
 	}
+	if old != nil { // this node has ended the journal alone, as a former leader, and a crash may have left its files
+		old.removeReplica()
+	}
 	server := r.o.Node + "/" + newID()
 	if err := r.join(membership{ID: q.ID, Owner: q.Owner, Replicas: q.Replicas, Server: server}); err != nil {
 		return err
@@ -289,17 +311,6 @@ func validID(id string) bool {
 	return len(id) == idLength && strings.Trim(id, "0123456789abcdef") == ""
 }
 
-// drop ends the journal on this node, after another node has found it empty and unused.
-func (g *group) drop() {
-	if err := g.saveMembership(func(s *membership) { s.Ended = time.Now().Unix() }); err != nil {
-		g.log.Error("failed to drop a journal", "err", err)
-		return
-	}
-	if end := g.currentState().end; end != nil {
-		end(errRemoved)
-	}
-}
-
 // leave removes this node's replica if it is the server that the leader has removed.
 func (g *group) leave(server string) {
 	if s := g.currentState(); s.Server == server && s.end != nil {
@@ -308,45 +319,16 @@ func (g *group) leave(server string) {
 	}
 }
 
-// dropOnOthers tells the other members that the journal has ended. Those that are away hear of it from dropLeftoverReplicas.
-func (g *group) dropOnOthers(members []raftstore.ReplicaStatus) {
-	var nodes []string
-	for _, m := range members {
-		if node := NodeOf(m.Server); node != g.o.Node {
-			nodes = append(nodes, node)
-		}
-	}
-	g.r.answersOf(context.Background(), askTimeout, nodes, request{Do: doDrop, ID: g.id})
-}
-
-// dropLeftoverReplicas tells nodes that still announce a replica of a journal that it has ended. They would ask by themselves, but only after a
-// while, and by then the nodes that know may have been replaced.
-func (r *Replicas) dropLeftoverReplicas(ctx context.Context) {
-	for _, g := range r.all() {
-		if g.membership().Ended == 0 {
-			continue
-		}
-		if nodes := g.otherReplicaNodes(); len(nodes) > 0 {
-			r.runs.Go(func() { r.answersOf(ctx, askTimeout, nodes, request{Do: doDrop, ID: g.id}) })
-		}
-	}
-}
-
-// isRemoved reports whether this member was removed from the group, or the group has ended.
+// isRemoved reports whether this member was removed from the group, or has followed the journal's end.
 func (g *group) isRemoved(ctx context.Context) bool {
-	var nodes []string
-	for _, n := range g.o.Nodes() {
-		if n.Alive && n.ID != g.o.Node {
-			nodes = append(nodes, n.ID)
-		}
-	}
-	server := g.membership().Server
-	for _, a := range g.r.answersOf(ctx, askTimeout, nodes, request{Do: doAsk, ID: g.id}) {
+	others, server := g.askWitnesses(ctx), g.membership().Server
+	g.followEnd(others)
+	for _, a := range others {
 		unlisted := a.Leads && len(a.Members) > 0 && !slices.Contains(a.Members, server)
 		justInvited := time.Since(g.currentState().invitedAt) < inviteTimeout // the leader has yet to add it
-		if a.Ended || (unlisted && !justInvited) {
+		if unlisted && !justInvited {
 			return true
 		}
 	}
-	return false
+	return g.membership().Ended != 0
 }

@@ -27,8 +27,8 @@ type closedReplicas struct {
 	// unloaded says, by journal id, why a replica's membership cannot be read.
 	unloaded map[string]error
 
-	// led lists the journals of closed replicas that had a leader on another node at the last check.
-	led []string
+	// logs holds, by journal id, the answers at the last check of each replica that is closed or has no leader.
+	logs map[string]logs
 }
 
 // unknownServer stands for the name of an unloaded replica. By that, other nodes see that the journal
@@ -76,10 +76,21 @@ func (r *Replicas) states() (all []state) {
 	return append(all, unloaded...)
 }
 
-// checkClosed tries to load the unloaded replicas again, and asks whether the journals of all closed
-// ones have leaders. It does not block.
+// groupOf returns the group of one of the states or, for an unloaded replica, a stand-in that does not run.
+func (r *Replicas) groupOf(s state) *group {
+	g := r.group(s.ID)
+	if g == nil {
+		g = newGroup(r, s.membership)
+		g.state.fault = s.fault
+	}
+	return g
+}
+
+// checkClosed tries to load the unloaded replicas again, and asks the other nodes about each journal of which
+// this one knows no leader. It does not block.
 func (r *Replicas) checkClosed(ctx context.Context) {
-	c, closed := &r.closed, slices.DeleteFunc(r.states(), state.isUsable)
+	hasLeader := func(s state) bool { return s.member != nil && s.member.Status().Leader != "" }
+	c, leaderless := &r.closed, slices.DeleteFunc(r.states(), hasLeader)
 	if c.checking.Swap(true) {
 		return
 	}
@@ -88,15 +99,13 @@ func (r *Replicas) checkClosed(ctx context.Context) {
 		for _, s := range r.unloaded() {
 			r.loadAgain(s.ID)
 		}
-		var led []string
-		for _, s := range closed {
-			if newGroup(r, s.membership).isLedElsewhere(ctx) {
-				led = append(led, s.ID)
-			}
+		all := map[string]logs{}
+		for _, s := range leaderless {
+			all[s.ID] = r.groupOf(s).askForLogs(ctx)
 		}
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		c.led = led
+		c.logs = all
 	})
 }
 
@@ -110,10 +119,10 @@ func (r *Replicas) loadAgain(id string) {
 	r.setUnloaded(id, err)
 }
 
-func (c *closedReplicas) hasLeader(id string) bool {
+func (c *closedReplicas) logsOf(id string) logs {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return slices.Contains(c.led, id)
+	return c.logs[id]
 }
 
 // Uncounted lists the replicas on this node that may have messages which no leader counts.
@@ -125,7 +134,7 @@ func (r *Replicas) Uncounted() (all api.UncountedStores) {
 		switch {
 		case s.member != nil:
 			all = append(all, r.withoutLeader(s)...)
-		case !s.Joined, r.closed.hasLeader(s.ID): // it has never had a log, or the leader counts it
+		case !s.Joined, r.closed.logsOf(s.ID).hasLeader(): // it has never had a log, or the leader counts it
 		case s.isUsable(): // it is being opened
 			all = append(all, api.UncountedStore{Cause: api.StoreInElection, Journal: s.ID})
 		default:

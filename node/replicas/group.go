@@ -74,6 +74,9 @@ type group struct {
 	o   *Options
 	log *slog.Logger
 
+	// createdAt is membership.Since on the monotonic clock, so that setting the wall clock makes no replica young again.
+	createdAt time.Time
+
 	// wakeServe tells the goroutine of serve, and wakeManager that of manage, that the member's role
 	// or the mesh may have changed. Each holds one signal.
 	wakeServe   chan struct{}
@@ -158,9 +161,9 @@ type state struct {
 	// fault is the text of the error that has closed the replica. A successful opening clears it.
 	fault string
 
-	// dispensable is set if the group had a leader at the last check, although this replica is closed.
-	// A drain then need not wait for it.
-	dispensable bool
+	// seats names the node of each voter, by its raft server, as of the last time that the group had all its voters.
+	// It shows whom the group lacks, even if the mesh has forgotten that node. It is replaced and never modified.
+	seats map[string]string
 }
 
 // isUsable reports whether the replica is open or being opened.
@@ -175,16 +178,18 @@ func (s state) isRepairing() bool {
 // retryOpen is the time between two tries to open or repair a replica.
 const retryOpen = 5 * time.Second
 
-// Reasons for this node to remove its replica.
-var (
-	errRemoved = errors.New("this member was removed from the group")
-	errUnused  = errors.New("the journal is empty, and nobody publishes to it any more")
-)
+var errRemoved = errors.New("this member was removed from the group")
 
 func newGroup(r *Replicas, s membership) *group {
-	serve, manager := make(chan struct{}, 1), make(chan struct{}, 1)
-	return &group{id: s.ID, r: r, o: &r.o, log: r.o.Log.With("journal", s.ID), wakeServe: serve, wakeManager: manager, state: state{membership: s}}
+	age := time.Since(time.Unix(s.Since, 0)).Abs() // a replica from the future is not new either
+	return &group{
+		id: s.ID, r: r, o: &r.o, log: r.o.Log.With("journal", s.ID), createdAt: time.Now().Add(-age),
+		wakeServe: make(chan struct{}, 1), wakeManager: make(chan struct{}, 1), state: state{membership: s},
+	}
 }
+
+// age returns how long ago the replica was created.
+func (g *group) age() time.Duration { return time.Since(g.createdAt) }
 
 func (g *group) wake() {
 	sleep.Signal(g.wakeServe)
@@ -257,12 +262,7 @@ func (g *group) run(ctx context.Context) {
 		} else {
 			g.r.counters.Failures.Add(1)
 		}
-		// Just before the retry, see whether the group works without this member. By then a leader that needs it for a
-		// quorum has stepped down.
-		sleep.For(ctx, retryOpen-tick)
-		led := g.isLedElsewhere(ctx)
-		g.update(func(st *state) { st.dispensable = led })
-		sleep.For(ctx, tick)
+		sleep.For(ctx, retryOpen)
 	}
 }
 
@@ -279,6 +279,9 @@ func (g *group) markDamaged(disputed uint64) {
 // serve opens the member, follows the leader, and leads whenever it is elected, until the member fails or is not needed.
 func (g *group) serve(ctx context.Context) error {
 	s := g.membership()
+	if s.Ended != 0 { // while the replica was closed
+		return errRemoved
+	}
 	if s.Damaged {
 		return g.awaitRemoval(ctx)
 	}
@@ -293,16 +296,23 @@ func (g *group) serve(ctx context.Context) error {
 	if err = bootstrapIfNew(s, member); err == nil {
 		err = g.followAndLead(ctx, member, replica)
 	}
+	if errors.Is(err, errUnused) {
+		return g.endIfEmpty(member, replica)
+	}
+	g.close(replica)
+	return err
+}
+
+// close closes the open replica, and with it the member.
+func (g *group) close(replica Replica) {
 	g.update(func(st *state) {
 		st.member = nil
 		st.replica = nil
 		st.move = noMove
-		st.dispensable = false
 	})
 	if err := replica.Close(); err != nil {
 		g.log.Warn("failed to close a replicated journal", "err", err)
 	}
-	return err
 }
 
 // bootstrapIfNew creates the raft group if this node owns a journal that has no raft state yet. A member that once had
@@ -323,8 +333,8 @@ func bootstrapIfNew(s membership, m Member) error {
 	return nil
 }
 
-// followAndLead serves an open replica, as follower or leader, until it fails, is removed or ctx is done. If the leader
-// finds the journal unused and empty, it deletes the journal on all members and returns errUnused.
+// followAndLead serves an open replica, as follower or leader, until it fails, is removed or ctx is done. It returns
+// errUnused if the journal should end.
 func (g *group) followAndLead(ctx context.Context, member Member, replica Replica) error {
 	ctx, end := context.WithCancelCause(ctx)
 	g.update(func(st *state) {
@@ -352,20 +362,10 @@ func (g *group) followAndLead(ctx context.Context, member Member, replica Replic
 	}
 	end(nil)
 	managing.Wait()
-	switch why := context.Cause(ctx); {
-	case errors.Is(why, errRemoved):
+	if why := context.Cause(ctx); errors.Is(why, errRemoved) || (err == nil && errors.Is(why, errUnused)) {
 		return why
-	case err != nil || !errors.Is(why, errUnused):
-		return err
-	case !member.Leads() || !replica.Idle(): // it was unused, but a publish or another leader has come since
-		return nil
 	}
-	members := member.Status().Members
-	if err := g.saveMembership(func(s *membership) { s.Ended = time.Now().Unix() }); err != nil {
-		return err
-	}
-	g.dropOnOthers(members)
-	return errUnused
+	return err
 }
 
 // follow waits until this member leads an established group, fails, or ctx is done. Meanwhile it records when the
@@ -437,28 +437,9 @@ func (g *group) memberDir() string {
 // is served at any size.
 func (g *group) isEstablished(st raftstore.MemberStatus) bool {
 	live, s := g.r.liveNodes(), g.membership()
-	young := time.Since(time.Unix(s.Since, 0)) < 2*gossipDelay
+	young := g.age() < 2*gossipDelay
 	awaitsVoters := young && voters(st) < min(s.Replicas, live)
 	return !isMember(st, s.Owner) || (voters(st) > s.Replicas/2 && !awaitsVoters)
-}
-
-// needsThisNode reports whether messages of the journal may be delayed or lost if this node leaves.
-func (g *group) needsThisNode(nodes map[string]Node) bool {
-	s := g.currentState()
-	if s.member == nil {
-		return s.Ended == 0 && !s.Damaged && !s.dispensable
-	}
-	st := s.member.Status()
-	neededForQuorum := !hasQuorumOn(st, func(id string) bool { return id != g.o.Node && nodes[id].Alive && !nodes[id].Draining })
-	if st.Unapplied || !s.replica.Idle() { // a replica that is opened without a majority cannot apply its log, and so looks empty
-		// A drain would copy the messages that are still in the queues, and the new leader has them too.
-		return neededForQuorum || s.member.Leads() || s.attached
-	}
-	// The journal is empty, but messages may come at any moment. So this node stays for the quorum, unless that is lost for
-	// good or no node could take its place. For a home it stays even without a successor, because no other journal would take
-	// the publishes of the home's topics when the mesh grows again.
-	quorumExists := hasQuorumOn(st, func(id string) bool { return nodes[id].ID != "" })
-	return neededForQuorum && quorumExists && (len(candidates(st, nodes)) > 0 || g.r.isHome(g.id))
 }
 
 // removeReplica removes the replica. The membership file of a journal that has ended stays, to tell members that were away.

@@ -97,7 +97,9 @@ func (g *group) manage(ctx context.Context, end context.CancelCauseFunc, m Membe
 			g.announceMove(noMove)
 			mg.checkMembership(ctx)
 		}
-		marks.start(ctx, m.Status(), nodes)
+		st := m.Status()
+		g.noteSeats(st, nodes)
+		marks.start(ctx, st, nodes)
 		if len(mg.since) == 0 { // a delay that is running would end up to a tick later
 			next = min(next, sleep.ToTick(tick))
 		}
@@ -185,7 +187,7 @@ func (mg *manager) adjustMembers(ctx context.Context, s membership, st raftstore
 	what, server := r.Decide()
 	var err error
 	switch {
-	case what == raftstore.AddSpare && time.Since(time.Unix(s.Since, 0)) > inviteDelay:
+	case what == raftstore.AddSpare && mg.g.age() > inviteDelay:
 		err = mg.invite(ctx, mg.g.additionTargets(st, nodes))
 	case server != "":
 		err = mg.change(ctx, what, server)
@@ -209,12 +211,6 @@ func (g *group) isWanted(st raftstore.MemberStatus) bool {
 // serverStates classifies each member for raftstore.Roster, which decides on membership changes. A Gone member has lost
 // its replica for good, and an Overdue member should be replaced.
 func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node) (all []raftstore.ServerState) {
-	liveNames := map[string]bool{}
-	for _, n := range nodes {
-		if n.Alive {
-			liveNames[n.Name] = true
-		}
-	}
 	for _, m := range st.Members {
 		node, known := nodes[NodeOf(m.Server)]
 		if !known { // it may have been down since before this node's start
@@ -225,11 +221,9 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 		if !m.Voter {
 			grace = min(grace, learnerGrace)
 		}
-		// A node is replaced if another with its name, and a new disk, is alive.
-		replaced := !node.Alive && liveNames[node.Name]
 		state := raftstore.ServerState{Server: m.Server, Voter: m.Voter, Alive: node.Alive && m.Silent == 0, Ready: m.InStep}
 		if !self { // Lasts must see every condition in every round, to know since when it holds
-			unknown := mg.since.Lasts("unknown "+m.Server, !known || replaced) > gossipDelay
+			unknown := mg.since.Lasts("unknown "+m.Server, !known || isReplaced(node, nodes)) > gossipDelay
 			damaged := node.hasDamaged(mg.g.id, m.Server)
 			stuck := mg.isStuck(m, st, node)
 			lostReplica := mg.since.Lasts("without "+m.Server, node.Alive && node.lacksReplica(mg.g.id, m.Server)) > 2*gossipDelay
@@ -242,6 +236,19 @@ func (mg *manager) serverStates(st raftstore.MemberStatus, nodes map[string]Node
 		all = append(all, state)
 	}
 	return all
+}
+
+// isReplaced reports whether a node is down while another with its name, and a new disk, is alive.
+func isReplaced(node Node, nodes map[string]Node) bool {
+	if node.Alive {
+		return false
+	}
+	for _, other := range nodes {
+		if other.Alive && other.Name == node.Name {
+			return true
+		}
+	}
+	return false
 }
 
 // change changes the group's members, and tells a removed member to delete its replica.

@@ -122,6 +122,17 @@ func (n Node) replicaOf(id string) (server, letters string) {
 	return n.ID + "/" + found[:idLength], found[idLength:]
 }
 
+// journals yields the ids of the journals of which the node announces a replica.
+func (n Node) journals() iter.Seq[string] {
+	return func(yield func(id string) bool) {
+		for word := range strings.FieldsSeq(n.Note) {
+			if id, _, isReplica := strings.Cut(word, "/"); isReplica && !yield(id) {
+				return
+			}
+		}
+	}
+}
+
 // lacksReplica reports whether the node's note shows that it does not have a server. A full list proves nothing.
 func (n Node) lacksReplica(id, server string) bool {
 	has, _ := n.replicaOf(id)

@@ -38,12 +38,7 @@ func (g *group) repairInTime(ctx context.Context) bool {
 
 // isLedElsewhere reports whether the journal has a leader without this closed replica, and so can replace it.
 func (g *group) isLedElsewhere(ctx context.Context) bool {
-	for _, a := range g.r.answersOf(ctx, askTimeout, g.otherReplicaNodes(), request{Do: doAsk, ID: g.id}) {
-		if a.Leads {
-			return true
-		}
-	}
-	return false
+	return g.askForLogs(ctx).hasLeader()
 }
 
 // unreadableTime is how long a replica may fail with I/O errors before that counts as damage. Other errors have the grace of a dead node.

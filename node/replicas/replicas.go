@@ -12,6 +12,7 @@
 //	membership.go  the directory of a replica, and what it says about the group
 //	group.go       the life cycle of one group: follow, lead, close, reopen
 //	forming.go     a group that loses a member before it can do without one
+//	end.go         when a replica follows the end of its journal
 //	publish.go     which of the journals that this node leads take its publishes
 //	home.go        journals that are the home of a topic
 //	failover.go    the election after a leader has died
@@ -27,6 +28,9 @@
 //	diskspace.go   what a replica does when its disk fills
 //	closed.go      replicas that cannot be opened, and messages that no leader counts
 //	status.go      whether the next loss would be survived
+//	ready.go       whether a node that has started has its replicas
+//	leave.go       whether a node may leave for good
+//	logs.go        which replica has the newest log, and so where to recover a journal
 //	stats.go       sizes and counters
 //	note.go        what a node announces about its replicas
 //	calls.go       requests between nodes
@@ -229,6 +233,8 @@ type Replicas struct {
 	// loadedAt is when Run had started the groups that were on disk. It is nil before that.
 	loadedAt atomic.Pointer[time.Time]
 
+	vacancies vacancies
+
 	// counters counts damage and failures for all replicas together.
 	counters journal.Counters
 
@@ -264,12 +270,7 @@ type Replicas struct {
 	note string
 }
 
-const (
-	tick = time.Second
-
-	// rememberEnded is how long a node remembers that a journal has ended, for members that were away.
-	rememberEnded = 30 * 24 * time.Hour
-)
+const tick = time.Second
 
 // New returns Replicas that do nothing before Run.
 func New(o Options) *Replicas {
@@ -297,17 +298,17 @@ func (r *Replicas) Run(ctx context.Context) error {
 	if err := r.load(); err != nil {
 		return err
 	}
-	now := time.Now()
-	r.loadedAt.Store(&now)
+	r.announce() // Options.Nodes lists this node only after its first note
+	r.loadedAt.Store(new(time.Now()))
 	ticks := time.NewTimer(sleep.ToTick(tick))
 	defer ticks.Stop()
 	synced := r.o.Synced
-	r.announce() // Options.Nodes lists this node only after its first note
 	for {
 		if err := r.createWanted(); err != nil {
 			r.o.Log.Error("failed to create a replicated journal", "err", err)
 		}
 		r.announce()
+		r.fillsVacancy() // it lists the vacancies as soon as the mesh is known
 		due := ticks.C
 		if len(r.all()) == 0 && !r.HasCopies() && (r.o.Sidecar || len(r.o.Wanted()) == 0) {
 			due = nil // a node without replicas is not woken
@@ -320,7 +321,7 @@ func (r *Replicas) Run(ctx context.Context) error {
 			synced = nil
 		case <-due:
 			ticks.Reset(sleep.ToTick(tick))
-			r.dropLeftoverReplicas(ctx)
+			r.announceEnds(ctx)
 			r.checkClosed(ctx)
 			r.CatchingUp() // it remembers replicas that have caught up, even if nobody asks
 		}
@@ -409,12 +410,21 @@ func (r *Replicas) dirOf(id string) replicaDir { return replicaDirOf(r.o.Disk, r
 func (r *Replicas) start(s membership) *group {
 	g := newGroup(r, s)
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.groups[s.ID] = g
-	if s.Ended == 0 && r.ctx.Err() == nil {
-		r.runs.Go(func() { g.run(r.ctx) })
+	r.mu.Unlock()
+	if s.Ended == 0 {
+		r.background(g.run)
 	}
 	return g
+}
+
+// background starts a task that Run waits for, unless Run is stopping.
+func (r *Replicas) background(task func(context.Context)) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if ctx := r.ctx; ctx.Err() == nil {
+		r.runs.Go(func() { task(ctx) })
+	}
 }
 
 // forget unregisters a group, unless a new replica of the same journal has replaced it.
@@ -460,16 +470,8 @@ func (r *Replicas) Yield(ctx context.Context) {
 	}
 }
 
-// Needed counts the journals with messages that this node leads, or that would have no majority without it.
-func (r *Replicas) Needed() (n int) {
-	nodes := r.namedNodes()
-	for _, g := range r.all() {
-		if g.needsThisNode(nodes) {
-			n++
-		}
-	}
-	return n
-}
+// Needed counts the Obstacles.
+func (r *Replicas) Needed() int { return len(r.Obstacles(context.Background())) }
 
 // NodeOf returns the first part of a raft server's name NODE/RANDOM, which is the id of its node.
 func NodeOf(server string) string {

@@ -222,7 +222,7 @@ func TestNodeIsNeededWhileItsCopyMayHoldMessages(t *testing.T) {
 	})
 }
 
-func TestFailingReplicaIsNeededUntilTheOthersLeadWithoutIt(t *testing.T) {
+func TestFailingReplicaIsNeededUntilTheOthersHaveAMajorityWithoutIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestMesh(t, 3, "a", "b", "c")
 		wait(time.Minute)
@@ -230,11 +230,13 @@ func TestFailingReplicaIsNeededUntilTheOthersLeadWithoutIt(t *testing.T) {
 		m := a.group(w.journalOf("b")).currentState().member.(*fakeMember)
 		m.locked(func() { m.broken = io.ErrShortWrite })
 		m.changed()
+		w.kill("c")
 		wait(tick)
 		if a.Needed() == 0 {
-			t.Error("the node may leave although nobody knows whether the others have a quorum")
+			t.Error("the node may leave although the others have no quorum")
 		}
-		wait(retryOpen - 3*tick/2)
+		w.boot("c")
+		wait(tick)
 		if a.Needed() > 0 {
 			t.Error("a failing replica holds up a drain although the others have a leader")
 		}

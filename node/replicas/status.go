@@ -92,10 +92,8 @@ func (r *Replicas) Status() (all []Journal) {
 	}
 	nodes := r.namedNodes()
 	for _, s := range r.states() {
-		if g := r.group(s.ID); g != nil {
-			all = append(all, g.status(nodes))
-		} else if !s.isUsable() {
-			all = append(all, s.closedStatus(nodes))
+		if r.group(s.ID) != nil || !s.isUsable() { // otherwise it has just been removed
+			all = append(all, r.groupOf(s).status(nodes))
 		}
 	}
 	return all
@@ -129,18 +127,12 @@ func (j *Journal) warn(format string, args ...any) {
 	j.Warnings = append(j.Warnings, fmt.Sprintf(format, args...))
 }
 
-// closedStatus describes a replica as far as that is possible without opening it.
-func (s state) closedStatus(nodes map[string]Node) Journal {
-	j := Journal{ID: s.ID, Owner: nodes[NodeOf(s.Owner)].Name, Replicas: s.Replicas, Role: RoleClosed, Members: []Copy{}, Warnings: []string{}}
-	j.OwnerID, j.Unread = NodeOf(s.Owner), s.Joined
-	j.warnOfDamage(s, nodes)
-	return j
-}
-
 // status describes the journal as this replica sees it, with warnings for the operator.
 func (g *group) status(nodes map[string]Node) Journal {
 	s := g.currentState()
-	j := s.closedStatus(nodes)
+	j := Journal{ID: s.ID, Owner: nodes[NodeOf(s.Owner)].Name, Replicas: s.Replicas, Role: RoleClosed, Members: []Copy{}, Warnings: []string{}}
+	j.OwnerID, j.Unread = NodeOf(s.Owner), s.Joined
+	g.warnOfDamage(&j, s, nodes)
 	if s.member == nil {
 		return j
 	}
@@ -155,35 +147,37 @@ func (g *group) status(nodes map[string]Node) Journal {
 	mostAlive := 2*alive > voters(st)
 	j.Majority = mostAlive && j.Leader != "" && g.isEstablished(st)
 	switch {
-	case time.Since(time.Unix(s.Since, 0)) < gossipDelay && voters(st) < s.Replicas:
+	case g.age() < gossipDelay && voters(st) < s.Replicas:
 		j.Warnings = []string{"it is being created"}
 	case mostAlive && j.Leader == "": // recovery is not advised here, because it would deliver everything twice
 		j.Waiting = s.replica.Unfinished()
 		j.warn("no leader, although %d of %d replicas are on live nodes; if that lasts, the logs of those nodes say why", alive, s.Replicas)
 	case !mostAlive:
 		j.Waiting = s.replica.Unfinished()
-		j.warn("no majority: %d of %d replicas can be used, so nothing can be published to it or delivered; if the others are damaged or lost for good: "+
-			"nsqmesh journal recover %s", alive, s.Replicas, s.ID)
+		j.warn("no majority: %d of %d replicas can be used, so nothing can be published to it or delivered; if the others are damaged or lost for good, %s",
+			alive, s.Replicas, g.recoveryAdvice(nodes))
 	case !j.Majority: // it is new, or its policy asks for more replicas than there are nodes
 		j.warn("%d of %d replicas: nothing can be published to it until another node has one", voters(st), s.Replicas)
 	case len(st.Members) < s.Replicas:
 		j.warn("%d of %d replicas: another node with room on its disk is needed", voters(st), s.Replicas)
+	case leads && st.Changing && len(st.Members) == s.Replicas && len(j.Warnings) == 0: // the others may not know their last voter yet
+		j.warn("a change of its members is not committed yet")
 	}
 	return j
 }
 
 // warnOfDamage adds a warning if this node's replica cannot be used.
-func (j *Journal) warnOfDamage(s state, nodes map[string]Node) {
+func (g *group) warnOfDamage(j *Journal, s state, nodes map[string]Node) {
 	switch {
 	case s.SetBack:
-		j.warn("the replica on %s was set back in time and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
-			nameOf(s.Server, nodes), s.ID)
+		j.warn("the replica on %s was set back in time and has no vote; if the journal has no majority without it, %s",
+			nameOf(s.Server, nodes), g.recoveryAdvice(nodes))
 	case s.Disputed > 0:
 		j.warn("the replica on %s has stopped because entry %d contradicts it; if the journal has no majority without it, "+
 			"run there: nsqmesh journal recover %s", nameOf(s.Server, nodes), s.Disputed, s.ID)
 	case s.Damaged:
-		j.warn("the replica on %s is damaged and has no vote; if the journal has no majority without it: nsqmesh journal recover %s",
-			nameOf(s.Server, nodes), s.ID)
+		j.warn("the replica on %s is damaged and has no vote; if the journal has no majority without it, %s",
+			nameOf(s.Server, nodes), g.recoveryAdvice(nodes))
 	case s.fault != "":
 		j.warn("the replica on this node cannot be used: %s", s.fault)
 	}
@@ -195,7 +189,8 @@ func (j *Journal) describeReplicas(st raftstore.MemberStatus, nodes map[string]N
 	for _, m := range st.Members {
 		node := nodes[NodeOf(m.Server)]
 		damaged := node.hasDamaged(j.ID, m.Server)
-		c := Copy{Node: nameOf(m.Server, nodes), Voter: m.Voter, Alive: node.Alive && !damaged && m.Silent < time.Minute, Behind: -1}
+		gone := st.Leader == "" && node.lacksReplica(j.ID, m.Server) // a leader may know a new replica before gossip does
+		c := Copy{Node: nameOf(m.Server, nodes), Voter: m.Voter, Alive: node.Alive && !damaged && !gone && m.Silent < time.Minute, Behind: -1}
 		problem := problemOf(j.ID, m, node)
 		if leads { // only the leader knows how far behind the others are
 			c.Behind, c.InStep = int64(m.Behind), problem == ""
@@ -243,6 +238,8 @@ func problemOf(id string, m raftstore.ReplicaStatus, node Node) string {
 		return "is damaged"
 	case !node.Alive || m.Silent > 0:
 		return "does not answer"
+	case m.Voter && node.lacksReplica(id, m.Server):
+		return "is gone"
 	case node.isRepairing(id):
 		return "cannot read some messages, and waits for another replica to supply them"
 	case m.Refuses:
@@ -264,44 +261,4 @@ func problemOf(id string, m raftstore.ReplicaStatus, node Node) string {
 // nameOf returns the name of a server's node, or its id if the name is not known.
 func nameOf(server string, nodes map[string]Node) string {
 	return cmp.Or(nodes[NodeOf(server)].Name, NodeOf(server))
-}
-
-// How long a node that has started waits to hear of a journal's leader before it counts as ready.
-const (
-	leaderDelay = 2 * time.Second
-
-	// electionDelay replaces leaderDelay if a majority is up, and so can elect a leader.
-	electionDelay = 2 * gossipDelay
-)
-
-// CatchingUp reports whether a replica still lags after this node's start, in which case no other node should be
-// stopped. A journal without a majority does not count: it may wait for a node that starts only once this one is ready.
-func (r *Replicas) CatchingUp() bool {
-	loadedAt := r.loadedAt.Load()
-	if loadedAt == nil {
-		return true
-	}
-	anyLags := false
-	for _, g := range r.all() {
-		if g.catchingUp.Load() && !g.lags(time.Since(*loadedAt)) {
-			g.catchingUp.Store(false)
-		}
-		anyLags = anyLags || g.catchingUp.Load()
-	}
-	return anyLags
-}
-
-// lags reports whether a restarted replica is still catching up with its leader. Without a leader it counts as lagging
-// only for the first seconds of uptime, and longer if enough nodes are up to elect one.
-func (g *group) lags(uptime time.Duration) bool {
-	s := g.currentState()
-	if s.member == nil {
-		return s.isUsable() // a usable replica is still being opened; any other is not worth waiting for
-	}
-	st, nodes := s.member.Status(), g.r.nodes()
-	if st.Leader != "" {
-		return !st.CaughtUp && !s.member.Leads()
-	}
-	quorumIsUp := hasQuorumOn(st, func(node string) bool { return nodes[node].Alive })
-	return uptime < leaderDelay || (uptime < electionDelay && quorumIsUp)
 }

@@ -1,6 +1,7 @@
 package replicas
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -29,6 +30,7 @@ type testMesh struct {
 	messages  map[string]int        // by journal
 	slow      map[string]bool       // nodes whose replicas do not catch up
 	hidden    map[string]string     // by node: another one that it cannot reach, and believes dead
+	names     map[string]string     // by id, of the nodes whose name is not their id
 	wanted    []int
 	asked     int  // calls of Options.Wanted
 	failFound bool // the next Found fails, as if the process had died during an earlier attempt
@@ -84,7 +86,7 @@ func (w *testMesh) boot(name string) *host {
 		h = &host{w: w, dir: w.t.TempDir()}
 		w.nodes[name] = h
 	}
-	h.node = Node{ID: name, Name: name, Zone: h.node.Zone, Instance: h.node.Instance + 1, Alive: true, Note: h.node.Note, Sidecar: h.node.Sidecar}
+	h.node = Node{ID: name, Name: cmp.Or(w.names[name], name), Zone: h.node.Zone, Instance: h.node.Instance + 1, Alive: true, Note: h.node.Note, Sidecar: h.node.Sidecar}
 	h.journals, h.targets, h.paused = map[string]*journal.Journal{}, nil, map[string]bool{}
 	h.replicas = New(Options{
 		DataPath: h.dir, Node: name, Mesh: w, Nodes: h.view, Open: h.open, Broker: h, Grace: 10 * time.Minute,
@@ -294,6 +296,7 @@ type fakeMember struct {
 	opened  time.Time
 	lost    chan struct{}
 	broken  error
+	onClose func()
 	applied bool // it has applied its log, which requires a leader
 }
 
@@ -420,6 +423,7 @@ func (m *fakeMember) Status() (s raftstore.MemberStatus) {
 		if m.r.disks[m.server] == 0 {
 			return
 		}
+		s.LastTerm = 1
 		m.applied = m.applied || m.r.leader != ""
 		s.Unapplied, s.CaughtUp = !m.applied, m.r.leader != "" && m.inStep()
 		for _, one := range m.r.members {
@@ -512,6 +516,9 @@ func (m *fakeMember) Idle() (idle bool) {
 
 func (m *fakeMember) Close() error {
 	m.locked(func() {
+		if m.onClose != nil {
+			m.onClose()
+		}
 		if m.r.open[m.server] == m {
 			delete(m.r.open, m.server)
 			if m.r.leader == m.server {

@@ -87,8 +87,8 @@ type Node struct {
 	// Refuse sends publishers elsewhere, or accepts them again if reason is nil.
 	Refuse func(reason error)
 
-	// Replicated counts the journals that still need this node's replica. It may be nil.
-	Replicated func() int
+	// Obstacles says why each journal that still needs this node's replica does so. It may be nil.
+	Obstacles func(context.Context) []error
 }
 
 // Drainer empties a node before it is removed: publishers are sent elsewhere, consumers take what they can, and the remaining
@@ -257,6 +257,9 @@ func (d *Drainer) drain(ctx context.Context) {
 	if err == nil {
 		err = d.leaveHomes(ctx, 0) // this may take all the time that is left
 	}
+	if err == nil {
+		err = d.leaveJournals(ctx) // they may have got this node's messages, or lost another node
+	}
 	if d.finish(ctx, err) {
 		sleep.For(ctx, drainLinger)
 	}
@@ -302,9 +305,9 @@ func (d *Drainer) finish(ctx context.Context, err error) (leave bool) {
 	return !s.Stay
 }
 
-// leaveJournals waits until other nodes lead all replicated journals. Their messages are there already.
+// leaveJournals waits until other nodes lead all replicated journals, and a majority of those has the messages.
 func (d *Drainer) leaveJournals(ctx context.Context) error {
-	if d.node.Replicated == nil {
+	if d.node.Obstacles == nil {
 		return ctx.Err()
 	}
 	d.mu.Lock()
@@ -313,12 +316,12 @@ func (d *Drainer) leaveJournals(ctx context.Context) error {
 	// Wait to hear of simultaneous drains, or two nodes could each count on the other's replica for a majority.
 	sleep.For(ctx, drainGossipDelay-time.Since(started))
 	for ctx.Err() == nil {
-		n := d.node.Replicated()
-		if n == 0 {
+		obstacles := d.node.Obstacles(ctx)
+		if len(obstacles) == 0 {
 			d.showProblem(nil)
 			break
 		}
-		needed := fmt.Errorf("%d replicated journals have too few replicas on other nodes", n)
+		needed := fmt.Errorf("%d replicated journals have too few replicas on other nodes; %w", len(obstacles), obstacles[0])
 		if _, timeout := d.timeLeft(); timeout <= 0 {
 			return fmt.Errorf("%w: %w", needed, ErrDrainTimeout)
 		}
@@ -376,7 +379,7 @@ func (d *Drainer) moveRest(ctx context.Context) error {
 			d.awaitBorrowedJobs(ctx)
 			hasWaited = true
 		case remaining.persistent == 0 && (err == nil || errors.Is(err, transfer.ErrNoTarget)):
-			return d.leaveJournals(ctx) // another node may have gone meanwhile
+			return nil
 		case timedOut:
 			return fmt.Errorf("%d messages remain: %w", remaining.persistent, errors.Join(err, ErrDrainTimeout))
 		case err != nil:

@@ -1,0 +1,132 @@
+package replicas
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"time"
+)
+
+// A journal ends when its leader finds it empty and unused. That bypasses raft, so the word may come from a former
+// leader, while the others use the journal again. Two rules make it safe:
+//
+//   - A replica ends on one member's word only if it is empty, and still is after raft has stopped.
+//   - Any other replica ends only if the voters that have not ended are no majority. Each acknowledged message was on
+//     a majority, so one of the ended replicas had it, and has seen it finished.
+
+// rememberEnded is how long a node remembers that a journal has ended, for members that were away.
+const rememberEnded = 30 * 24 * time.Hour
+
+var errUnused = errors.New("the journal is empty, and nobody publishes to it any more")
+
+// isEmpty reports whether the replica is open and has no message. One that is opened without a majority cannot apply
+// its log, and only looks idle.
+func (s state) isEmpty() bool {
+	return s.member != nil && !s.member.Status().Unapplied && s.replica.Idle()
+}
+
+// endIfEmpty closes an unused replica, records its end and returns errUnused. If an entry has come meanwhile, it
+// returns nil, and the replica is opened again.
+func (g *group) endIfEmpty(member Member, replica Replica) error {
+	last := member.Status().Last
+	wasEmpty := g.currentState().isEmpty()
+	g.close(replica)
+	if !wasEmpty || member.Status().Last != last {
+		return nil
+	}
+	if err := g.recordEnd(); err != nil {
+		return err
+	}
+	g.announceEnd(context.Background()) // also during a stop, because the others could not learn of it afterwards
+	return errUnused
+}
+
+func (g *group) recordEnd() error {
+	return g.saveMembership(func(s *membership) { s.Ended = time.Now().Unix() })
+}
+
+// announceEnd tells the nodes that still announce a replica that this one has ended.
+func (g *group) announceEnd(ctx context.Context) {
+	g.r.answersOf(ctx, askTimeout, g.otherReplicaNodes(), request{Do: doDrop, ID: g.id})
+}
+
+// announceEnds repeats announceEnd for members that were away. They would ask by themselves, but only after a while,
+// and by then the nodes that know may have been replaced.
+func (r *Replicas) announceEnds(ctx context.Context) {
+	for _, g := range r.all() {
+		if g.membership().Ended != 0 && len(g.otherReplicaNodes()) > 0 {
+			r.runs.Go(func() { g.announceEnd(ctx) })
+		}
+	}
+}
+
+// askWitnesses asks the nodes that may know of the journal's end or of this member's removal. Those are all nodes,
+// unless a leader keeps this replica's list of members current.
+func (g *group) askWitnesses(ctx context.Context) logs {
+	own := g.answer("")
+	isCurrent := own.Follows && slices.Contains(own.Voters, own.Server)
+	var asked []string
+	for _, n := range g.o.Nodes() {
+		votes := slices.ContainsFunc(own.Voters, func(server string) bool { return NodeOf(server) == n.ID })
+		if n.Alive && n.ID != g.o.Node && (votes || !isCurrent) {
+			asked = append(asked, n.ID)
+		}
+	}
+	return g.r.answersOf(ctx, askTimeout, asked, request{Do: doAsk, ID: g.id})
+}
+
+// followEnd ends this replica if the answers of other nodes show that this is safe.
+func (g *group) followEnd(others logs) {
+	s, own := g.currentState(), g.answer("")
+	isBeingOpened := s.member == nil && s.isUsable()
+	if own.Ended || own.Leads || isBeingOpened || others.hasLeader() {
+		return
+	}
+	c := g.countEnds(own.Voters, others)
+	// A replica that was away while members changed cannot hear from its own voters, and a closed one does not know
+	// them. It goes by the later members.
+	votersAreGone := 2*(c.voters+c.lostVoters) >= len(own.Voters)
+	switch {
+	case c.replicas == 0:
+	case c.voters > 0 && 2*c.voters >= len(own.Voters), votersAreGone && 2*c.replicas > s.Replicas:
+		if err := g.recordEnd(); err != nil && !errors.Is(err, errRemoved) {
+			g.log.Error("failed to drop a journal", "err", err)
+		} else if end := g.currentState().end; end != nil {
+			end(errRemoved)
+		}
+	case s.isEmpty() && (c.voters > 0 || votersAreGone) && !others.mayGoOn(s.member.Status().Leader):
+		s.end(errUnused)
+	}
+}
+
+// mayGoOn reports whether a leader, which may be none, has not said that it has ended.
+func (l logs) mayGoOn(leader string) bool { return leader != "" && !l[NodeOf(leader)].Ended }
+
+// endCount sums up what other nodes say about a journal's end.
+type endCount struct {
+	// replicas counts all that have ended, and voters those of them that this replica knows as voters.
+	replicas, voters int
+
+	// lostVoters counts the voters that are surely gone, without a record of an end.
+	lostVoters int
+}
+
+func (g *group) countEnds(voters []string, others logs) (c endCount) {
+	for _, a := range others {
+		if a.Ended {
+			c.replicas++
+		}
+	}
+	nodes := g.r.namedNodes()
+	for _, server := range voters {
+		id := NodeOf(server)
+		node, isKnown := nodes[id]
+		switch a := others[id]; {
+		case a.Ended && a.Server == server:
+			c.voters++
+		case g.o.Forgotten(id), !isKnown && g.r.isSynced(), isReplaced(node, nodes), node.Alive && node.lacksReplica(g.id, server):
+			c.lostVoters++
+		}
+	}
+	return c
+}
