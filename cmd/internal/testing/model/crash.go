@@ -2,6 +2,7 @@ package model
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -72,10 +73,50 @@ func (m *Model) noteRaisedSafety(t *topic) {
 		return
 	}
 	for _, msg := range t.messages {
-		isUntouched := msg.acknowledged && len(msg.sends) == 0 && !msg.mayHaveLeftTopic && !m.within(Settle, msg.ended)
-		if isUntouched && msg.survives < p.survives && !m.hasKeptPolicy(msg) {
+		if msg.isUntouched() && !m.within(Settle, msg.ended) && msg.survives < p.survives && !m.hasKeptPolicy(msg) {
 			invariants.Sometimes("check: a safer policy protects the backlog")
 			msg.raisedTo = p.survives
+		}
+	}
+}
+
+// isUntouched reports whether a message is still where its publish has put it.
+func (msg *message) isUntouched() bool {
+	return msg.acknowledged && len(msg.sends) == 0 && !msg.mayHaveLeftTopic
+}
+
+// StrictCheck says that mesh --check --strict begins. If it passes, the caller calls the result, and the backlogs of
+// replicated topics then survive the loss of a disk, however young their policy is.
+func (m *Model) StrictCheck() (passed func()) {
+	var backlog []*message
+	for _, t := range m.topics {
+		if len(t.policy) == 0 {
+			continue
+		}
+		latest := t.policy[len(t.policy)-1]
+		if isInForce := len(latest.knownTo) > 0 && !latest.mayBeOverruled; isInForce && effective(nil, *latest.value).survives == Wipe {
+			backlog = append(backlog, t.messages...)
+		}
+	}
+	backlog = slices.DeleteFunc(backlog, func(msg *message) bool { return !msg.acknowledged })
+	return func() {
+		for _, msg := range backlog {
+			if msg.isUntouched() {
+				msg.raisedTo = Wipe
+			}
+		}
+	}
+}
+
+// Redundancy notes the replicated backlog before a drain. Its result checks that two disks still have each of those
+// messages afterwards.
+func (m *Model) Redundancy() (check func(disksWith func(name string) int)) {
+	before := m.Needed()
+	return func(disksWith func(name string) int) {
+		for _, name := range m.Needed() {
+			if n := disksWith(name); n < 2 && slices.Contains(before, name) {
+				m.Broken("unsafe", "a drain has left %s on %d disks", name, n)
+			}
 		}
 	}
 }

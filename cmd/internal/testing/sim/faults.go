@@ -151,7 +151,7 @@ func (w *world) mayLoseOne(s Step) bool {
 func (w *world) forget(Step) {
 	for _, lost := range w.members() {
 		if lost.disk == nil && slices.ContainsFunc(w.running(), func(n *node) bool {
-			return w.call(n.number, lookupPort, "POST /mesh/forget", "", "node", nodeName(lost.number)).outcome == model.OK
+			return w.call(n.number, lookupPort, "POST /mesh/forget", "", "node", lost.name).outcome == model.OK
 		}) {
 			invariants.Sometimes("fault: a node is forgotten")
 			w.remove(lost)
@@ -196,7 +196,7 @@ func (w *world) drain(s Step) {
 	draining := n.process
 	var a answer
 	w.withCrash(s, func() {
-		a = w.call(n.number, nsqdPort, "POST /drain", "", "wait", s.text("wait", "0s"), "timeout", "20s", "stay", stay)
+		a = w.call(n.number, nsqdPort, "POST /drain", "", "wait", s.text("wait", "0s"), "timeout", s.text("timeout", "20s"), "stay", stay)
 	})
 	if n.process != draining && n.process != nil { // on a lossy link the call may have reached the new process, so that gets a cancel
 		draining, a = n.process, answer{}

@@ -98,6 +98,10 @@ func Plan(seed uint64) Script {
 	if p.replicated() && p.nodes <= 5 && seed%5 == 2 {
 		p.throttleOneDisk()
 	}
+	if p.replicated() && p.nodes <= 5 && seed%5 == 3 { // last, because no node keeps its number
+		p.renewDisks()
+		return p.script
+	}
 	p.wearOutDisk()
 	if p.suitsSmallDisks() && p.IntN(5) == 0 {
 		p.outgrowDisks()

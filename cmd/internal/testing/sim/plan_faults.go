@@ -47,6 +47,9 @@ func (p *planner) longFaults() []move {
 		all = append(all, (*planner).damage, (*planner).damage, (*planner).damage, (*planner).damage, (*planner).wipe,
 			(*planner).loseBesideABadDisk, (*planner).loseBesideABadDisk, (*planner).outageUnderLoad)
 	}
+	if p.replicated() && len(p.members()) == 4 {
+		all = append(all, (*planner).missChangeOfMembers, (*planner).missChangeOfMembers, (*planner).missChangeOfMembers)
+	}
 	return all
 }
 
@@ -288,6 +291,18 @@ func (p *planner) replaceNode() {
 		p.take(one(step))
 	}
 	p.nodes, p.gone = p.nodes+1, append(p.gone, node)
+}
+
+// missChangeOfMembers lets a node return with an outdated list of voters, just when elections need it.
+func (p *planner) missChangeOfMembers() {
+	nodes := some(p, p.members(), 3)
+	p.add("stop node=%d %s", nodes[0], p.blow())
+	p.add("drain node=%d timeout=50s then=return", nodes[1])
+	p.add("publish node=%d TOPIC count=8", nodes[2])
+	p.add("stop node=%d %s", nodes[2], p.blow())
+	p.add("start node=%d", nodes[0])
+	p.tryOut()
+	p.add("restore")
 }
 
 // stayAway stops a node for a while, and sometimes for longer than any grace.

@@ -61,6 +61,18 @@ func (wt *witness) disksWith(body string) int {
 	return len(wt.synced[messageName.FindString(body)])
 }
 
+// disksAmong returns how many of some nodes have ever synced the message of a name.
+func (wt *witness) disksAmong(nodes map[int]*node, name string) (n int) {
+	wt.mu.Lock()
+	defer wt.mu.Unlock()
+	for _, number := range wt.synced[name] {
+		if nodes[number] != nil {
+			n++
+		}
+	}
+	return n
+}
+
 // errorPath begins the names under which warnings and errors of nodes are counted. Their messages are constants, so each names one path.
 const errorPath = "log: "
 

@@ -55,6 +55,8 @@ var controls = map[string][]control{
 	"replicas=3": {
 		{"`replicas=3` | all survive", seeded.FinishRelayed, missing,
 			"mesh nodes=3; policy replicas=3; create; wait; publish; consume node=2 answer=ignore; lose node=2 how=wipe for=1s"},
+		{"`replicas=3` | all survive", seeded.ReadyWhenEmpty, missing, renewByReadiness},
+		{"`replicas=3` | all survive", seeded.DrainCountsNodes, "unsafe", drainBesideALag},
 		{"even if it hits every node", ignoreSyncs, "unsafe", "mesh nodes=3; policy replicas=3; create; wait; publish"},
 	},
 	"Expiry": {

@@ -92,10 +92,13 @@ func replayCommand(script string) string {
 }
 
 // holds fails a test if any run of a script breaks a promise.
-func holds(t *testing.T, script Script) {
+func holds(t *testing.T, script Script) { holdsWith(t, script, func(*world) {}) }
+
+// holdsWith is holds with a further check before the ending.
+func holdsWith(t *testing.T, script Script, check func(*world)) {
 	var failures []result
 	for range *runs {
-		if f := try(t, script); f.promise != "" {
+		if f := tryAndCheck(t, script, check); f.promise != "" {
 			failures = append(failures, f)
 			t.Log(f.how)
 		}

@@ -70,7 +70,7 @@ var verbs = map[string]verb{
 	"rot":    {(*world).rot, "node=N damage=bit|zeros|unreadable"},
 	"forget": {(*world).forget, ""},
 	"join":   {(*world).join, ""},
-	"drain":  {(*world).drain, "node=N wait=D then=leave|return|cancel|go-on " + crashArgs},
+	"drain":  {(*world).drain, "node=N wait=D timeout=D then=leave|return|cancel|go-on " + crashArgs},
 	"leader": {(*world).moveLeader, "node=N"},
 	"cut":    {(*world).cut, "node=N also=N from=N way=both|out"},
 	"links":  {(*world).degradeLinks, "delay=D loss=N bytes-per-second=N"},
@@ -78,6 +78,9 @@ var verbs = map[string]verb{
 	"clock":  {(*world).setClock, "node=N ahead=D"},
 	"spoil":  {(*world).spoil, "node=N file=S"},
 	"heal":   {(*world).heal, ""},
+
+	"renew":   {(*world).renew, renewArgs},
+	"discard": {(*world).discard, "node=N"},
 
 	"cancel-drain": {(*world).cancelDrain, overlapArg},
 	"drain-again":  {(*world).drainAgain, overlapArg},

@@ -108,6 +108,11 @@ func (w *world) numbersOf(names []string) (numbers []int) {
 			return slices.Collect(maps.Keys(w.nodes))
 		}
 		numbers = append(numbers, number)
+		for _, heir := range w.nodes {
+			if heir.name == name {
+				numbers = append(numbers, heir.number)
+			}
+		}
 	}
 	return numbers
 }

@@ -106,6 +106,7 @@ type world struct {
 	nodes       map[int]*node // the members, and nodes that were lost and are not forgotten yet
 	lastNode    int
 	sidecars    int  // started so far
+	renewed     int  // the machines that "renew" has replaced
 	hasCatalog  bool // the first nodes have formed a catalog group, and are still the members
 	disks       int  // made so far
 	cuts        [][2]int
@@ -128,6 +129,7 @@ type world struct {
 // node is a machine.
 type node struct {
 	number  int
+	name    string // that of its number, unless it has taken the place of another node
 	sidecar bool
 	disk    *disk // nil if it is lost
 	host    *simnet.Host
@@ -224,7 +226,7 @@ func (w *world) formMesh(s Step) {
 
 func (w *world) addNode() *node {
 	w.lastNode++
-	n := &node{number: w.lastNode}
+	n := &node{number: w.lastNode, name: nodeName(w.lastNode)}
 	kind := drive{
 		scale: max(1, w.script[0].number("disk-scale", 256)), syncTime: w.script[0].duration("sync", 0),
 		synced: func(names []string) { w.witness.noteSync(n.number, names) },
@@ -251,7 +253,7 @@ func must(err error) {
 
 func (w *world) options(n *node) server.Options {
 	mesh, at, o := w.script[0], ip(n.number), server.Defaults()
-	o.NodeName, o.DataPath, o.BroadcastAddress, o.Log = nodeName(n.number), n.disk.dir, at, w.logger(n)
+	o.NodeName, o.DataPath, o.BroadcastAddress, o.Log = n.name, n.disk.dir, at, w.logger(n)
 	o.TCPAddress, o.HTTPAddress, o.LookupHTTPAddress = at+tcpPort, at+nsqdPort, at+lookupPort
 	o.HTTPSAddress, o.LookupTCPAddress, o.AdminHTTPAddress = "", "", ""
 	o.GossipAddress, o.GossipAdvertise, o.ClusterAddress, o.ClusterAdvertise = at+":4155", at, at+":4156", at
