@@ -11,6 +11,10 @@ const (
 	// would be missed for longer.
 	forgetAfter = 72 * time.Hour
 
+	// rememberAfterStart is the least time that a start leaves a missing member, because the whole mesh
+	// may have been off. With a day or more, a mesh that restarts daily would never forget anybody.
+	rememberAfterStart = 12 * time.Hour
+
 	// forgetEmptyAfter is how long a member that left empty is remembered. It is longer than a restart takes.
 	forgetEmptyAfter = 10 * time.Minute
 
@@ -97,7 +101,8 @@ func (t *table) remember(k knownMember) {
 	}
 	t.upsertProcess(meta{id: k.ID, name: k.Name, protocol: k.Protocol, sidecar: k.Sidecar}, k.addr)
 	r := t.byID[k.ID]
-	r.status, r.since = Dead, time.Unix(k.LostAt, 0)
+	now := time.Now() // on its monotonic clock, because the wall clock may be set after a boot
+	r.status, r.since = Dead, now.Add(time.Unix(k.LostAt, 0).Sub(now))
 	r.lastRun = lastRun{generation: k.Generation, left: k.Left, empty: k.Empty}
 	t.reevaluate(r)
 }

@@ -278,3 +278,25 @@ func TestSimMemberThatOnlyTheStateKnowsIsFound(t *testing.T) {
 		s.within(5*time.Second, "the new member", func() bool { return deaf.Alive(late.cfg.ID) })
 	})
 }
+
+func TestMembersOutliveTheTimeThatTheMeshWasOff(t *testing.T) {
+	for _, off := range []time.Duration{forgetAfter - time.Minute, 10 * forgetAfter} {
+		synctest.Test(t, func(t *testing.T) {
+			cfg := Config{ID: "id-n", Name: "n", MembersFile: filepath.Join(t.TempDir(), "members")}
+			earlier := New(cfg)
+			earlier.table.remember(knownMember{addr: memberAddr, ID: "other", LostAt: time.Now().Unix(), Left: true})
+			earlier.identity.merge(meshID{number: 1})
+			earlier.membersFile.save(earlier.node)
+			time.Sleep(off)
+
+			n := New(cfg)
+			n.membersFile.load(n.node)
+			if gone := n.table.expireAbsent(time.Now().Add(rememberAfterStart - time.Minute)); len(gone) > 0 || len(n.Missing()) != 1 {
+				t.Errorf("after %v the member is forgotten early", off)
+			}
+			if gone := n.table.expireAbsent(time.Now().Add(rememberAfterStart)); len(gone) != 1 {
+				t.Errorf("after %v a member that stays away is not forgotten", off)
+			}
+		})
+	}
+}

@@ -77,7 +77,8 @@ func (f *membersFile) load(n *node) {
 }
 
 // parseMembers reads the saved list of members, whose lines are "address # JSON" or "address # name id". It skips
-// invalid lines, and members that have been missing for long enough to be forgotten.
+// invalid lines. It shortens absences to leave rememberAfterStart: other nodes learn these times, and would forget
+// the members for the whole mesh.
 func parseMembers(text string, now time.Time) (known []knownMember, err error) {
 	for line := range strings.Lines(text) {
 		if number, ok := strings.CutPrefix(line, membersHeader); ok {
@@ -100,9 +101,8 @@ func parseMembers(text string, now time.Time) (known []knownMember, err error) {
 		if k.LostAt == 0 {
 			k.LostAt = now.Unix()
 		}
-		if now.Unix()-k.LostAt < int64(forgetAfter/time.Second) {
-			known = append(known, k)
-		}
+		k.LostAt = max(k.LostAt, now.Add(rememberAfterStart-forgetAfter).Unix())
+		known = append(known, k)
 	}
 	return known, nil
 }

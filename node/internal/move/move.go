@@ -75,6 +75,9 @@ type Mover struct {
 	o            Options
 	reservations reservations
 
+	// started is when the node started.
+	started time.Time
+
 	// wake makes Run look for topics that have changed.
 	wake chan struct{}
 
@@ -119,7 +122,7 @@ const maxMoves = 16
 
 // New returns the Mover of a node, which answers other nodes from now on.
 func New(o Options) *Mover {
-	m := &Mover{o: o, wake: make(chan struct{}, 1), slots: make(chan struct{}, maxMoves)}
+	m := &Mover{o: o, started: time.Now(), wake: make(chan struct{}, 1), slots: make(chan struct{}, maxMoves)}
 	m.reservations = reservations{space: o.Space, byMove: map[string]reservation{}}
 	o.Journals.OnMovePending = func(t *queue.Topic) { m.schedule(t.Name()) }
 	stepCall.Handle(o.Peers, m.answerStep)

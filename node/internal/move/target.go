@@ -154,6 +154,10 @@ const (
 	// forgottenAfter is how long an empty copy stays for a source that may still ask about it. A node
 	// that is down is remembered as long.
 	forgottenAfter = 72 * time.Hour
+
+	// keptAfterStart is the least time that a start leaves such a copy, because the whole mesh may
+	// have been off.
+	keptAfterStart = 12 * time.Hour
 )
 
 // sweep drops the copies that their sources have abandoned, and the moved logs that are empty. An Arrived log stays
@@ -164,12 +168,13 @@ func (m *Mover) sweep(t *queue.Topic) {
 	defer s.targetMu.Unlock()
 	maps.DeleteFunc(s.lastStep, func(_ string, at time.Time) bool { return time.Since(at) > abandonedAfter })
 	oldestRememberedID := idAt(t.Clock().Now() - int64(forgottenAfter)) // the ids of moves sort by time
+	isForgotten := func(id string) bool { return id < oldestRememberedID && time.Since(m.started) > keptAfterStart }
 	for _, log := range durable.Of(t).Logs() {
 		switch id, stage := log.Name().Move, log.Stage(); {
 		case id == "": // no move has brought this log
 		case stage == journal.Arriving && s.lastStep[id].IsZero():
 			_ = log.Drop() // a journal that cannot write records this later
-		case stage == journal.AtRest, stage == journal.Arrived && id < oldestRememberedID:
+		case stage == journal.AtRest, stage == journal.Arrived && isForgotten(id):
 			log.DropIfEmpty()
 		}
 	}

@@ -157,3 +157,21 @@ func TestCompleteCopyKeepsItsMessagesWhateverFollows(t *testing.T) {
 		})
 	}
 }
+
+func TestEmptyCopyOutlivesTheTimeThatTheMeshWasOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newTarget(t)
+		n.want(t, n.rest, true)
+		n.want(t, n.complete, true)
+		must(t, n.mover.o.Broker.FindTopic("t").FindChannel("c").Empty())
+		n.mover.o.Broker.Clock().Set(2 * forgottenAfter)
+		n.mover.started = time.Now()
+		if n.sweepAfter(time.Minute); !n.hasArrived(t) {
+			t.Error("the source would deliver its original again")
+		}
+		n.mover.started = time.Now().Add(-keptAfterStart)
+		if n.sweepAfter(time.Minute); n.hasArrived(t) {
+			t.Error("the empty copy stays forever")
+		}
+	})
+}
