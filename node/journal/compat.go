@@ -318,3 +318,14 @@ func (c *Cursor) Drop(some Subset) (held map[message.ID]bool, _ error) {
 	c.dropReturned(gone)
 	return held, nil
 }
+
+// Move is like MoveEach, but finishes every id in every cursor.
+//
+// Deprecated: use MoveEach, because an id may mean another message in each cursor.
+func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor) error {
+	var each []*Cursor
+	for _, c := range from {
+		each = append(each, slices.Repeat([]*Cursor{c}, len(ids))...)
+	}
+	return t.MoveEach(batch, slices.Repeat(ids, len(from)), each)
+}

@@ -554,6 +554,9 @@ func (c *Cursor) appendFinished(b []byte, ids []message.ID) []byte {
 	defer c.topic.mu.Unlock()
 	rec := cursorRecord{channel: c.channel, next: c.proposedNext}
 	for _, id := range ids {
+		if c.isAmbiguous(id) {
+			continue
+		}
 		if l := c.lent.get(id); l != nil {
 			rec.changes = append(rec.changes, removal(l.pending))
 		} else if number, picked := c.picked[id]; picked {
@@ -566,13 +569,21 @@ func (c *Cursor) appendFinished(b []byte, ids []message.ID) []byte {
 	return appendRecord(b, kindCursor, c.topic.name, rec.append)
 }
 
+// isAmbiguous reports whether a lent message and another, picked one share an id. A move then leaves
+// it to its caller to finish the original. Topic.mu is held.
+func (c *Cursor) isAmbiguous(id message.ID) bool {
+	number, picked := c.picked[id]
+	l := c.lent.get(id)
+	return picked && l != nil && l.number != number
+}
+
 // dropMoved forgets the originals of moved messages, once the entry that finishes them and stores their copies is
 // written.
 func (c *Cursor) dropMoved(ids []message.ID) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
 	for _, id := range ids {
-		if l := c.lent.get(id); l != nil {
+		if l := c.lent.get(id); l != nil && !c.isAmbiguous(id) {
 			if l.lastChange >= c.changesProposed { // a change that is not proposed yet would bring the message back
 				c.recordLoan(l, removal(l.pending))
 			}

@@ -63,7 +63,7 @@ func (c *Cursor) Pick(wants func(*message.Message) bool) Picking {
 		}
 		c.topic.mu.Lock()
 		defer c.topic.mu.Unlock()
-		c.picked = make(map[message.ID]uint64, len(batch)) // lets Topic.Move finish these messages by id
+		c.picked = make(map[message.ID]uint64, len(batch)) // lets Topic.MoveEach finish these messages by id
 		for i := range batch {
 			c.picked[batch[i].ID] = numbers[i]
 		}

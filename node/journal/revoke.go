@@ -67,7 +67,7 @@ func (c *RevokedCopy) Ran() bool { return c.ran.Load() }
 
 // Replace is like Publish, and revokes messages in the same write. An empty batch is accepted even on a full disk.
 func (t *Topic) Replace(batch []message.Message, r Revoker) error {
-	return t.publish(published{t, batch, r}, nil, nil)
+	return t.publish(published{t, batch, r}, nil)
 }
 
 // revoking holds the revocations of one entry in one log.

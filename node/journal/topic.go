@@ -84,19 +84,27 @@ type Topic struct {
 
 // Publish stores a batch, completely or not at all, and returns when it is as durable as Options.Lazy allows. The messages must already
 // have their ids.
-func (t *Topic) Publish(batch []message.Message) error { return t.Move(batch, nil) }
+func (t *Topic) Publish(batch []message.Message) error { return t.MoveEach(batch, nil, nil) }
 
-// Move is like Publish, and also finishes the messages with these ids in the given cursors: both are stored, or neither. Cursors of other
-// journals are ignored.
-func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor) error {
-	return t.publish(published{topic: t, batch: batch}, ids, from)
+// MoveEach is like Publish, and also finishes each message ids[i] in the cursor from[i]: both are stored, or neither.
+// Cursors of other journals are ignored.
+func (t *Topic) MoveEach(batch []message.Message, ids []message.ID, from []*Cursor) error {
+	var moves []move
+	for i, c := range from {
+		if at := slices.IndexFunc(moves, func(m move) bool { return m.from == c }); at >= 0 {
+			moves[at].ids = append(moves[at].ids, ids[i])
+		} else if c.topic.journal == t.journal {
+			moves = append(moves, move{c, []message.ID{ids[i]}})
+		}
+	}
+	return t.publish(published{topic: t, batch: batch}, moves)
 }
 
 // publish adds a batch to the next write, and waits for that write. The same entry finishes the
-// messages with the given ids in the cursors of from.
-func (t *Topic) publish(p published, ids []message.ID, from []*Cursor) error {
+// originals in moves.
+func (t *Topic) publish(p published, moves []move) error {
 	t.publishing.RLock()
-	w, err := t.start(p, ids, from)
+	w, err := t.start(p, moves)
 	t.publishing.RUnlock()
 	if err != nil {
 		return err
@@ -114,11 +122,11 @@ func (t *Topic) Start(batch []message.Message) (Write, error) {
 		return Write{}, errBusy
 	}
 	defer t.publishing.RUnlock()
-	return t.start(published{topic: t, batch: batch}, nil, nil)
+	return t.start(published{topic: t, batch: batch}, nil)
 }
 
 // start adds a batch to the next write. t.publishing is held for reading.
-func (t *Topic) start(p published, ids []message.ID, from []*Cursor) (Write, error) {
+func (t *Topic) start(p published, moves []move) (Write, error) {
 	size, err := t.admit(p.batch)
 	if err != nil {
 		return Write{}, err
@@ -127,11 +135,7 @@ func (t *Topic) start(p published, ids []message.ID, from []*Cursor) (Write, err
 		t.lastWrite = e.done
 		e.batches, e.bytes = append(e.batches, p), e.bytes+size
 		e.group.Messages += len(p.batch)
-		for _, c := range from {
-			if c.topic.journal == t.journal {
-				e.moves = append(e.moves, move{c, ids})
-			}
-		}
+		e.moves = append(e.moves, moves...)
 	})
 }
 

@@ -181,7 +181,9 @@ func (c *Channel) Accept(batch []message.Message) error {
 	c.recovery.expectClaimed(batch)
 	stored, err := c.durable.PublishFor(c, batch)
 	if !stored && err == nil {
-		_, err = c.add(batch, nil, keepWhole)
+		if _, err = c.add(batch, nil, keepWhole); err == nil {
+			err = c.contents.disk.syncCopies()
+		}
 	}
 	c.dispatch()
 	return err

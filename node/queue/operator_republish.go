@@ -2,7 +2,6 @@ package queue
 
 import (
 	"fmt"
-	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -32,6 +31,12 @@ type Again struct {
 	ofClient bool
 }
 
+// mayLeaveDisk reports whether the originals may be on disk. Dead letters are in flight, so only a
+// journal can have them.
+func (a Again) mayLeaveDisk() bool {
+	return !a.ofClient && (a.Letters == nil || len(a.Replaced.IDs) > 0)
+}
+
 // Republish stores a batch on this node, also while the node drains. It creates the topic and the
 // channel if they are missing.
 func (b *Broker) Republish(a Again) error {
@@ -47,7 +52,7 @@ func (b *Broker) Republish(a Again) error {
 		}
 	default:
 		b.RecordLetters(a)
-		err = t.publish(a.Messages, request{from: thisNode, areLetters: a.Letters != nil, republished: a.Replaced})
+		err = t.publish(a.Messages, request{from: thisNode, areLetters: a.Letters != nil, republished: a.Replaced, syncs: a.mayLeaveDisk()})
 	}
 	if err != nil {
 		return fmt.Errorf("publish to %s: %w", QueueName(a.Topic, a.Channel), err)
@@ -96,7 +101,7 @@ func (t *Topic) Republish(batch []message.Message) error {
 
 // AcceptLetters stores dead letters from another node. Unlike Accept it keeps to max-depth.
 func (t *Topic) AcceptLetters(batch []message.Message) error {
-	return t.publish(batch, request{from: thisNode, areLetters: true})
+	return t.publish(batch, request{from: thisNode, areLetters: true, syncs: true})
 }
 
 // Number gives new messages their ids and their time of publishing. It does nothing if the first
@@ -120,9 +125,7 @@ func (q *contents) prepareRepublish(topic string, originals []message.Message) A
 		m := &originals[i]
 		a.Messages[i].Body = m.Body
 		if s := q.storeOf(m.Origin).Store; s != nil && m.Durable() {
-			if a.Replaced.IDs = append(a.Replaced.IDs, m.ID); !slices.Contains(a.Replaced.In, s) {
-				a.Replaced.In = append(a.Replaced.In, s)
-			}
+			a.Replaced.IDs, a.Replaced.In = append(a.Replaced.IDs, m.ID), append(a.Replaced.In, s)
 		}
 	}
 	return a

@@ -125,6 +125,9 @@ func (d *diskQueue) Oldest(n int) (Front, error) {
 			if err := d.Put(keep); err != nil {
 				return err
 			}
+			if err := d.syncCopies(); err != nil {
+				return err
+			}
 		}
 		if err := remove(); err != nil || !hasDueTimes(keep) {
 			return err

@@ -118,7 +118,10 @@ func (t *Topic) migrateBatch(r *route) (int, error) {
 		if r.sink == nil { // this node has no replicated journal, so another one stores them
 			return t.options.Republish(Again{Topic: t.name, Messages: withoutOrigins(batch)})
 		}
-		return r.sink.Publish(batch, Replaced{})
+		if err := r.sink.Publish(batch, Replaced{}); err != nil {
+			return err
+		}
+		return t.syncCopies(r.sink, len(batch), Replaced{})
 	})
 	if n > 0 {
 		t.route.Load().dispatchReleased()

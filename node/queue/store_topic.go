@@ -58,6 +58,7 @@ type Durable interface {
 	RemoveChannel(c *Channel) error
 
 	// PublishFor stores messages for one channel alone, if new messages of the topic are durable.
+	// They are copies, so it syncs them.
 	PublishFor(c *Channel, batch []message.Message) (stored bool, err error)
 
 	// Retained counts the finished messages that are kept, and those of them that are less safe than
@@ -116,7 +117,7 @@ type Once struct {
 type Replaced struct {
 	IDs []message.ID
 
-	// In lists the stores that have any of them.
+	// In holds the store of each id, which may mean another message in the next store.
 	In []Store
 }
 

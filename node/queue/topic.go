@@ -211,7 +211,7 @@ func (t *Topic) PutReplicated(batch []message.Message, replicas int) error {
 
 // Accept stores messages that another node transfers. They keep their ids, attempts and due times.
 func (t *Topic) Accept(batch []message.Message) error {
-	return t.publish(batch, request{from: otherNode})
+	return t.publish(batch, request{from: otherNode, syncs: true})
 }
 
 // AcceptThrough is like Accept for a durable topic, but lets the caller wrap the write to the
@@ -245,6 +245,9 @@ type request struct {
 	// areLetters is set for dead letters, which are offered again every second until the topic takes
 	// them.
 	areLetters bool
+
+	// syncs is set for copies whose originals are removed next; see store_sync.go.
+	syncs bool
 
 	// sink takes the batch in place of the route's sink, unless it is nil.
 	sink Stream
@@ -359,6 +362,9 @@ func (t *Topic) publish(batch []message.Message, req request) error {
 		return t.countRefusal(failed)
 	}
 	t.published(r, batch, bytes, &out)
+	if req.syncs {
+		return t.syncCopies(sink, len(batch), req.republished)
+	}
 	return nil
 }
 

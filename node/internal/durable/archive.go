@@ -31,7 +31,7 @@ func (t *Topic) AcceptHistory(batch []message.Message) error {
 		return err
 	}
 	t.js.moves.Add(1) // tells a running backup that messages have moved
-	return nil
+	return s.SyncCopies(len(batch), queue.Replaced{})
 }
 
 // SendHistory passes the history of a suspended topic to send in batches, up to the last message that reached the

@@ -106,13 +106,28 @@ func (s *stream) connect(channels ...*queue.Channel) (anyNew bool, err error) {
 
 // Publish stores a batch, and in the same write finishes its originals, if they are in this journal.
 func (s *stream) Publish(batch []message.Message, republished queue.Replaced) error {
+	var ids []message.ID
 	var from []*journal.Cursor
-	for _, store := range republished.In {
+	for i, store := range republished.In {
 		if cur, ok := store.(*cursor); ok {
-			from = append(from, cur.Cursor)
+			ids, from = append(ids, republished.IDs[i]), append(from, cur.Cursor)
 		}
 	}
-	return s.stored.Move(batch, republished.IDs, from...)
+	return s.stored.MoveEach(batch, ids, from)
+}
+
+// SyncCopies returns when n messages that were just stored cannot be lost with their originals in a
+// power cut. That takes no sync if all of those are in this journal, which keeps its writes in order.
+func (s *stream) SyncCopies(n int, originals queue.Replaced) error {
+	for _, store := range originals.In {
+		if cur, ok := store.(*cursor); ok && cur.stream.journal == s.journal {
+			n--
+		}
+	}
+	if n == 0 || s.journal.name != diskJournal { // the other journals sync every write
+		return nil
+	}
+	return s.journal.Sync()
 }
 
 // Start implements queue.Starter.

@@ -336,6 +336,7 @@ func (t *Topic) PublishFor(c *queue.Channel, batch []message.Message) (stored bo
 	}
 	if err == nil {
 		t.js.moves.Add(1) // tells a running backup that messages have moved
+		err = s.SyncCopies(len(batch), queue.Replaced{})
 	}
 	return err == nil, err
 }
