@@ -60,7 +60,7 @@ type Server struct {
 	host string
 
 	// network, volume and clock replace the operating system's sockets, data directory and clock in
-	// tests. Otherwise network and clock are nil. measureDisk wraps volume.
+	// tests. Otherwise network and clock are nil. anchorDisk and measureDisk wrap volume.
 	network gossip.Network
 	volume  files.System
 	clock   *message.Clock
@@ -243,6 +243,7 @@ func (s *Server) start(ctx context.Context) error {
 	for _, step := range []func() error{
 		s.prepare,
 		s.guardMesh,
+		s.anchorDisk,
 		s.measureDisk,
 		s.openQueues,
 		s.listen,

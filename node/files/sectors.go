@@ -40,12 +40,15 @@ var errSuspect = errors.New("a sector may be bad")
 // IOError reports whether an error is one with which a disk reports a bad sector, among other troubles.
 func IOError(err error) bool { return syserr.IO(err) }
 
-// Suspects remembers the sectors whose last read has failed. The zero value is ready.
+// Suspects remembers the sectors whose last read has failed, and missing files. The zero value is ready.
 type Suspects struct {
 	mu sync.Mutex
 
 	// files holds the failing sectors, by path and offset.
 	files map[string]map[int64]suspicion
+
+	// missing is nil until Open misses a file.
+	missing *missingFiles
 }
 
 type suspicion struct {

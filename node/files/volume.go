@@ -127,6 +127,21 @@ func (v Volume) Append(path string, content []byte) error {
 // Sync makes what was written to a file survive a power cut.
 func (v Volume) Sync(path string) error { return v.withFile(path, os.O_RDWR, Handle.Sync) }
 
+// Rewrite writes a range of a file again as it reads now, which needs no new space.
+// After a failed sync Linux takes the pages for clean, so another sync alone would succeed without writing them.
+func Rewrite(f Handle, from, to int64) error {
+	for b := make([]byte, min(to-from, 1<<20)); from < to; from += int64(len(b)) {
+		n, err := f.ReadAt(b[:min(to-from, int64(len(b)))], from)
+		if err != nil && !errors.Is(err, io.EOF) {
+			return err
+		}
+		if _, err := f.WriteAt(b[:n], from); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // Truncate sets the size of a file.
 func (v Volume) Truncate(path string, size int64) error {
 	return v.withFile(path, os.O_RDWR, func(f Handle) error { return f.Truncate(size) })

@@ -62,7 +62,7 @@ func (r *Reader) Read(at Place, b []byte) (err error) {
 		if len(r.open) == maxOpen {
 			r.Close()
 		}
-		file, err = r.store.o.Disk.Open(r.store.path(at.File), os.O_RDONLY)
+		file, err = r.store.openStored(at.File)
 	}
 	if err == nil {
 		r.open[at.File] = file
@@ -109,7 +109,7 @@ type DataFile struct {
 
 // CreateData creates a data file, with a name that no other has had.
 func (s *Store) CreateData() (*DataFile, error) {
-	if err := s.o.Disk.MakeDir(s.path(dataDir)); err != nil {
+	if err := s.makeDir(dataDir); err != nil {
 		return nil, err
 	}
 	name := path.Join(dataDir, fmt.Sprintf("%016x.dat", random()))

@@ -150,7 +150,7 @@ func (s *Store) Open(id string) (*raft.SnapshotMeta, io.ReadCloser, error) {
 		return nil, nil, fmt.Errorf("snapshot %s: %w", id, ErrDamaged)
 	}
 	file, err := s.o.Disk.Open(s.path(snap.File), os.O_RDONLY)
-	if errors.Is(err, fs.ErrNotExist) {
+	if err = s.unlessHidden(err); errors.Is(err, fs.ErrNotExist) {
 		err = s.markDamaged(id)
 	}
 	if err != nil {
@@ -237,7 +237,7 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, members
 	s.unsaved[id] = true
 	s.mu.Unlock()
 	w := &sink{store: s, snap: snap, sum: crc64.New(ecma)}
-	err := s.o.Disk.MakeDir(s.path(path.Dir(snap.File)))
+	err := s.makeDir(path.Dir(snap.File))
 	if err == nil {
 		w.file, err = s.o.Disk.Open(s.path(snap.File), os.O_RDWR|os.O_CREATE)
 	}

@@ -440,13 +440,16 @@ func (s *Store) readFromDisk(index uint64, l *raft.Log) error {
 	segCopy, atCopy := *seg, *at
 	s.mu.RUnlock()
 	err := s.readEntry(&segCopy, atCopy, index, l)
-	if !errors.Is(err, ErrDamaged) || atCopy.isDamaged() {
+	if err == nil || atCopy.isDamaged() {
 		return err
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if seg, at = s.find(index); at == nil || seg.Salt != segCopy.Salt { // removed or replaced during the read
 		return raft.ErrLogNotFound
+	}
+	if !errors.Is(err, ErrDamaged) {
+		return err
 	}
 	at.size = 0 // marks it as damaged
 	s.reportDamage("damaged entry found in the log", "file", segCopy.File, "entry", index)

@@ -299,3 +299,29 @@ func TestBadSectorCostsItsEntries(t *testing.T) {
 		})
 	}
 }
+
+func TestMissingFileIsDamageOnlyIfItStaysAwayAlone(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newDisk()
+		s := open(t, d, Options{})
+		s.append(t, 1, 1)
+		at, _ := s.PlaceOf(1)
+		want := func(when string, want error) {
+			if err := s.NewReader().Read(at, make([]byte, 1)); !errors.Is(err, want) {
+				t.Errorf("%s: got %v, want %v", when, err, want)
+			}
+		}
+		_ = d.Rename(s.path(at.File), "away")
+		want("at first", ErrUnreadable)
+
+		_ = d.Rename(s.logPath(stateName), "state")
+		time.Sleep(time.Hour)
+		want("without the directory", ErrUnreadable)
+		if _, err := s.CreateData(); err == nil {
+			t.Error("a file was created in place of the directory")
+		}
+
+		_ = d.Rename("state", s.logPath(stateName))
+		want("in the end", ErrDamaged)
+	})
+}

@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"sync/atomic"
@@ -104,7 +103,7 @@ func (t *tail) sync() error {
 	}
 	var err error
 	if t.needsRewrite.Load() {
-		err = rewrite(t.file, from.offset, to.offset)
+		err = files.Rewrite(t.file, from.offset, to.offset)
 	}
 	if err == nil {
 		err = t.file.Sync()
@@ -113,20 +112,6 @@ func (t *tail) sync() error {
 		return fmt.Errorf("sync the log: %w", err)
 	}
 	t.synced.Store(to)
-	return nil
-}
-
-// rewrite writes a range of a file again as it reads now, which needs no new space.
-func rewrite(f files.Handle, from, to int64) error {
-	for b := make([]byte, min(to-from, 1<<20)); from < to; from += int64(len(b)) {
-		n, err := f.ReadAt(b[:min(to-from, int64(len(b)))], from)
-		if err != nil && !errors.Is(err, io.EOF) {
-			return err
-		}
-		if _, err := f.WriteAt(b[:n], from); err != nil {
-			return err
-		}
-	}
 	return nil
 }
 
@@ -299,6 +284,9 @@ func (s *Store) prepareTail() error {
 
 // createFile creates an empty log file, named after the index of its first entry.
 func (s *Store) createFile(first uint64) (*tail, error) {
+	if err := s.checkDir(); err != nil {
+		return nil, err
+	}
 	name := fmt.Sprintf("%012d-%016x.log", first, random())
 	file, err := s.o.Disk.Open(s.logPath(name), os.O_RDWR|os.O_CREATE)
 	if err != nil {
