@@ -47,7 +47,7 @@ type Options struct {
 	// MaxBytesPerFile is the size that no file of a disk queue grows beyond. 0 is no limit.
 	MaxBytesPerFile int64
 
-	// MaxMsgSize is the largest body that may be read back from disk, in bytes. It must be positive.
+	// MaxMsgSize is the largest body that clients may publish, in bytes. It must be positive.
 	MaxMsgSize int64
 
 	// A disk queue is synced after SyncEvery reads and writes, SyncTimeout after the first unsynced
@@ -165,6 +165,9 @@ type Options struct {
 
 	// copying is a semaphore that limits how many queues copy a batch of stored messages at once.
 	copying chan struct{}
+
+	// listing tells the disk queues which files they have.
+	listing *spool.Listing
 }
 
 const (
@@ -237,6 +240,7 @@ func (o Options) withDefaults() Options {
 	}
 	o.stopping, o.tapped = new(atomic.Bool), new(atomic.Bool)
 	o.budget, o.shortage, o.copying = membudget.New(o.MemoryLimit), new(shortage), make(chan struct{}, maxCopying)
+	o.listing = new(spool.Listing)
 	o.attempts = attempts.NewLog(o.MemoryLimit)
 	o.MemQueueSize = max(o.MemQueueSize, 0)
 	return o
@@ -245,7 +249,7 @@ func (o Options) withDefaults() Options {
 // spool returns the options for a disk queue that reports the results of its writes to h.
 func (o *Options) spool(h *spool.Health) *spool.Options {
 	return &spool.Options{
-		Dir: o.DataPath, Disk: o.Disk, Clock: o.Clock,
+		Dir: o.DataPath, Listing: o.listing, Disk: o.Disk, Clock: o.Clock,
 		MaxBytesPerFile: o.MaxBytesPerFile, MaxMsgSize: o.MaxMsgSize, SyncEvery: o.SyncEvery, SyncTimeout: o.SyncTimeout,
 		MaxDefer: o.MaxReqTimeout, OnUse: o.OnOverflow, Health: h, Log: o.Log, Copying: o.copying,
 	}

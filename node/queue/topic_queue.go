@@ -180,7 +180,7 @@ func (q *topicQueue) next(n int) (err error) {
 		return nil
 	}
 	q.reading.Store(true)
-	batch, err := q.disk.Queue.Take(q.batch, n)
+	batch, err := q.disk.Lend(q.batch, n)
 	q.mu.Lock()
 	q.batch = batch
 	q.unlockAndWake()
@@ -204,11 +204,22 @@ func (q *topicQueue) copyBatch(pools *bodyPools) error {
 		q.stillToCopy[last] = nil
 		q.stillToCopy = q.stillToCopy[:last]
 	}
+	q.releaseOriginals()
 	q.mu.Lock()
 	clear(q.batch)
 	q.batch = q.batch[:0]
 	q.unlockAndWake()
 	return nil
+}
+
+// isLent reports whether there is a batch, and the disk queue has lent it. q.copying is held.
+func (q *topicQueue) isLent() bool { return len(q.batch) > 0 && !q.wasInMemory }
+
+// releaseOriginals removes the batch from the disk queue, if it came from there. q.copying is held.
+func (q *topicQueue) releaseOriginals() {
+	if q.isLent() {
+		q.disk.Release()
+	}
 }
 
 // finishCopy ends a copy that a channel's disk has interrupted: the channels that miss the batch
@@ -223,9 +234,11 @@ func (q *topicQueue) finishCopy() {
 			c.load(slices.Clone(q.batch), message.FromDisk)
 			c.unlockAndDispatch()
 		}
+		q.releaseOriginals()
 	}
+	isStored := q.partlyCopied || (q.isLent() && q.disk.Return(q.batch))
 	q.mu.Lock()
-	if !q.partlyCopied {
+	if !isStored {
 		q.memory.PushFront(q.batch)
 	}
 	q.batch, q.stillToCopy = nil, nil
@@ -237,6 +250,7 @@ func (q *topicQueue) finishCopy() {
 func (q *topicQueue) empty() error {
 	q.copying.Lock()
 	defer q.copying.Unlock()
+	q.releaseOriginals()
 	q.mu.Lock()
 	q.emptied.Add(uint64(len(q.batch)))
 	q.batch, q.stillToCopy = nil, nil

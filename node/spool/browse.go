@@ -30,6 +30,10 @@ func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Messa
 			batch, size = append(batch, m), size+message.HeaderSize+len(m.Body)
 			return size < pullBytes
 		})
+		if err != nil && q.hasPassed(at.file) { // the file was read and removed meanwhile
+			at = at.nextFile()
+			continue
+		}
 		if err == nil {
 			err = q.addDueTimes(batch)
 		}
@@ -48,6 +52,12 @@ func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Messa
 		}
 	}
 	return end.bookmark(), nil
+}
+
+func (q *Queue) hasPassed(file int64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return file < q.read.file
 }
 
 // addDueTimes sets Due for the deferred messages of a batch. NSQ's records have no room for it, so a separate file has

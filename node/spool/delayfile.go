@@ -106,6 +106,8 @@ type delayFile struct {
 	// unsynced is set if records were appended since the last sync.
 	unsynced bool
 
+	dataSync, indexSync syncer
+
 	// stale is set after a failed truncation, so that the files may hold more than the slots say. The
 	// file then takes no more messages, and must be rewritten.
 	stale bool
@@ -146,7 +148,11 @@ func (f *delayFile) entries(yield func(*delay) bool) {
 
 // edit opens or creates one of the files for the time of a call.
 func (f *delayFile) edit(suffix string, do func(files.Handle) error) error {
-	file, err := f.queue.disk.Open(f.path+suffix, os.O_RDWR|os.O_CREATE)
+	flags := os.O_RDWR
+	if len(f.slots) == 0 || suffix == indexSuffix { // missing records may return, so no file takes their name
+		flags |= os.O_CREATE
+	}
+	file, err := f.queue.disk.Open(f.path+suffix, flags)
 	if err != nil {
 		return err
 	}
@@ -285,7 +291,10 @@ func (f *delayFile) sync() error {
 	if !f.unsynced {
 		return nil
 	}
-	err := errors.Join(f.queue.disk.Sync(f.path+dataSuffix), f.queue.disk.Sync(f.path+indexSuffix))
+	err := errors.Join(
+		f.edit(dataSuffix, func(data files.Handle) error { return f.dataSync.sync(data, 0, f.size) }),
+		f.edit(indexSuffix, func(index files.Handle) error { return f.indexSync.sync(index, 0, indexOffset(len(f.slots))) }),
+	)
 	f.unsynced = err != nil
 	return err
 }
@@ -338,7 +347,7 @@ func (r *delayReader) record(list []*delay) (_ io.Reader, err error) {
 	queue, path := e.file.queue, e.file.path+dataSuffix
 	if r.file != e.file {
 		r.close()
-		if r.data, err = queue.disk.Open(path, os.O_RDONLY); err != nil {
+		if r.data, err = queue.suspects.Open(queue.disk, path); err != nil {
 			return nil, err
 		}
 		r.file = e.file

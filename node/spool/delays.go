@@ -90,9 +90,6 @@ func (d *Delays) put(batch []message.Message) error {
 	q, now := d.q, d.q.o.Clock.Now()
 	var later, due []message.Message
 	for _, m := range batch {
-		if int64(len(m.Body)) > q.o.MaxMsgSize {
-			return tooLarge(&m)
-		}
 		if m.Due > now {
 			later = append(later, m)
 		} else {

@@ -157,9 +157,9 @@ func (s *schedule) pass(d time.Duration) {
 
 // copyAsAfterCrash returns a copy of the files as they are now.
 func (s *schedule) copyAsAfterCrash() *Options {
-	o := s.o
+	o := *s.options()
 	o.Dir, o.Disk = s.t.TempDir(), &watchedDisk{beforeChange: func() {}}
-	if err := os.CopyFS(o.Dir, os.DirFS(s.o.Dir)); err != nil {
+	if err := os.CopyFS(o.Dir, os.DirFS(s.files.dir)); err != nil {
 		s.t.Fatal(err)
 	}
 	return &o
@@ -192,7 +192,7 @@ func TestDelaysComeOnTimeWithBoundedWrites(t *testing.T) {
 			t.Errorf("%d messages have caused writes of %d bytes", s.last, n)
 		}
 		time.Sleep(3 * idleAfter)
-		if left := filesLike(t, &s.o, "*"); left != nil {
+		if left := filesLike(t, s.options(), "*"); left != nil {
 			t.Errorf("%v is left", left)
 		}
 	})
@@ -223,7 +223,7 @@ func TestRestartRewritesFewDelays(t *testing.T) {
 			s.put(waiting, 0)
 			before := s.disk.written.Load()
 			s.stop()
-			s.open(&s.o)
+			s.open(s.options())
 			s.pass(0)
 			if n := s.disk.written.Load() - before; n > 2*minDelayFile {
 				t.Errorf("a restart has written %d bytes", n)
@@ -239,7 +239,7 @@ func TestOtherProgramsFindDelaysAfterAStop(t *testing.T) {
 		s.pass(time.Minute)
 		s.stop()
 		times, _ := os.ReadFile(s.files.duePath())
-		other := Open("q", &s.o, nil) // the queue of a topic knows no delay files
+		other := Open("q", s.options(), nil) // the queue of a topic knows no delay files
 		wantDepth(t, other, int64(len(s.want)))
 		for _, m := range takeFrom(t, other, 10) {
 			if m.Due != s.want[m.ID] {
@@ -250,7 +250,7 @@ func TestOtherProgramsFindDelaysAfterAStop(t *testing.T) {
 		putOrFail(t, other, s.jobs(5, 0))
 		other.Close(nil)
 		os.WriteFile(s.files.duePath(), times, 0o600) // as a stock nsqd leaves it
-		s.open(&s.o)
+		s.open(s.options())
 		if waiting := s.Depth() - s.Deferred(); waiting != 5 {
 			t.Errorf("%d messages wait, want 5", waiting)
 		}
@@ -268,7 +268,7 @@ func TestKillDuringRestartKeepsEachDelayOnce(t *testing.T) {
 		kills := []*Options{s.copyAsAfterCrash()}
 		s.disk.beforeChange = func() { kills = append(kills, s.copyAsAfterCrash()) }
 		s.stop()
-		s.open(&s.o)
+		s.open(s.options())
 		s.disk.beforeChange = func() {}
 		for _, o := range kills {
 			s.expectAllMessagesIn(o)
@@ -296,7 +296,7 @@ func TestDelaysOnAFullDisk(t *testing.T) {
 		if err := s.Close(nil); !files.NoSpace(err) {
 			t.Errorf("got %v from a stop after which a stock nsqd would miss messages", err)
 		}
-		s.open(&s.o)
+		s.open(s.options())
 		s.pass(time.Minute)
 	})
 }
@@ -332,9 +332,14 @@ func TestRefusedBatchLeavesNothing(t *testing.T) {
 func TestRefusedDelaysDoNotCount(t *testing.T) {
 	onSchedule(t, func(t *testing.T, s *schedule) {
 		s.put(3, 0)
-		tooLarge := s.jobs(1, time.Hour)
-		tooLarge[0].Body = strings.Repeat("x", int(s.o.MaxMsgSize)+1)
-		if _, err := s.Save(tooLarge); err == nil || s.Deferred() != 0 {
+		writes := 0
+		s.disk.beforeWrite = func() error {
+			if writes++; writes > 1 { // the due time is written, and its message is not
+				return syscall.ENOSPC
+			}
+			return nil
+		}
+		if _, err := s.Save(s.jobs(1, time.Hour)); err == nil || s.Deferred() != 0 {
 			t.Errorf("%d messages are deferred after the error %v", s.Deferred(), err)
 		}
 	})
@@ -343,7 +348,7 @@ func TestRefusedDelaysDoNotCount(t *testing.T) {
 func TestDamagedDelayBlocksNoOther(t *testing.T) {
 	onSchedule(t, func(t *testing.T, s *schedule) {
 		s.put(3, time.Minute)
-		s.files.disk.Truncate(filesLike(t, &s.o, "q.delayed/*.dat")[0], 3*jobSize)
+		s.files.disk.Truncate(filesLike(t, s.options(), "q.delayed/*.dat")[0], 3*jobSize)
 		delete(s.want, 3)
 		s.expectAllMessagesIn(s.copyAsAfterCrash())
 		s.pass(time.Minute)
@@ -356,7 +361,7 @@ func TestFewLongDelaysShareFiles(t *testing.T) {
 			s.put(1, time.Minute)
 			s.delays.store.current = nil // as if short delays had filled it, and left
 		}
-		if n := len(filesLike(t, &s.o, "q.delayed/*.dat")); n > manyDelayFiles {
+		if n := len(filesLike(t, s.options(), "q.delayed/*.dat")); n > manyDelayFiles {
 			t.Errorf("got %d files", n)
 		}
 		s.pass(time.Minute)

@@ -9,7 +9,9 @@
 //	queue, options  opening a Queue, appending, syncing, and closing idle files
 //	unreadable      files that cannot be opened, and trying them again
 //	read, browse    taking messages out, and reading them without that
-//	files, usage    data files and the meta file, recovery after a crash, and their size
+//	lend            taking messages out that stay in the files until they are copied
+//	files, usage    data files and the meta file, and their size
+//	load, sync      recovery after a crash, and after a failed sync
 //	engine, large   reading through go-diskqueue, and past it for large records
 //	sectors         finding the next record behind a bad sector
 //	due, duecount   the due file, and counting the messages that are not due

@@ -56,6 +56,8 @@ type dueFile struct {
 	// file is opened by the first append, and nil while it is closed.
 	file files.Handle
 
+	syncer syncer
+
 	// count is the number of entries in the file, including obsolete ones and the format entry.
 	count int
 
@@ -206,12 +208,17 @@ func appendDue(b []byte, id message.ID, at int64) []byte {
 	return binary.BigEndian.AppendUint64(b, uint64(at))
 }
 
-// append writes entries, all or nothing: half an entry would garble those that follow.
-func (d *dueFile) append(entries []byte) (err error) {
+func (d *dueFile) open() (err error) {
 	if d.file == nil {
-		if d.file, err = d.queue.disk.Open(d.queue.duePath(), os.O_RDWR|os.O_CREATE); err != nil {
-			return err
-		}
+		d.file, err = d.queue.disk.Open(d.queue.duePath(), os.O_RDWR|os.O_CREATE)
+	}
+	return err
+}
+
+// append writes entries, all or nothing: half an entry would garble those that follow.
+func (d *dueFile) append(entries []byte) error {
+	if err := d.open(); err != nil {
+		return err
 	}
 	if d.count == 0 {
 		entries = append(appendFormatEntry(nil), entries...)
@@ -293,10 +300,13 @@ func (d *dueFile) compact() error {
 }
 
 func (d *dueFile) sync() error {
-	if d.file == nil {
+	if d.count == 0 || (d.file == nil && !d.syncer.failed) {
 		return nil
 	}
-	return d.file.Sync()
+	if err := d.open(); err != nil {
+		return err
+	}
+	return d.syncer.sync(d.file, 0, int64(d.count)*dueSize)
 }
 
 func (d *dueFile) closeFile() {

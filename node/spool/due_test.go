@@ -39,11 +39,11 @@ func TestDueTimesSurvive(t *testing.T) {
 		"waiting":       func(_ *testing.T, d *Queue) *Queue { return d },
 		"a file rolled": func(t *testing.T, d *Queue) *Queue { d.mu.Lock(); defer d.mu.Unlock(); d.roll(); return d },
 		"idle":          func(t *testing.T, d *Queue) *Queue { closeAsIdle(t, d); return d },
-		"a clean stop":  func(t *testing.T, d *Queue) *Queue { d.Close(nil); return openQueue(t, &d.o, nil) },
+		"a clean stop":  func(t *testing.T, d *Queue) *Queue { d.Close(nil); return openQueue(t, d.options(), nil) },
 		"a kill": func(t *testing.T, d *Queue) *Queue {
-			o := d.o
+			o := *d.options()
 			o.Dir = t.TempDir()
-			if err := os.CopyFS(o.Dir, os.DirFS(d.o.Dir)); err != nil {
+			if err := os.CopyFS(o.Dir, os.DirFS(d.files.dir)); err != nil {
 				t.Fatal(err)
 			}
 			return openQueue(t, &o, nil)
@@ -60,7 +60,7 @@ func TestDueTimesSurvive(t *testing.T) {
 				t.Errorf("due %d, want %d", duesOf(got), due)
 			}
 			d.syncOrCloseIdle()
-			if files := filesLike(t, &d.o, "*.due.dat"); files != nil {
+			if files := filesLike(t, d.options(), "*.due.dat"); files != nil {
 				t.Errorf("%v is left", files)
 			}
 		})

@@ -29,6 +29,9 @@ type engine struct {
 	// end is the position after the engine's records, where put writes the next one.
 	end position
 
+	// hasWritten is set while go-diskqueue has the file open for writing.
+	hasWritten bool
+
 	// failed is closed when go-diskqueue has logged an error.
 	failed chan struct{}
 }
@@ -89,9 +92,13 @@ func (e *engine) next() (message.Message, bool) {
 	}
 }
 
-// takes reports whether put may append n records at a position, the first of the given size. e may be nil.
-func (e *engine) takes(at position, n int, size int64) bool {
-	return e != nil && e.plain == nil && e.end == at && e.left+int64(n) < shortPut && size <= largeRecord
+// engineTakes reports whether the engine may append n records, the first of the given size.
+func (q *Queue) engineTakes(n int, size int64) bool {
+	e := q.engine
+	if e == nil || e.plain != nil || e.end != q.write || e.left+int64(n) >= shortPut || q.files.isLarge(size) {
+		return false
+	}
+	return e.hasWritten || q.files.exists(e.end.file) // go-diskqueue would create another file in place of a hidden one
 }
 
 func (e *engine) hasFailed() bool {
@@ -109,7 +116,8 @@ func (e *engine) put(record []byte) error {
 	if e.hasFailed() {
 		return errUnreadable
 	}
-	if err := e.queue.Put(record); err != nil {
+	err := e.queue.Put(record)
+	if e.hasWritten = err == nil; err != nil {
 		return err
 	}
 	if e.hasFailed() {

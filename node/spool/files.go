@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -20,9 +19,12 @@ type queueFiles struct {
 	disk      files.Volume
 	dir, name string
 
-	// maxRecord is the largest valid length of a record, in bytes without its prefix. A higher one is
-	// taken for damage.
+	// maxRecord is the usual limit for the length of a record, in bytes without its prefix. A higher one
+	// is damage unless isOversized says otherwise.
 	maxRecord int64
+
+	// gaps holds the numbers for which load has found no file. It does not change afterwards.
+	gaps []gap
 
 	// suspects remembers failed reads, to tell a bad sector from an error that passes.
 	suspects files.Suspects
@@ -120,52 +122,7 @@ func (f *queueFiles) saveMeta(s state) error {
 	return f.disk.Sync(f.metaPath())
 }
 
-// load returns what the files hold. The write position is that of a new file: another process may have left half a record or
-// worse at the end of the last one.
-//
-// The meta file is as old as the last sync, so after a crash there are records behind its write position. load counts them.
-func (f *queueFiles) load() (s state, recounted bool, err error) {
-	s, known, err := f.loadMeta()
-	if err != nil || (!known && !f.exists(s.read.file)) {
-		return s, false, err
-	}
-	depth, last := s.depth, s.write.file
-	fileMissing := f.removeReadFiles(&s)
-	inconsistent := (s.depth <= 0) != (s.read == s.write)
-	if fileMissing || !known || f.size(last) < s.write.offset || inconsistent {
-		s.write, s.depth = s.read, 0 // the saved depth cannot be trusted, so count all unread records
-	}
-	for s.write.file <= last || f.exists(s.write.file) {
-		if f.size(s.write.file) <= s.write.offset {
-			s.write = s.write.nextFile()
-			continue
-		}
-		p, err := f.scan(s.write, never, nil)
-		if err != nil {
-			return s, false, err
-		}
-		if !p.damaged && f.size(s.write.file) > p.end { // a partial record, which was never acknowledged
-			_ = f.disk.Truncate(f.dataPath(s.write.file), p.end) // only a stock nsqd needs that; this package skips it
-		}
-		s.depth += p.records
-		s.write = s.write.after(p)
-	}
-	f.removeReadFiles(&s)
-	return s, s.depth != depth, nil
-}
-
-// removeReadFiles removes files that have been read to their end. It reports whether one was missing.
-func (f *queueFiles) removeReadFiles(s *state) (missing bool) {
-	for s.read.file < s.write.file && s.read.offset >= f.size(s.read.file) {
-		missing = missing || !f.exists(s.read.file)
-		_ = f.disk.Remove(f.dataPath(s.read.file))
-		s.read = s.read.nextFile()
-	}
-	return missing
-}
-
-// loadMeta reads the meta file. known is false if it is missing or damaged. After damage, such as a bad sector, the
-// queue starts at its first data file.
+// loadMeta reads the meta file. known is false if it is missing or damaged.
 func (f *queueFiles) loadMeta() (s state, known bool, err error) {
 	content, err := f.reader(f.metaPath(), nil).ReadFile()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -177,25 +134,12 @@ func (f *queueFiles) loadMeta() (s state, known bool, err error) {
 	if s, err = parseState(content); err == nil {
 		return s, true, nil
 	}
-	first := position{file: f.firstFile()}
-	return state{read: first, write: first}, false, nil
-}
-
-// firstFile returns the lowest number of a data file, or 0 if there is none.
-func (f *queueFiles) firstFile() int64 {
-	entries, _ := f.disk.List(f.dir) // sorted
-	for _, e := range entries {
-		var n int64
-		if _, err := fmt.Sscanf(e.Name, f.name+".diskqueue.%d.dat", &n); err == nil && e.Name == filepath.Base(f.dataPath(n)) {
-			return n
-		}
-	}
-	return 0
+	return state{}, false, nil
 }
 
 // part is a run of records in one data file.
 type part struct {
-	// hasLarge is set if some record is larger than largeRecord.
+	// hasLarge is set if some record must not pass through go-diskqueue.
 	hasLarge bool
 
 	records int64
@@ -209,6 +153,9 @@ type part struct {
 	// resume is the offset of the first record behind a bad sector that has ended the run. It is 0 if
 	// there is none.
 	resume int64
+
+	// skipped counts the numbers after this one that belong to the same gap.
+	skipped int64
 }
 
 // after returns where reading continues after a scan from p: behind the bad sector that ended it, or else in the next
@@ -217,14 +164,18 @@ func (p position) after(read part) position {
 	if read.resume > 0 {
 		return position{p.file, read.resume}
 	}
-	return p.nextFile()
+	return position{file: p.file + 1 + read.skipped}
 }
 
 // scan counts the records from a position to an offset, damage or the end of the file. If visit is not nil, scan calls it for each
 // record until it returns false.
 func (f *queueFiles) scan(from position, to int64, visit func(message.Message) bool) (part, error) {
 	p := part{end: from.offset}
-	file, err := f.disk.Open(f.dataPath(from.file), os.O_RDONLY)
+	if next := f.skipGap(from.file); next > from.file {
+		p.skipped = next - from.file - 1
+		return p, nil
+	}
+	file, err := f.suspects.Open(f.disk, f.dataPath(from.file))
 	if errors.Is(err, fs.ErrNotExist) {
 		return p, nil
 	}
@@ -233,7 +184,7 @@ func (f *queueFiles) scan(from position, to int64, visit func(message.Message) b
 	}
 	defer file.Close()
 	r := &dataReader{sectors: f.reader(f.dataPath(from.file), file)}
-	p, err = f.scanRecords(r.between(from.offset, to), from.offset, visit)
+	p, err = f.scanRecords(r, r.between(from.offset, to), from.offset, visit)
 	if errors.Is(err, files.ErrBadSector) {
 		p.damaged = true
 		p.resume, err = f.findRecord(r, to)
@@ -243,7 +194,7 @@ func (f *queueFiles) scan(from position, to int64, visit func(message.Message) b
 
 // scanRecords counts the length-prefixed records that begin at offset, and passes each to visit unless that is nil. It
 // stops at the end, at an impossible length, or when visit returns false.
-func (f *queueFiles) scanRecords(in *bufio.Reader, offset int64, visit func(message.Message) bool) (part, error) {
+func (f *queueFiles) scanRecords(file io.ReaderAt, in *bufio.Reader, offset int64, visit func(message.Message) bool) (part, error) {
 	p := part{end: offset}
 	for more := true; more; {
 		head, err := in.Peek(lengthSize)
@@ -251,7 +202,13 @@ func (f *queueFiles) scanRecords(in *bufio.Reader, offset int64, visit func(mess
 			return p, ignoreEOF(err)
 		}
 		size := lengthSize + int64(int32(binary.BigEndian.Uint32(head)))
-		if size < recordHead || size > lengthSize+f.maxRecord {
+		valid := size >= recordHead
+		if size > lengthSize+f.maxRecord {
+			if valid, err = isOversized(file, p.end, size); err != nil {
+				return p, err
+			}
+		}
+		if !valid {
 			p.damaged = true
 			return p, nil
 		}
@@ -269,7 +226,7 @@ func (f *queueFiles) scanRecords(in *bufio.Reader, offset int64, visit func(mess
 		}
 		p.records++
 		p.end += size
-		p.hasLarge = p.hasLarge || size > largeRecord
+		p.hasLarge = p.hasLarge || f.isLarge(size)
 	}
 	return p, nil
 }
@@ -283,7 +240,7 @@ func ignoreEOF(err error) error {
 
 // remove deletes the data files of these numbers and any that follow, and then the meta file.
 func (f *queueFiles) remove(from, to int64) (failed error) {
-	for n := from; n <= to || f.exists(n); n++ {
+	for n := from; n <= to || f.exists(n); n = f.skipGap(n + 1) {
 		failed = errors.Join(failed, removeFile(f.disk, f.dataPath(n)))
 	}
 	return errors.Join(failed, removeFile(f.disk, f.metaPath()))

@@ -54,6 +54,7 @@ const (
 	file0    = "q.diskqueue.000000.dat"
 	file1    = "q.diskqueue.000001.dat"
 	file2    = "q.diskqueue.000002.dat"
+	farFile  = "q.diskqueue.1000000000000.dat"
 )
 
 func metaOf(depth, readFile, readAt, writeFile, writeAt int) []byte {
@@ -134,6 +135,14 @@ func TestRestore(t *testing.T) {
 		"a depth without records": {
 			dirContent{metaName: metaOf(4, 0, 2*rawSize, 0, 2*rawSize), file0: rawRecords(1, 2)}, nil,
 		},
+		"gaps behind the write file": {
+			dirContent{metaName: metaOf(1, 0, 0, 0, rawSize), file0: rawRecords(1, 1), file2: rawRecords(2, 1), farFile: rawRecords(3, 1)},
+			idRange(1, 3),
+		},
+		"a gap and a zeroed meta file": {
+			dirContent{metaName: make([]byte, 30), file0: rawRecords(1, 2), farFile: rawRecords(3, 1)}, idRange(1, 3),
+		},
+		"no meta file and no first file": {dirContent{file2: rawRecords(1, 2)}, idRange(1, 2)},
 		"left-overs of interrupted writes": {
 			dirContent{metaName: metaOf(1, 0, 0, 0, rawSize), metaName + ".123.tmp": []byte("9"), file0: rawRecords(1, 1)}, idRange(1, 1),
 		},
@@ -371,7 +380,7 @@ func TestFailedReadAheadLosesNothing(t *testing.T) {
 			failReadAhead(t, d)
 			d.mu.Unlock()
 			synctest.Wait()
-			wantIDs(t, takeFrom(t, openQueue(t, &d.o, nil), 10), 3)
+			wantIDs(t, takeFrom(t, openQueue(t, d.options(), nil), 10), 3)
 		})
 	})
 }

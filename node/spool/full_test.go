@@ -48,7 +48,7 @@ func TestFullDiskDeliversOnce(t *testing.T) {
 				if err := q.Close(nil); err != nil {
 					t.Fatal(err)
 				}
-				return Open("q", &q.o, nil)
+				return Open("q", q.options(), nil)
 			}},
 		} {
 			t.Run(fmt.Sprintf("%s, %d at once", name, put), func(t *testing.T) {

@@ -152,7 +152,7 @@ func (m *model) restart() {
 	if err := m.q.Close(nil); err != nil {
 		m.fatalf("close: %v", err)
 	}
-	m.q = Open("q", &m.q.o, nil)
+	m.q = Open("q", m.q.options(), nil)
 }
 
 // crash goes on with the files as they are. Messages that were taken since the last sync are read again.
@@ -163,7 +163,7 @@ func (m *model) crash() {
 	dead.closed = true
 	dead.closeAll()
 	dead.mu.Unlock()
-	m.q = Open("q", &dead.o, nil)
+	m.q = Open("q", dead.options(), nil)
 	again := int(m.q.Depth()) - (len(m.all) - m.read)
 	if again < 0 || again > m.read {
 		m.fatalf("depth is %d, want at least %d", m.q.Depth(), len(m.all)-m.read)

@@ -1,6 +1,7 @@
 package spool
 
 import (
+	"cmp"
 	"errors"
 	"log/slog"
 	"math"
@@ -16,6 +17,9 @@ type Options struct {
 	// Dir is the data directory, which must exist.
 	Dir string
 
+	// Listing is shared by the queues of Dir. If it is nil, each queue reads the directory itself.
+	Listing *Listing
+
 	// Disk and Clock let tests replace the machine's own, which nil stands for.
 	Disk  files.System
 	Clock *message.Clock
@@ -23,7 +27,7 @@ type Options struct {
 	// MaxBytesPerFile is the size at which a new data file is begun. Zero means no limit.
 	MaxBytesPerFile int64
 
-	// MaxMsgSize is the largest body that can be stored and read back.
+	// MaxMsgSize is the largest body that a stock nsqd would read back. A larger one ends its file.
 	MaxMsgSize int64
 
 	// A queue is synced after SyncEvery reads and writes, within SyncTimeout after the first unsynced one, and when it is closed.
@@ -53,13 +57,25 @@ var ErrClosed = errors.New("exiting")
 
 const never = math.MaxInt64
 
-func (o Options) withDefaults() Options {
-	for _, limit := range []*int64{&o.MaxBytesPerFile, &o.SyncEvery} {
-		if *limit <= 0 {
-			*limit = never
-		}
+// settings are the Options that a Queue keeps beside its queueFiles. Every idle channel pays for their size.
+type settings struct {
+	MaxBytesPerFile, SyncEvery int64
+	SyncTimeout, MaxDefer      time.Duration
+
+	Listing *Listing
+	Clock   *message.Clock
+	Copying chan struct{}
+	OnUse   func(begins bool)
+	Health  *Health
+	Log     *slog.Logger
+}
+
+func (o *Options) settings() settings {
+	orNever := func(limit int64) int64 { return cmp.Or(max(limit, 0), never) }
+	return settings{
+		MaxBytesPerFile: orNever(o.MaxBytesPerFile), SyncEvery: orNever(o.SyncEvery), SyncTimeout: o.SyncTimeout, MaxDefer: o.MaxDefer,
+		Listing: o.Listing, Clock: o.Clock, Copying: o.Copying, OnUse: o.OnUse, Health: o.Health, Log: o.Log,
 	}
-	return o
 }
 
 // Health holds the last disk error until a write succeeds, whichever queue either belongs to. That is the rule of a stock nsqd,

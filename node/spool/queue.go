@@ -1,6 +1,7 @@
 package spool
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -54,7 +55,7 @@ const (
 // while it is read.
 type Queue struct {
 	files queueFiles
-	o     Options
+	o     settings
 
 	// deliver gives messages to the queue's channel. It is nil for the queue of a topic.
 	deliver func([]message.Message)
@@ -100,6 +101,9 @@ type Queue struct {
 	// unread counts the records between read and write.
 	unread int64
 
+	// lent counts the records just before read that the files still have to keep; see Lend.
+	lent loan
+
 	// engine reads the current data file. It is nil until a read needs it.
 	engine *engine
 
@@ -108,6 +112,9 @@ type Queue struct {
 
 	// unsynced counts the messages that were read or written since the last sync.
 	unsynced int64
+
+	// unsyncedBytes is at least the size of the records that were written since the data file was synced.
+	unsyncedBytes int64
 
 	// savedFile is the number of the last data file whose directory entry was synced, or noFile.
 	savedFile int64
@@ -124,19 +131,20 @@ type Queue struct {
 	// loaded is set once the positions are known. Nothing is written before that.
 	loaded bool
 
-	// syncFailed is set if the last sync of a data file has failed; see retrySync.
-	syncFailed bool
+	// dataSync syncs the data file at the write position.
+	dataSync syncer
+
+	// endsFile is set if the next record must begin a new file, because damage costs the rest of a
+	// file. A failed sync may have left some, and a stock nsqd takes an oversized message for it.
+	endsFile bool
 
 	closed bool
-
-	// batch is a buffer that pullSome reuses.
-	batch []message.Message
 }
 
 // Open returns the disk queue of that name, with the messages in its files. It calls deliver from its own goroutine with as many
 // messages as Want allows. If deliver is nil, use Take.
 func Open(name string, o *Options, deliver func([]message.Message)) *Queue {
-	q := &Queue{o: o.withDefaults(), deliver: deliver}
+	q := &Queue{o: o.settings(), deliver: deliver}
 	q.files = queueFiles{disk: files.On(o.Disk), dir: o.Dir, name: name, maxRecord: o.MaxMsgSize + message.HeaderSize}
 	q.due = dueFile{queue: &q.files}
 	q.delays = Delays{q: q, store: delayStore{queue: &q.files, log: o.Log}, wakeAt: never}
@@ -156,7 +164,7 @@ func (q *Queue) load() error {
 	if err != nil {
 		return fmt.Errorf("open deferred messages of disk queue %s: %w", q.files.name, err)
 	}
-	s, recounted, err := q.files.load()
+	s, recounted, err := q.files.load(cmp.Or(q.o.Listing, new(Listing)))
 	if err != nil {
 		return fmt.Errorf("open disk queue %s: %w", q.files.name, err)
 	}
@@ -261,7 +269,9 @@ func (q *Queue) readOldestTime() {
 }
 
 // state returns the current content for the meta file.
-func (q *Queue) state() state { return state{q.unread, q.read, q.write} }
+func (q *Queue) state() state {
+	return state{q.unread + int64(q.lent.records), position{q.read.file, q.read.offset - int64(q.lent.bytes)}, q.write}
+}
 
 // Put appends a batch, but for the messages that go to Delays. After an error none of it is stored, so the caller can keep
 // it or try again without making duplicates.
@@ -292,10 +302,12 @@ func hasDueTimes(batch []message.Message) bool {
 
 // retrySync syncs the data file if that has failed last time. While it fails, Put writes nothing. q.mu is held.
 func (q *Queue) retrySync() error {
-	if !q.syncFailed || q.file == nil {
+	if !q.dataSync.failed {
 		return nil
 	}
-	q.used = true // so that the file stays open
+	if err := q.markUsed(); err != nil {
+		return err
+	}
 	if err := q.fsyncData(); err != nil {
 		return fmt.Errorf("sync disk queue %s: %w", q.files.name, err)
 	}
@@ -400,7 +412,7 @@ func (q *Queue) report(event invariants.Deed, batch []message.Message) {
 	if !invariants.Listening() {
 		return
 	}
-	of := invariants.Queue{DataPath: q.o.Dir}
+	of := invariants.Queue{DataPath: q.files.dir}
 	of.Topic, of.Channel, _ = strings.Cut(q.files.name, ":")
 	for i := range batch {
 		of.Report(event, batch[i].Body)
@@ -418,22 +430,19 @@ func (q *Queue) append(batch []message.Message, inDepth bool, starts *batchStart
 	for done < len(batch) {
 		next := batch[done:]
 		size := recordHead + int64(len(next[0].Body))
-		if size-lengthSize > q.files.maxRecord {
-			return done, tooLarge(&next[0])
-		}
-		if q.write.offset > 0 && q.write.offset+size > q.o.MaxBytesPerFile {
+		if q.write.offset > 0 && (q.endsFile || q.write.offset+size > q.o.MaxBytesPerFile) {
 			if err = q.roll(); err != nil {
 				return done, err
 			}
 		}
-		n := 1
-		if q.engine.takes(q.write, len(next), size) {
+		n, oversized := 1, size > lengthSize+q.files.maxRecord
+		if q.engineTakes(len(next), size) {
 			*buf = message.AppendRecord((*buf)[:0], &next[0])
 			if err = q.engine.put(*buf); errors.Is(err, errUnreadable) {
 				q.stopEngine()
 				continue
 			}
-		} else if size > writeBytes {
+		} else if size > writeBytes || oversized {
 			err = q.writeLarge(&next[0])
 		} else {
 			*buf, n = q.encode((*buf)[:0], next, min(writeBytes, q.o.MaxBytesPerFile-q.write.offset))
@@ -445,6 +454,8 @@ func (q *Queue) append(batch []message.Message, inDepth bool, starts *batchStart
 		}
 		starts.note(q.write)
 		q.write.offset += size
+		q.unsyncedBytes += size
+		q.endsFile = oversized
 		q.unread += int64(n)
 		if !inDepth {
 			q.depth.Add(int64(n))
@@ -456,10 +467,6 @@ func (q *Queue) append(batch []message.Message, inDepth bool, starts *batchStart
 		err = errors.Join(err, q.files.disk.Truncate(q.files.dataPath(q.write.file), q.write.offset))
 	}
 	return done, err
-}
-
-func tooLarge(m *message.Message) error {
-	return fmt.Errorf("message of %d bytes is too large to be read back", len(m.Body))
 }
 
 // buffers are for encoding records. Queues share them, so that the many that are open hold none.
@@ -501,14 +508,19 @@ func (q *Queue) openFile() (err error) {
 		}
 	}
 	path := q.files.dataPath(q.write.file)
-	if q.engine != nil && q.engine.end.file == q.write.file {
-		if q.file, err = q.files.disk.Open(path, os.O_RDWR); !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-		q.stopEngine() // go-diskqueue has failed and renamed the file; this restores the name
+	if q.write.offset == 0 {
+		q.file, err = q.files.disk.Open(path, os.O_RDWR|os.O_CREATE)
+		return err
 	}
-	q.file, err = q.files.disk.Open(path, os.O_RDWR|os.O_CREATE)
-	return err
+	if q.file, err = q.files.disk.Open(path, os.O_RDWR); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	if q.engine != nil {
+		q.stopEngine() // if go-diskqueue has failed and renamed the file, this restores the name
+	} else {
+		q.write = q.write.nextFile() // the file may return, so no other takes its name
+	}
+	return q.openFile()
 }
 
 func (q *Queue) closeFile() {
@@ -522,14 +534,17 @@ func (q *Queue) fsyncData() error {
 	if err := q.openFile(); err != nil {
 		return err
 	}
-	err := q.file.Sync()
-	q.syncFailed = err != nil
-	return err
+	if err := q.dataSync.sync(q.file, max(q.write.offset-q.unsyncedBytes, 0), q.write.offset); err != nil {
+		q.endsFile = true
+		return err
+	}
+	q.unsyncedBytes = 0
+	return nil
 }
 
 // roll switches to a new data file. If all messages have been read, it deletes the old files instead of syncing them.
 func (q *Queue) roll() error {
-	if q.read == q.write {
+	if q.read == q.write && !q.isLending() {
 		return q.clear()
 	}
 	if err := q.fsyncData(); err != nil {
@@ -594,7 +609,7 @@ func (q *Queue) ForgetTaken() {
 
 // forgetTaken makes the read position durable first, or a crash would bring messages back without their due times.
 func (q *Queue) forgetTaken() error {
-	if !q.due.hasObsolete() {
+	if !q.due.hasObsolete() || q.isLending() {
 		return nil
 	}
 	if q.unsynced > 0 {
@@ -610,6 +625,9 @@ func (q *Queue) forgetTaken() error {
 
 // reclaim frees the disk space of messages that have been read. It reports whether there was any.
 func (q *Queue) reclaim() bool {
+	if q.isLending() {
+		return false
+	}
 	from := q.read.file
 	more, err := q.advance() // removes the older files that have been read
 	if !more && err == nil && q.write.offset > 0 {
@@ -624,7 +642,7 @@ func (q *Queue) clear() error {
 	q.closeFile()
 	err := q.files.remove(q.read.file, q.write.file)
 	q.write = q.write.nextFile()
-	q.read = q.write
+	q.read, q.lent, q.dataSync = q.write, loan{}, syncer{}
 	q.setUnread(0)
 	q.unsynced = 0
 	return err
@@ -669,6 +687,8 @@ func (q *Queue) syncOrCloseIdle() {
 	}
 	err := q.rollIfStale()
 	switch {
+	case !q.used && q.dataSync.failed && q.Depth() > 0: // the timer goes on until the messages are safe
+		err = errors.Join(err, q.sync())
 	case !q.used:
 		err = errors.Join(err, q.closeIdle())
 	case q.o.SyncTimeout > 0 && q.unsynced > 0:
@@ -684,7 +704,7 @@ func (q *Queue) syncOrCloseIdle() {
 // closeIdle syncs and closes the files, or removes them if all messages are read.
 func (q *Queue) closeIdle() (err error) {
 	switch {
-	case q.inUse() && q.Depth() == 0:
+	case q.inUse() && q.Depth() == 0 && !q.isLending():
 		err = errors.Join(q.clear(), q.due.remove())
 	case q.unsynced > 0:
 		q.savedFile = noFile // so that sync makes the meta file durable too
@@ -705,7 +725,6 @@ func (q *Queue) closeAll() {
 	q.stopEngine()
 	q.closeFile()
 	q.due.closeFile()
-	q.batch = nil
 }
 
 // Empty drops all messages.

@@ -2,6 +2,7 @@ package spool
 
 import (
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -39,6 +40,9 @@ func (q *Queue) pull() {
 	q.pullIfWanted() // demand or messages may have arrived just before
 }
 
+// batches are the buffers of pullSome, which all queues share.
+var batches = sync.Pool{New: func() any { return new([]message.Message) }}
+
 // pullSome delivers one batch. It returns false if none is wanted, or the queue is empty or halted.
 func (q *Queue) pullSome() bool {
 	q.deliverMu.Lock()
@@ -47,8 +51,10 @@ func (q *Queue) pullSome() bool {
 	if n <= 0 || q.halted.Load() {
 		return false
 	}
+	buf := batches.Get().(*[]message.Message)
+	defer batches.Put(buf)
 	q.mu.Lock()
-	batch, deferred, err := q.takeNext(q.batch[:0], n)
+	batch, deferred, err := q.takeNext((*buf)[:0], n)
 	for isShortDeferredRun(batch, deferred) && err == nil && q.unread > 0 {
 		var more int64
 		batch, more, err = q.take(batch, 1)
@@ -66,9 +72,7 @@ func (q *Queue) pullSome() bool {
 	}
 	q.Arrived() // in case deliver has not called it
 	clear(batch)
-	q.mu.Lock()
-	defer q.mu.Unlock()
-	q.batch = batch[:0]
+	*buf = batch
 	return true
 }
 
@@ -129,10 +133,19 @@ func (q *Queue) takeNext(into []message.Message, n int) (batch []message.Message
 // take appends up to n messages to into, and returns how many of them are deferred. They count for Depth until the caller
 // calls subtract. q.mu is held.
 func (q *Queue) take(into []message.Message, n int) (batch []message.Message, deferred int64, err error) {
+	if batch, deferred, err = q.readBatch(into, n, false); err == nil {
+		q.endRead()
+	}
+	return batch, deferred, err
+}
+
+// readBatch is the first half of take. If it lends the messages, it reads from one file only.
+func (q *Queue) readBatch(into []message.Message, n int, lends bool) (batch []message.Message, deferred int64, err error) {
 	now, err := q.beginRead()
 	if err != nil {
 		return into, 0, err
 	}
+	q.lent = loan{}
 	before := len(into)
 	for size := 0; len(into)-before < n && size < pullBytes; {
 		m, ok, err := q.next()
@@ -150,20 +163,31 @@ func (q *Queue) take(into []message.Message, n int) (batch []message.Message, de
 		into = append(into, m)
 		q.report(invariants.Unspooled, into[len(into)-1:])
 		size += message.HeaderSize + len(m.Body)
+		if lends {
+			q.lent.add(&m)
+			if q.engine.left == 0 {
+				break
+			}
+		}
 	}
 	read := int64(len(into) - before)
 	if read > 0 {
 		q.oldest.Store(into[len(into)-1].Timestamp)
 	}
-	if q.unsynced += read; q.unsynced >= q.o.SyncEvery {
+	q.unsynced += read - int64(q.lent.records)
+	q.due.forgetPassed(now)
+	return into, deferred, nil
+}
+
+// endRead lets the files forget the messages that were read.
+func (q *Queue) endRead() {
+	if q.unsynced >= q.o.SyncEvery {
 		q.logFailure("failed to sync disk queue", q.sync())
 	}
-	q.due.forgetPassed(now)
 	if q.engine != nil && q.engine.left == 0 && q.read.file != q.write.file { // the file is fully read
 		_, err := q.advance()
 		q.logFailure("failed to read disk queue", err)
 	}
-	return into, deferred, nil
 }
 
 // beginRead loads the queue and its due times if necessary, and returns the current time.
@@ -219,7 +243,7 @@ func (q *Queue) advance() (more bool, err error) {
 		if err := q.discard(p); err != nil {
 			return false, err
 		}
-		q.read = q.read.after(p)
+		q.read, q.lent = q.read.after(p), loan{}
 	}
 	if q.unread > 0 {
 		q.o.Log.Error("disk queue ended early, messages are lost", "queue", q.files.name, "count", q.unread)
@@ -235,6 +259,9 @@ func (q *Queue) discard(p part) error {
 	if p.resume > 0 {
 		q.o.Log.Error("disk queue has a bad sector, its messages were skipped", "queue", q.files.name, "file", file, "offset", p.end,
 			"bytes", p.resume-p.end)
+		return nil
+	}
+	if q.files.skipGap(q.read.file) > q.read.file { // a file that has appeared there was not read
 		return nil
 	}
 	if !p.damaged {

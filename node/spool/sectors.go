@@ -83,14 +83,16 @@ func (f *queueFiles) findRecord(r *dataReader, to int64) (int64, error) {
 // likelySize returns the size of the record with this head, or 0 if it does not look like one.
 func (f *queueFiles) likelySize(head []byte) int {
 	length := int64(binary.BigEndian.Uint32(head))
-	if length < message.HeaderSize || length > f.maxRecord {
-		return 0
-	}
-	var id [idDigits / 2]byte
-	if _, err := hex.Decode(id[:], head[recordHead-idDigits:]); err != nil {
+	if length < message.HeaderSize || length > f.maxRecord || !hasID(head) {
 		return 0
 	}
 	return lengthSize + int(length)
+}
+
+func hasID(head []byte) bool {
+	var id [idDigits / 2]byte
+	_, err := hex.Decode(id[:], head[recordHead-idDigits:])
+	return err == nil
 }
 
 // beginsWithRecords reports whether in starts at a record boundary, and not inside a body. As proof it takes

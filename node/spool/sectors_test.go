@@ -74,7 +74,7 @@ func FuzzFindRecord(f *testing.F) {
 		queue := &queueFiles{maxRecord: 100}
 		r := &dataReader{sectors: queue.reader("", bytes.NewReader(content)), resumeAt: 1}
 		at, err := queue.findRecord(r, never)
-		if p, _ := queue.scanRecords(r.between(at, never), at, nil); err != nil || (at > 0 && p.records == 0) {
+		if p, _ := queue.scanRecords(r, r.between(at, never), at, nil); err != nil || (at > 0 && p.records == 0) {
 			t.Errorf("got %v and the offset %d, where no record is", err, at)
 		}
 	})

@@ -68,7 +68,7 @@ func TestAnUnreadableQueueIsRemovedWhole(t *testing.T) {
 	if err := q.Remove(); err != nil {
 		t.Fatal(err)
 	}
-	if left := filesLike(t, &q.o, "*"); len(left) > 0 {
+	if left := filesLike(t, q.options(), "*"); len(left) > 0 {
 		t.Fatalf("these files are left: %v", left)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
-var dataFileName = regexp.MustCompile(`^(.+)\.(?:diskqueue\.[0-9]+\.dat|delayed)$`)
+var dataFileName = regexp.MustCompile(`^(.+)\.(?:diskqueue\.([0-9]+)\.dat|delayed)$`)
 
 // QueueOf returns the name of the queue whose messages a file or directory holds, if it holds any.
 func QueueOf(file string) (name string, ok bool) {
@@ -26,7 +26,7 @@ func UnreadBytesOn(disk files.System, dir, name string) int64 {
 // unreadBytes returns the size of the data files from the read position of s on.
 func (f *queueFiles) unreadBytes(s state) int64 {
 	bytes := -s.read.offset
-	for n := s.read.file; ; n++ {
+	for n := s.read.file; ; n = f.skipGap(n + 1) {
 		size := f.size(n)
 		if size < 0 && n >= s.write.file {
 			return max(bytes, 0)

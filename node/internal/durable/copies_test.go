@@ -2,8 +2,11 @@ package durable
 
 import (
 	"bytes"
+	"os"
 	"slices"
+	"strings"
 	"sync"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -128,4 +131,31 @@ func TestMovedMessagesFinishNoOthersWithTheirIDs(t *testing.T) {
 			}
 		})
 	}
+}
+
+// fullForChannels is a disk without room for the channel c.
+type fullForChannels struct{ files.OS }
+
+func (d fullForChannels) Open(path string, flags int) (files.Handle, error) {
+	if flags&os.O_CREATE != 0 && strings.Contains(path, queue.QueueName("t", "c")) {
+		return nil, syscall.ENOSPC
+	}
+	return d.OS.Open(path, flags)
+}
+
+func TestTopicKeepsItsBatchOnDiskUntilTheChannelHasIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := durableBroker(t, t.TempDir(), policy.Limits{}, func(o *queue.Options) {
+			o.Disk, o.MemQueueSize, o.SyncEvery = fullForChannels{}, 0, 1
+		})
+		putBodies(t, topicOf(t, b, "t"), numbers(0, 3)...)
+		durableChannel(t, b, "t", "c")
+		synctest.Wait()
+		for _, dir := range []string{crashedDataDir(t, b), b.js.dir} {
+			_, c := durableChannel(t, durableBroker(t, dir, policy.Limits{}), "t", "c")
+			if synctest.Wait(); c.Depth() != 3 {
+				t.Errorf("%d messages are left, want 3", c.Depth())
+			}
+		}
+	})
 }

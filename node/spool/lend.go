@@ -1,0 +1,53 @@
+package spool
+
+import "github.com/nsqmesh/nsqmesh/node/message"
+
+// loan counts the records that Lend has returned.
+type loan struct{ records, bytes uint32 }
+
+func (l *loan) add(m *message.Message) {
+	l.records++
+	l.bytes += recordHead + uint32(len(m.Body))
+}
+
+func (q *Queue) isLending() bool { return q.lent.records > 0 }
+
+// Lend is like Take for the queue of a topic, but a crash brings the messages back until Release is
+// called, or the queue is read further. Unlike Peek, it reads them only once.
+func (q *Queue) Lend(into []message.Message, n int) ([]message.Message, error) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	batch, deferred, err := q.readBatch(into, n, true)
+	q.subtract(int64(len(batch)-len(into)), deferred)
+	return batch, err
+}
+
+// Release removes the lent messages, if there are any.
+func (q *Queue) Release() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.isLending() && q.markUsed() == nil {
+		q.unsynced += int64(q.lent.records)
+		q.lent = loan{}
+		q.endRead()
+	}
+}
+
+// Return puts the lent batch back at the front, which needs no write. It reports false if the loan has ended.
+func (q *Queue) Return(batch []message.Message) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if !q.isLending() {
+		return false
+	}
+	q.stopEngine()
+	now, s := q.o.Clock.Now(), q.state()
+	for i := range batch {
+		if batch[i].Due > now {
+			q.due.remember(&batch[i], now)
+		}
+	}
+	q.read, q.lent = s.read, loan{}
+	q.setUnread(s.depth)
+	return true
+}
