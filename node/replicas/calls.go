@@ -63,6 +63,9 @@ type request struct {
 	// checkOverruled.
 	Overruled journal.Dispute `json:"overruled,omitzero"`
 
+	// Ending makes doAsk fill in answer.Holds, which costs a look at every topic.
+	Ending bool `json:"ending,omitempty"`
+
 	// Gap names, for doSupply, the log entries that the asker cannot read.
 	Gap wal.Gap `json:"gap,omitzero"`
 
@@ -108,6 +111,9 @@ type answer struct {
 
 	// Ended is set if the journal has been dropped for good.
 	Ended bool `json:"ended,omitempty"`
+
+	// Holds is set, for request.Ending, if the replica may have messages, and so would not end with its leader.
+	Holds bool `json:"holds,omitempty"`
 
 	// Owned is, for doOwn, the id of the node's own journal.
 	Owned string `json:"owned,omitempty"`
@@ -232,7 +238,9 @@ func (g *group) handle(q request) (answer, error) {
 			return answer{}, err
 		}
 	}
-	return g.answer(q.From), nil
+	a := g.answer(q.From)
+	a.Holds = q.Ending && !g.currentState().isEmpty()
+	return a, nil
 }
 
 // stopIfDiverged stops this replica if a peer's request shows that it has applied an entry that the majority rejects,

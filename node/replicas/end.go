@@ -5,6 +5,8 @@ import (
 	"errors"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
 // A journal ends when its leader finds it empty and unused. That bypasses raft, so the word may come from a former
@@ -23,6 +25,17 @@ var errUnused = errors.New("the journal is empty, and nobody publishes to it any
 // its log, and only looks idle.
 func (s state) isEmpty() bool {
 	return s.member != nil && !s.member.Status().Unapplied && s.replica.Idle()
+}
+
+// majorityWouldEnd reports whether most voters have this leader's log, and find it empty too. Just after an entry they
+// do not, and an end would leave them behind without a majority.
+func (g *group) majorityWouldEnd(ctx context.Context, st raftstore.MemberStatus) bool {
+	all := g.r.answersOf(ctx, askTimeout, g.otherReplicaNodes(), request{Do: doAsk, ID: g.id, Ending: true})
+	own := g.answer("")
+	return hasQuorumOn(st, func(node string) bool {
+		a := all[node]
+		return node == g.o.Node || (compareLogs(a, own) == 0 && !a.Holds)
+	})
 }
 
 // endIfEmpty closes an unused replica, records its end and returns errUnused. If an entry has come meanwhile, it

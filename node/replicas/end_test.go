@@ -113,3 +113,18 @@ func TestReplicaThatGetsAnEntryWhileItClosesDoesNotEnd(t *testing.T) {
 		w.wantHolders(id, "a", "b", "c")
 	})
 }
+
+func TestLeaderEndsAJournalOnlyWhenAMajorityWouldFollow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(10 * time.Second)
+		id := w.journalOf("a")
+		w.grow(id, "a")
+		w.change(func() { w.wanted = nil })
+		wait(15 * time.Second)
+		w.wantHolders(id, "a", "b", "c")
+		w.grow(id, "b")
+		wait(2 * tick)
+		w.wantHolders(id)
+	})
+}

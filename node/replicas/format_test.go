@@ -21,6 +21,8 @@ func TestCallsKeepTheirFormat(t *testing.T) {
 	wiretest.JSON(t, answer{Applied: new(uint64), Overruled: []journal.Dispute{d}},
 		`{"applied":0,"overruled":[{"index":8,"term":9}]}`)
 	wiretest.JSON(t, answer{LastTerm: 2, Voters: []string{"v"}, Seats: []string{"n"}}, `{"last_term":2,"voters":["v"],"seats":["n"]}`)
+	wiretest.JSON(t, request{Do: doAsk, ID: "j", Ending: true}, `{"do":"ask","id":"j","ending":true}`)
+	wiretest.JSON(t, answer{Holds: true}, `{"holds":true}`)
 	wiretest.JSON(t, answer{Busy: true, Entries: []byte("x"), Mark: m, Remembered: m},
 		`{"busy":true,"entries":"eA==","mark":{"number":6,"random":7},"remembered":{"number":6,"random":7}}`)
 	wiretest.JSON(t, answer{Server: "s", Leads: true, Follows: true, Last: 5, Members: []string{"m"}, Ended: true, Owned: "j"},

@@ -174,7 +174,8 @@ func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (catchingUp 
 	if mg.g.o.Vacate != nil && !isMember(st, s.Owner) { // the messages of a journal without an owner move to another
 		mg.g.o.Vacate(s.ID)
 	}
-	if mg.since.Lasts("unused", !mg.g.isWanted(st) && mg.g.currentState().delivering && mg.replica.Idle()) > 2*gossipDelay {
+	unused := !mg.g.isWanted(st) && mg.g.currentState().delivering && mg.replica.Idle()
+	if mg.since.Lasts("unused", unused) > 2*gossipDelay && mg.g.majorityWouldEnd(ctx, mg.member.Status()) {
 		mg.end(errUnused)
 	}
 	return err == nil && (voters(st) < len(st.Members) || mg.g.currentState().move == noteMoving)
