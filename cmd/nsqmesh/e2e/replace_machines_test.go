@@ -1,12 +1,15 @@
 package e2e
 
 import (
+	"encoding/json"
 	"errors"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -40,14 +43,22 @@ func TestRecipeReplacesAllMachinesWithoutLoss(t *testing.T) {
 		}
 	}
 	r.load.advance(300)
+	failed := r.nodes[0].name()
 	r.nodes[0].Kill()
+	waitForNodes(t, 2, r.nodes[1]) // until then nobody knows of a failure
 	startEmpty(r.nodes[0])
-	for i, flags := range [][]string{nil, {"--node-name=another"}} {
-		newest, old := r.nodes[i], r.nodes[i+1]
+	step(r.nodes[1], "mesh forget", failed)
+	for i, keepsName := range []bool{false, true} {
+		newest, old, name := r.nodes[i], r.nodes[i+1], r.nodes[i+1].name()
 		step(newest, "mesh --check --strict", "")
-		step(newest, "node drain", old.addr.HTTP)
+		step(newest, "node drain", name)
 		old.stop()
-		startEmpty(old, flags...)
+		if keepsName {
+			startEmpty(old, "--node-name="+name)
+		} else {
+			startEmpty(old)
+			step(newest, "mesh forget", name)
+		}
 	}
 	step(r.nodes[2], "mesh --check --strict", "")
 
@@ -59,4 +70,13 @@ func TestRecipeReplacesAllMachinesWithoutLoss(t *testing.T) {
 		}
 		testkit.Wait(t, "the backlog of "+topic, func() bool { return len(got.missing()) == 0 })
 	}
+}
+
+// name returns the name that a running node has in its mesh.
+func (p *process) name() string {
+	var mesh api.Mesh
+	if err := json.Unmarshal([]byte(get(p.t, p.lookupd("/mesh?compare=false"))), &mesh); err != nil {
+		p.t.Fatal(err)
+	}
+	return mesh.Members[slices.IndexFunc(mesh.Members, func(m api.Member) bool { return m.Self })].Name
 }
