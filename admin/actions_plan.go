@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"maps"
 	"net/http"
 	"net/url"
@@ -63,6 +64,9 @@ type planner struct {
 	// and steps narrow it.
 	nodes memberList
 
+	// replicaNodes are further nodes, which lack the topic but may have a replica with its messages.
+	replicaNodes memberList
+
 	plan api.Plan
 
 	// counted holds the counters of a queue that is deleted or emptied: first those of nodes that give
@@ -90,6 +94,7 @@ func (a *Admin) newPlanner(act Action, mesh memberList) *planner {
 		p.nodes, _ = mesh.targets(act.Topic, act.Nodes) // admit has checked the names
 	} else {
 		p.nodes = filter(mesh, func(m *member) bool { return m.Self || !m.reachable() || m.hasTopic(act.Topic) })
+		p.replicaNodes = filter(mesh.withoutStock(), func(m *member) bool { return !m.Sidecar && !slices.Contains(p.nodes, m) })
 	}
 	return p
 }
@@ -102,7 +107,7 @@ const countTimeout = 500 * time.Millisecond
 func (p *planner) countBeforehand(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
-	p.nodes = slices.DeleteFunc(p.nodes, p.a.reportsDrops)
+	p.nodes, p.replicaNodes = slices.DeleteFunc(p.nodes, p.a.reportsDrops), nil
 	if spec := actions[p.act.Kind]; spec.unreported && p.a.InNode() { // only a node writes an audit log
 		spec.plan(p, ctx)
 	} else if p.act.dropsQueue() && len(p.nodes) > 0 {
@@ -137,7 +142,7 @@ func (p *planner) actualPlan(ctx context.Context, nodes ...NodeResult) api.Plan 
 	case p.act.Kind == DropWaiting: // chosen messages may be in any state
 		p.countLost(p.act.Topic, p.act.Channel, "", messages)
 	case p.act.dropsQueue():
-		p.plan.Add(api.Plan{Uncounted: p.counted.Uncounted})
+		p.plan.Add(api.Plan{Uncounted: p.counted.Uncounted, Doubts: p.counted.UncountedStores.Warnings()})
 		actions[p.act.Kind].planDrops(p, ctx, p.counted)
 	}
 	return p.plan
@@ -164,9 +169,10 @@ func (p *planner) planReplay(ctx context.Context) {
 	p.refused = err
 }
 
-// countOn gets target from the nodes, bypassing the cache. The plan lists those that fail to answer as uncounted.
-func countOn[T any](ctx context.Context, p *planner, nodes memberList, target string) (answers []*T) {
-	for _, r := range ask(nodes, func(m *member) (*T, error) {
+// countOn gets target from the nodes, bypassing the cache. The plan lists those that fail to answer as uncounted,
+// if they are among p.nodes.
+func countOn[T any](ctx context.Context, p *planner, nodes memberList, target string) iter.Seq2[*member, *T] {
+	all := ask(nodes, func(m *member) (*T, error) {
 		if err := m.unreachableError(); err != nil {
 			return nil, err
 		}
@@ -174,22 +180,25 @@ func countOn[T any](ctx context.Context, p *planner, nodes memberList, target st
 		defer cancel()
 		answer := new(T)
 		return answer, p.a.nsqd(m).get(ctx, target, answer)
-	}) {
-		if r.err == nil {
-			answers = append(answers, r.value)
-		} else {
+	})
+	for _, r := range all {
+		if r.err != nil && slices.Contains(p.nodes, r.member) {
 			p.plan.Add(api.Plan{Uncounted: []string{r.member.Name}})
 		}
 	}
-	return answers
+	return all.answered()
 }
 
 // topics returns each node's part of the action's topic, or of all topics, with the channels that the action concerns.
 // The plan says so if their counters may be incomplete.
 func (p *planner) topics(ctx context.Context) (all []api.Topic) {
-	for _, s := range countOn[api.Stats](ctx, p, p.nodes, statsTarget+"&include_mem=false&topic="+url.QueryEscape(p.act.Topic)) {
+	var uncounted api.UncountedStores
+	target := statsTarget + "&include_mem=false&topic=" + url.QueryEscape(p.act.Topic)
+	for m, s := range countOn[api.Stats](ctx, p, slices.Concat(p.nodes, p.replicaNodes), target) {
 		all = append(all, s.Topics...)
+		uncounted = append(uncounted, s.Uncounted.Of(p.act.Topic, p.act.Channel).On(m.Name)...)
 	}
+	p.plan.Add(api.Plan{Doubts: uncounted.Warnings()})
 	isMoving := func(t api.Topic) bool { return t.Name == p.act.Topic && t.Move != nil && t.Move.Obstacle == "" }
 	if slices.ContainsFunc(all, isMoving) { // the last step of a move hides the messages on both sides
 		p.plan.Add(api.Plan{Doubts: []string{"messages of " + p.act.Topic + " are moving to another journal, so some may not be counted"}})
@@ -447,9 +456,8 @@ func (p *planner) planForget(ctx context.Context) {
 		return
 	}
 	risk := s.riskOf(m)
-	if risk.SeenMs < 0 {
-		p.plan.Uncounted = []string{m.Name}
-	}
+	p.plan.Uncounted = []string{m.Name} // it may have taken messages since it was last seen
+	p.plan.Doubts = risk.Uncounted.Warnings()
 	var topics []string
 	for _, t := range risk.Topics {
 		if t.OnDisk+t.InMemory > 0 {

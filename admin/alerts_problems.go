@@ -69,6 +69,8 @@ var meshProblems = []problem{
 		next: "Correct the wrong clock, and check that NTP runs there."},
 	{kind: "health", ofNode: failsToWrite, grave: true,
 		next: "Free or replace its disk; its log names the file and the error."},
+	{kind: unreadableProblem, label: "unreadable store", ofNode: hasUnreadableStores, failsStrict: true,
+		next: "Keep its disk, and mend the files or their permissions; the node keeps trying them."},
 	{kind: "disk", ofNode: lacksDiskSpace,
 		next: "Consume its largest topics, which `nsqmesh node disk` names, or enlarge the disk."},
 	// A restart elsewhere is slower meanwhile, but safe. And a single stall must not hold up a rollout.
@@ -348,6 +350,9 @@ func JournalAlerts(all []api.Journal) (list []Alert) {
 	for i := range all {
 		if j := &all[i]; len(j.Warnings) > 0 {
 			text := "the journal of " + cmp.Or(j.Owner, "a removed node") + ": " + j.Warnings[len(j.Warnings)-1]
+			if j.Replicas == 0 { // its owner is unknown too
+				text = "no replica of journal " + j.ID + " can be read"
+			}
 			list = append(list, Alert{Kind: "replicas", Text: text})
 		}
 	}

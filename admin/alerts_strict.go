@@ -16,7 +16,9 @@ import (
 // something that could not be seen.
 func (o *Overview) CheckStrictly() error {
 	skipped, err := o.Check()
-	switch {
+	switch unreadable := slices.IndexFunc(o.Hazards, func(a Alert) bool { return a.Kind == unreadableProblem }); {
+	case unreadable >= 0: // first, because other problems follow from it
+		return o.Hazards[unreadable].asError()
 	case err != nil:
 		return err
 	case o.Limited:

@@ -64,6 +64,7 @@ func (s *MeshState) only(sees topicFilter) *MeshState {
 		raft:     s.raft, durability: s.durability, stats: map[*member]statsPair{},
 	}
 	part.Limited, part.trends = true, s.trends
+	part.Uncounted = s.Uncounted.OfTopics(sees)
 	sums := newAggregator(len(part.Topics))
 	for _, whole := range s.members {
 		m := whole.only(sees)
@@ -103,6 +104,7 @@ func (s *statsAnswer) only(sees topicFilter) *statsAnswer {
 		return nil
 	}
 	s = new(*s)
+	s.Uncounted = s.Uncounted.OfTopics(sees)
 	s.Topics = visible(sees, s.Topics, func(t api.Topic) string { return t.Name })
 	return s
 }

@@ -290,6 +290,7 @@ func (r replies[T]) coverage(on404 string) Coverage {
 func (c Coverage) And(d Coverage) Coverage {
 	c.TookMs += d.TookMs
 	c.Asked = max(c.Asked, d.Asked)
+	c.Uncounted = slices.Concat(c.Uncounted, d.Uncounted)
 	c.Missing = slices.Clone(c.Missing)
 	for _, m := range d.Missing {
 		if !slices.ContainsFunc(c.Missing, func(n Missing) bool { return n.Node == m.Node }) {

@@ -48,7 +48,7 @@ func appendNumber(b []byte, x float64) []byte {
 // UnknownRate is the rate before there are two samples to compare.
 var UnknownRate = Rate(math.NaN())
 
-// Coverage says which nodes an answer includes.
+// Coverage says which nodes an answer includes, and what they could not count.
 type Coverage struct {
 	// At is when the answers were collected, by this node's clock.
 	At time.Time `json:"at"`
@@ -61,6 +61,9 @@ type Coverage struct {
 
 	// Missing lists those that did not answer, sorted by name.
 	Missing []Missing `json:"missing"`
+
+	// Uncounted lists the stores whose messages the answer's numbers may lack.
+	Uncounted api.UncountedStores `json:"uncounted,omitempty"`
 
 	// Limited is set if the user may see only some topics, and the answer has only those.
 	Limited bool `json:"limited,omitempty"`

@@ -73,6 +73,9 @@ type NodeRisk struct {
 	// WithoutQuorum counts further messages of a node that is down, whose journal has no quorum.
 	WithoutQuorum int64 `json:"without_quorum,omitempty"`
 
+	// Uncounted lists its stores whose messages these numbers may lack.
+	Uncounted api.UncountedStores `json:"uncounted,omitempty"`
+
 	// replaced is set if the node is down, and a stock nsqd has its address.
 	replaced bool
 }
@@ -95,7 +98,7 @@ func (s *MeshState) Risk() *Risk {
 		case a.Kind == "replicas", a.Kind == NoHome, t != nil && t.Safety.CopyState == Halted: // the lists above have it
 		case a.Refuses != "":
 			r.Refusing = append(r.Refusing, a)
-		case a.failsCheck():
+		case a.failsCheck(), a.Kind == unreadableProblem:
 			r.Problems = append(r.Problems, a)
 		}
 	}
@@ -114,6 +117,7 @@ func (s *MeshState) riskOf(m *member) NodeRisk {
 	n.HomeOf = append([]string{}, s.homesByNode()[m.Name]...)
 	n.IdleSidecar = m.idleSidecar
 	n.replaced = m.replaced
+	n.Uncounted = s.uncountedOn(m)
 	stats, seen := s.stats[m]
 	if !seen {
 		return n
@@ -259,6 +263,9 @@ func (n NodeRisk) Summary() string {
 	}
 	when := "when it was last seen, " + FormatDuration(time.Duration(n.SeenMs)*time.Millisecond) + " ago"
 	total := n.Total() + n.WithoutQuorum
+	if total == 0 && len(n.Uncounted) > 0 {
+		return "it could not count all its messages " + when
+	}
 	if total == 0 {
 		return "it had no messages of its own " + when + ", but may have taken some after that"
 	}
@@ -271,7 +278,8 @@ func (n NodeRisk) Summary() string {
 			parts = append(parts, Grouped(count)+" "+n.Fates()[i])
 		}
 	}
-	return fmt.Sprintf("it had %s %s, each counted once for all channels: %s", Plural(total, "message"), when, strings.Join(parts, ", "))
+	return fmt.Sprintf("it had %s %s, each counted once for all channels: %s; it may have more",
+		Plural(total, "message"), when, strings.Join(parts, ", "))
 }
 
 // Fates names what has become of the replicated messages of a node that is down, of those on its disk, and of those in its memory. A

@@ -148,6 +148,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	if err := a.addUnusedTopics(ctx, sums, known.Topics); err != nil {
 		return nil, err
 	}
+	sums.addUncountedMoves(s)
 	s.Topics, s.Channels = sums.rows(s.durability, s.members.refusals(), s.newStuckDetector(a.Alerts))
 	s.addUp()
 	s.Alerts = sync.OnceValue(s.findAlerts)
@@ -183,6 +184,9 @@ func (s *MeshState) setCoverage(counters replies[statsAnswer]) {
 	s.Coverage = counters.coverage("")
 	s.Totals.Nodes = s.Asked
 	s.Totals.Answering = len(s.members.answering())
+	for _, m := range s.members {
+		s.Uncounted = append(s.Uncounted, s.uncountedOn(m)...)
+	}
 	s.Limited = s.durability.rulesForbidden
 	for i := range s.Missing {
 		m := s.members.named(s.Missing[i].Node)
@@ -207,7 +211,8 @@ func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[sta
 			m.Why, m.SeenMs = r.err.Error(), -1
 			if last := a.lastSeen(ctx, s.members.answering(), m, topics); last != nil {
 				s.stats[m] = statsPair{now: last}
-				m.idleSidecar = m.Sidecar && !m.reachable() && m.SeenMs >= 0 && s.riskOf(m).Total() == 0
+				hasDied := !m.reachable() && m.Status != "left" // one that left is listed only if it held something
+				m.idleSidecar = m.Sidecar && hasDied && m.SeenMs >= 0 && s.riskOf(m).Total() == 0 && len(s.uncountedOn(m)) == 0
 			}
 		}
 		if stats, seen := s.stats[m]; seen {

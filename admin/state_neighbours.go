@@ -121,7 +121,7 @@ func (a *Admin) RememberedJSON(address string) json.RawMessage {
 	if last == nil {
 		return nil
 	}
-	answer := statsAnswer{Stats: api.Stats{StartTime: last.StartTime}, AgeMs: time.Since(last.at).Milliseconds()}
+	answer := statsAnswer{Stats: api.Stats{StartTime: last.StartTime, Uncounted: last.Uncounted}, AgeMs: time.Since(last.at).Milliseconds()}
 	answer.Topics = filter(last.Topics, func(t api.Topic) bool { return unfinishedInTopic(&t) > 0 })
 	answer.Histories = a.lastKnown.historiesOf(address)
 	text, _ := json.Marshal(answer) // it was decoded from JSON
@@ -174,8 +174,8 @@ func (a *Admin) lastSeen(ctx context.Context, answering memberList, m *member, k
 		m.SeenMs = time.Since(last.at).Milliseconds()
 		stats = stats.withUpdate(last)
 	}
-	stats.Topics = filter(stats.Topics, func(t api.Topic) bool { // drop topics that were deleted since
-		_, found := slices.BinarySearch(known, t.Name)
+	stats = stats.only(func(topic string) bool { // drop topics that were deleted since
+		_, found := slices.BinarySearch(known, topic)
 		return found
 	})
 	for i := range stats.Topics { // its connections are closed

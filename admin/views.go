@@ -88,7 +88,7 @@ func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (*TopicD
 	if row == nil {
 		return nil, fmt.Errorf("topic %s does not exist: %w", name, errNoTopic)
 	}
-	d := &TopicDetail{Coverage: s.Coverage, Known: true, TopicRow: *row, OnNodes: s.onNodes(name, ""), ChannelRows: s.channelsOf(name)}
+	d := &TopicDetail{Coverage: s.about(name, ""), Known: true, TopicRow: *row, OnNodes: s.onNodes(name, ""), ChannelRows: s.channelsOf(name)}
 	durability := s.durability
 	if !durability.rulesKnown { // a command runs with the token of a user who may see only some topics
 		durability = a.fetchDurability(ctx, s.members, name)
@@ -190,7 +190,7 @@ func (a *Admin) Channel(ctx context.Context, topic, name string) (*ChannelDetail
 	d.Policy = s.durability.effectivePolicy(topic, name)
 	d.RetryNote = s.durability.rules.ForChannel(topic, name).RetryNote()
 	replies := askAll[statsAnswer](ctx, a, s.members.withQueue(&d.Queue), "/stats"+Query("format", "json", "topic", topic, "channel", name))
-	d.Coverage = s.And(replies.coverage(""))
+	d.Coverage = s.about(topic, name).And(replies.coverage(""))
 	d.ClientRows = visibleClients(ctx, consumersOf(replies))
 	d.LongestKeys = a.LongestKeys(ctx, &d.ChannelRow)
 	d.Errors = a.latestErrors(ctx, s, &d.ChannelRow)
@@ -323,6 +323,7 @@ func (a *Admin) Node(ctx context.Context, name string) (*NodeDetail, error) {
 	}
 	replies := askAll[statsAnswer](ctx, a, memberList{m}, "/stats?format=json")
 	d.Coverage = replies.coverage("")
+	d.Uncounted = s.uncountedOn(m)
 	d.ClientRows = visibleClients(ctx, append(consumersOf(replies), publishersOf(replies)...))
 	return d, nil
 }

@@ -102,6 +102,7 @@ func (t Thresholds) changedBy(q url.Values) (Thresholds, error) {
 // out the alerts again on copies of the rows.
 func (a *Admin) listing(s *MeshState, named topicFilter, limits Thresholds) *Listing {
 	part := *s
+	part.Uncounted = s.Uncounted.OfTopics(named)
 	part.Topics = visible(named, s.Topics, func(t TopicRow) string { return t.Name })
 	part.Channels = visible(named, s.Channels, func(c ChannelRow) string { return c.Topic })
 	if limits != a.Alerts {
@@ -115,7 +116,7 @@ func (a *Admin) listing(s *MeshState, named topicFilter, limits Thresholds) *Lis
 			detector.diagnoseTopic(&part.Topics[i])
 		}
 	}
-	return &Listing{Coverage: s.Coverage, Nodes: s.Nodes, Topics: part.Topics, Channels: part.Channels, Stuck: withNextSteps(part.stuckAlerts())}
+	return &Listing{Coverage: part.Coverage, Nodes: s.Nodes, Topics: part.Topics, Channels: part.Channels, Stuck: withNextSteps(part.stuckAlerts())}
 }
 
 // addLongestKeys adds, for each channel, the ordering keys behind which most messages wait. Keys are parts of bodies,

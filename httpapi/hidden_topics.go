@@ -33,6 +33,7 @@ func (r *router) hiddenTopics(req *http.Request) func(topic string) bool {
 func hideStats(stats *api.Stats, hidden func(string) bool) {
 	stats.Topics = slices.DeleteFunc(stats.Topics, func(t api.Topic) bool { return hidden(t.Name) })
 	stats.Deleted = slices.DeleteFunc(stats.Deleted, hidden)
+	stats.Uncounted = stats.Uncounted.OfTopics(func(topic string) bool { return !hidden(topic) })
 	hiddenCount := func(p api.PubCount) bool { return hidden(p.Topic) }
 	stats.Producers = slices.DeleteFunc(stats.Producers, func(c api.Client) bool {
 		topicUnknown := len(c.PubCounts) == 0 // so it may be a hidden one

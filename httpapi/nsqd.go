@@ -88,6 +88,9 @@ type NsqdOptions struct {
 	Queues   Queues
 	Metadata Metadata
 
+	// Uncounted lists the stores whose messages the counters of Queues may lack. It may be nil.
+	Uncounted func(topic, channel string) api.UncountedStores
+
 	// Topic returns the topic of a publish. It creates a missing one if the policies allow that.
 	Topic func(name string) (*queue.Topic, error)
 

@@ -11,7 +11,11 @@ import (
 
 // stats serves /stats as text or JSON, without the topics that the sender may not see.
 func (a *Nsqd) stats(req *http.Request, q *params) (any, error) {
+	uncounted := a.uncounted(q) // before and after the counters, as in queue.Broker.Inventory
 	stats := a.readStats(q)
+	if stats.Uncounted = uncounted; len(uncounted) == 0 {
+		stats.Uncounted = a.uncounted(q)
+	}
 	if hidden := a.routes.hiddenTopics(req); hidden != nil {
 		hideStats(stats, hidden)
 	}
@@ -19,6 +23,13 @@ func (a *Nsqd) stats(req *http.Request, q *params) (any, error) {
 		return stats, nil
 	}
 	return statsText(stats, time.Now()), nil
+}
+
+func (a *Nsqd) uncounted(q *params) api.UncountedStores {
+	if a.Uncounted == nil {
+		return nil
+	}
+	return a.Uncounted(q.Get("topic"), q.Get("channel"))
 }
 
 // readStats returns the statistics that a request selects. An empty topic or channel name means all. since=CURSOR keeps

@@ -45,5 +45,5 @@ func (n *Node) HoldsNothing() bool {
 			return false
 		}
 	}
-	return drain.Persistent(n.broker, n.mover) == 0 && !n.Replication.hasReplicas() && !n.homes.NeedsThisNode() && n.broker.Health() == nil
+	return drain.IsEmpty(n.broker, n.mover) && !n.Replication.hasReplicas() && !n.homes.NeedsThisNode() && n.broker.Health() == nil
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/limits"
@@ -55,6 +56,7 @@ func NewQueues(o queue.Options, room func() bool) *Queues {
 	o.Policy, o.Channels, o.Republish = q.hooks.policy, q.hooks.channels, q.hooks.republish
 	o.ChannelPolicy, o.Limits, o.Paused, o.Creating = q.hooks.channelPolicy, q.hooks.limits, q.hooks.paused, q.hooks.creating
 	o.Claims, o.Relayed, o.AvoidsLeading = q.hooks.claims, q.hooks.relayed, q.hooks.avoidsLeading
+	o.UncountedJournals = q.hooks.uncountedJournals
 	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.hooks, Room: room})
 	return q
 }
@@ -97,6 +99,13 @@ func (h *queueHooks) relayed(topic string) bool {
 func (h *queueHooks) avoidsLeading() bool {
 	n := h.node.Load()
 	return n != nil && n.avoidsLeading()
+}
+
+func (h *queueHooks) uncountedJournals() api.UncountedStores {
+	if n := h.node.Load(); n != nil && n.Replication.replicas != nil {
+		return n.Replication.replicas.Uncounted()
+	}
+	return nil
 }
 
 // paused reports whether the mesh has paused a channel, or the topic if channel is empty. It returns

@@ -40,6 +40,7 @@ func (c *Cluster) Missing(ctx context.Context, covered admin.Coverage) (missing 
 // an error if a missing node should fail the command, as Incomplete decides.
 func (c *Cluster) Uncovered(ctx context.Context, covered admin.Coverage, std cli.Stdio) error {
 	NoteLimited(covered, std)
+	cli.PrintLines(std.Err, "note: ", covered.Uncounted.Warnings())
 	for _, m := range covered.Missing {
 		if m.SeenMs > 0 {
 			fmt.Fprintf(std.Err, "note: the numbers of node %s are those of %s ago\n", m.Node, cli.Brief(time.Duration(m.SeenMs)*time.Millisecond))

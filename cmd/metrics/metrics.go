@@ -68,6 +68,7 @@ type Node struct {
 	Refusals                 map[access.Refused]uint64
 	BackupAge                time.Duration // 0 without a backup
 	PolicyReloadFails        bool
+	Uncounted                api.UncountedStores
 	DiskSlow                 bool
 	Memory                   *api.MemoryBudget // nil without a limit
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
@@ -26,6 +27,14 @@ func (s *scrape) node(n Node) {
 	gauge(s, "ready", "1 if the node serves clients, as /health/ready reports.", oneIf(n.Ready))
 	gauge(s, "draining", "1 if the node is draining, and forwards publishes to other nodes.", oneIf(n.Draining))
 	gauge(s, "connections", "Open TCP connections of publishers and consumers.", n.Connections)
+	uncounted := map[string]int{}
+	for _, store := range n.Uncounted {
+		uncounted[store.Cause]++
+	}
+	for _, cause := range []string{api.StoreUnreadable, api.StoreClosed, api.StoreNoQuorum, api.StoreInElection} {
+		gauge(s, "uncounted_stores", "Stores whose messages may be in no depth: unreadable disk queues, and replicas without a leader (closed, no-quorum or election).",
+			uncounted[cause], "cause", cause)
+	}
 	for _, topic := range n.DeadLetterTopics {
 		gauge(s, "dead_letter_topic", "Always 1. A policy names this topic as its dead-letter-topic, so its depth counts dead letters.", 1, "topic", topic)
 	}

@@ -8,6 +8,7 @@ import (
 	"os"
 	"path"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -195,6 +196,7 @@ func TestArchitecture(t *testing.T) {
 		checkImports(t, rel, f)
 		if !strings.HasSuffix(rel, "_test.go") {
 			checkFileUse(t, rel, source)
+			checkCounts(t, rel, source)
 			checkSystemErrors(t, file, rel, source)
 			comments[path.Dir(rel)] += 0
 			if f.Doc != nil {
@@ -233,5 +235,15 @@ func checkImports(t *testing.T, rel string, f *ast.File) {
 				t.Errorf("%s imports %s, which only %s may import", rel, imported, owner)
 			}
 		}
+	}
+}
+
+var bareCounts = regexp.MustCompile(`\.Stats\([^)]`)
+
+// checkCounts keeps the parts of a node from deciding by depths that may be incomplete.
+func checkCounts(t *testing.T, rel string, source []byte) {
+	decides := strings.HasPrefix(rel, "node/internal/") || (path.Dir(rel) == "node" && rel != "node/stats.go")
+	if decides && bareCounts.Match(source) {
+		t.Errorf("%s calls Broker.Stats; Broker.Inventory also says what could not be counted", rel)
 	}
 }

@@ -19,7 +19,8 @@ const lagManual = `nsqmesh channel lag shows which channels are behind and why, 
 together, the worst first. Where messages wait behind others of their key, it
 names the longest keys, and where messages fail, the latest errors. Both need
 the right to consume the channel. GROWTH/S is the average of the last five
-minutes. While a backlog shrinks steadily, CLEARS IN estimates its end.
+minutes. While a backlog shrinks steadily, CLEARS IN estimates its end. It fails
+(exit status 1) if some of their messages cannot be counted, and says which.
 
 usage: nsqmesh channel lag [options] [TOPIC...]
 
@@ -70,8 +71,8 @@ type lagRow struct {
 	Errors      []api.Failure `json:"errors,omitempty"` // the newest first
 }
 
-// run lists the channels that are behind, and why. It fails if a named topic or channel is unknown, or a node is
-// missing.
+// run lists the channels that are behind, and why. It fails if a named topic or channel is unknown, or the numbers
+// are incomplete.
 func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
 	names, err := t.readNames(ctx, c, words)
 	if err != nil {
@@ -93,11 +94,22 @@ func (t *lagTool) run(ctx context.Context, c *cluster.Cluster, words []string, s
 	if unknown != nil && len(rows) == 0 {
 		return unknown
 	}
-	err = std.Show(rows, func(std cli.Stdio) { t.print(rows, std) })
+	list.Uncounted = slices.DeleteFunc(list.Uncounted, func(s api.UncountedStore) bool {
+		return s.Channel != "" && len(s.Topics) == 1 && names.excludes(lagRow{Topic: s.Topics[0], Channel: s.Channel})
+	})
+	err = std.Show(rows, func(std cli.Stdio) {
+		if len(rows) > 0 || len(list.Uncounted) == 0 { // otherwise it would say that no message waits
+			t.print(rows, std)
+		}
+	})
 	list.Missing = slices.DeleteFunc(list.Missing, func(m admin.Missing) bool { // nodes that are gone and hold nothing, as after a drain
 		return slices.ContainsFunc(list.Nodes, func(n admin.NodeRow) bool { return n.Name == m.Node && n.Status == "unknown" && n.Held() == 0 })
 	})
-	return cmp.Or(err, c.Uncovered(ctx, list.Coverage, std), unknown)
+	err = cmp.Or(err, c.Uncovered(ctx, list.Coverage, std), unknown)
+	if err == nil && len(list.Gaps()) > 0 {
+		return cli.Incomplete("the numbers are incomplete (nsqmesh node risk says what to do)")
+	}
+	return err
 }
 
 // channelLag returns a row with the numbers of a channel.

@@ -35,7 +35,7 @@ func (s *Server) startNsqd() {
 		Withdraw: s.node.Withdraw, Disconnect: s.disconnect, Draining: s.drainer, Vitals: s.vitals, Gate: s.gate, Log: s.log,
 	}
 	o.MsgTimeout, o.MaxMsgTimeout, o.MaxRdyCount = s.opts.MsgTimeout, s.opts.MaxMsgTimeout, s.opts.MaxRdyCount
-	o.HasHungUp = hasHungUp
+	o.HasHungUp, o.Uncounted = hasHungUp, s.broker.Uncounted
 	if s.hasPages() {
 		o.History, o.Audit, o.Remembered = s.history, s.admin.AuditJSON, s.admin.RememberedJSON
 		o.AuditPart = s.admin.AuditPartJSON
@@ -165,7 +165,7 @@ func (s *Server) nodeMetrics() metrics.Node {
 		DiskReserve: reserve, DiskRefusals: s.disk.Refusals(), RemovedEarly: s.disk.Removed(), Budgets: s.disk.Budgets(),
 		Journals: s.node.JournalStats(), Replicated: s.node.Replication.Status(),
 		DeadLetterTopics: s.node.Policies().DeadLetterTopics(), Refusals: s.gate.Refusals(), BackupAge: s.node.LastBackup.Age(),
-		PolicyReloadFails: s.policyReloads.failing.Load(), Memory: s.broker.Memory(),
+		PolicyReloadFails: s.policyReloads.failing.Load(), Memory: s.broker.Memory(), Uncounted: s.broker.Uncounted("", ""),
 	}
 }
 

@@ -21,7 +21,8 @@ const (
 )
 
 // awaitSafety waits until the stored messages of the matching topics have the durability and replicas that their policies
-// ask for. It fails if a disk is too full or the move stalls. The nodes keep trying after that.
+// ask for. It fails if a disk is too full, or if the move stalls, as it does at a store that cannot be read.
+// The nodes keep trying after that.
 func awaitSafety(ctx context.Context, c *cluster.Cluster, std cli.Stdio, patterns ...string) error {
 	const meanwhile = "the policy is in force, but messages keep their old safety until they have moved"
 	var lastProgress string
@@ -51,6 +52,9 @@ func awaitSafety(ctx context.Context, c *cluster.Cluster, std cli.Stdio, pattern
 			lastProgress, changedAt = progress, time.Now()
 		}
 		if moving.NoRoom || time.Since(changedAt) > safetyStallTimeout {
+			if moving.Obstacle != "" && moving.Obstacle != progress {
+				progress += ": " + moving.Obstacle
+			}
 			return fmt.Errorf("%s: %s; the nodes keep trying", meanwhile, progress)
 		}
 		if time.Since(shownAt) > 2*time.Second {

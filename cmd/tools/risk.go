@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 const riskManual = `nsqmesh node risk says what a node that is down means for messages: how many are
@@ -29,7 +30,8 @@ A message counts once, however many channels wait for it. The numbers of a node
 that is down are those that the other nodes remember, with their age. It fails
 (exit status 1) if a node is down, if a topic refuses publishes for another
 reason than its own limits, if a replicated topic has stopped or would with the
-next failure, or if a node has a broken config file or link.
+next failure, or if a node has a broken config file or link, or cannot read
+some messages.
 `
 
 // Risk returns the command that says what is at risk.
@@ -45,6 +47,7 @@ func showRisk(ctx context.Context, c *cluster.Cluster, words []string, std cli.S
 		return err
 	}
 	cluster.NoteLimited(r.Coverage, std)
+	cli.PrintLines(std.Err, "note: ", r.Uncounted.Except(api.StoreUnreadable, api.StoreClosed).Warnings()) // those are among its problems
 	if len(words) == 1 {
 		name, err := listedName(ctx, c, words[0])
 		if err != nil {

@@ -187,6 +187,14 @@ groups:
           summary: "{{ $labels.instance }} cannot write to its disk"
           description: "Its log names the file and the error."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#writes-fail
+      - alert: NsqmeshStoreUnreadable
+        expr: nsqmesh_uncounted_stores{cause=~"unreadable|closed"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot read some messages, and no depth shows them"
+          description: "nsqmesh status names the queue or replica, and the error."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-store-cannot-be-read
       - alert: NsqmeshDiskSlow
         expr: nsqmesh_disk_slow == 1
         for: 3m # longer than a single stall is remembered

@@ -442,6 +442,15 @@ tests:
       - {expr: *firing, eval_time: 1m, exp_samples: []}
       - {expr: *firing, eval_time: 4m, exp_samples: [{labels: '{alertname="NsqmeshPolicyReloadFails"}', value: 1}]}
 
+  - name: a journal elects a leader, and later a queue cannot be read
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_uncounted_stores{job="mq",instance="a",cause="election"}', values: 1 1 1 0 0 0}
+      - {series: 'nsqmesh_uncounted_stores{job="mq",instance="a",cause="unreadable"}', values: 0 0 0 1 1 1}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="NsqmeshStoreUnreadable"}', value: 1}]}
+
   - name: a disk stalls once, and later stays slow
     interval: 1m
     input_series:

@@ -70,6 +70,10 @@ type Stats struct {
 
 	// Deleted names the topics that were deleted after the cursor in Since.
 	Deleted []string `json:"deleted,omitempty"`
+
+	// Uncounted lists the stores whose messages the depths may lack, whatever the cursor. It is absent
+	// if they are complete.
+	Uncounted UncountedStores `json:"uncounted,omitempty"`
 }
 
 // Topic is a topic of one node in /stats. Its counters begin again when the node starts.

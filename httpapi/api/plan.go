@@ -53,11 +53,15 @@ type Dropped struct {
 
 	// Uncounted names the nodes that gave no report.
 	Uncounted []string `json:"uncounted,omitempty"`
+
+	// UncountedStores lists the stores whose messages Topics may lack.
+	UncountedStores UncountedStores `json:"uncounted_stores,omitempty"`
 }
 
 // Add adds the report of other nodes.
 func (d *Dropped) Add(e Dropped) {
 	d.Topics = append(d.Topics, e.Topics...)
+	d.UncountedStores = append(d.UncountedStores, e.UncountedStores...)
 	d.Retained += e.Retained
 	d.Uncounted = union(d.Uncounted, e.Uncounted)
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -48,6 +49,9 @@ type State struct {
 
 	// Streams lists the streams in the journals of Leads, and in the node's unreplicated journals.
 	Streams []Stream `json:"streams"`
+
+	// Uncounted lists the node's stores whose messages may be in neither Streams nor Topics.
+	Uncounted api.UncountedStores `json:"uncounted,omitempty"`
 
 	// Mesh is the id of the mesh, if it has one.
 	Mesh string `json:"mesh,omitempty"`

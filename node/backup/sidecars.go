@@ -45,7 +45,8 @@ func (s *survey) missedSidecars() (names []string) {
 	}
 	awaitsJournal := func(t Topic) bool { return t.InMemory > 0 && rules.SharedSafety(t.Name) > 0 }
 	for _, node := range s.nodes {
-		if node.Sidecar && slices.ContainsFunc(node.Topics, awaitsJournal) {
+		hasUnreadable := len(node.Uncounted.Queues().OfTopics(isDurableUnder(rules))) > 0
+		if node.Sidecar && (hasUnreadable || slices.ContainsFunc(node.Topics, awaitsJournal)) {
 			names = append(names, node.Name)
 		}
 	}

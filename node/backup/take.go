@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -255,6 +256,22 @@ const minReplicas = 3
 // mayHaveLocalJournal reports whether a node has an unreplicated journal, or is known only by name.
 func (m Member) mayHaveLocalJournal() bool { return m.Local || m.Remembered }
 
+// uncounted returns the stores that may have messages of the wanted topics, and that the nodes cannot
+// open. It leaves out the journals that some node leads, and those that only lack a leader, which shows in Copies.
+func (s *survey) uncounted(wanted func(topic string) bool) (all api.UncountedStores) {
+	for _, node := range s.nodes {
+		all = append(all, node.Uncounted.OfTopics(wanted).On(node.Name)...)
+	}
+	return slices.DeleteFunc(all, func(store api.UncountedStore) bool {
+		isLed := slices.ContainsFunc(s.nodes, func(n surveyed) bool { return slices.Contains(n.Leads, store.Journal) })
+		return store.Journal != "" && (isLed || store.Cause != api.StoreClosed)
+	})
+}
+
+func isDurableUnder(rules policy.Rules) func(topic string) bool {
+	return func(topic string) bool { return rules.SharedSafety(topic) > 0 }
+}
+
 // obstacles returns why a backup of this state of the mesh might miss a durable message, or have one twice.
 func (s *survey) obstacles() []string {
 	all := slices.Concat(s.unreachable, s.silentSidecars())
@@ -266,6 +283,9 @@ func (s *survey) obstacles() []string {
 		if t.InMemory > 0 && rules.SharedSafety(t.Name) > 0 {
 			all = append(all, fmt.Sprintf("topic %s has messages from before it was durable, which are not in a journal yet", t.Name))
 		}
+	}
+	for _, store := range s.without(isSidecar).uncounted(isDurableUnder(rules)) {
+		all = append(all, store.String())
 	}
 	allReplicasMayBeDown := len(s.absent) >= minReplicas
 	for _, node := range s.absent {

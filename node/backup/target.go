@@ -116,6 +116,10 @@ const useANewMesh = "a restore would mix with that, or deliver messages twice. U
 // checkEmpty returns an error if a chosen topic has messages. For a whole backup no topic must ever have had any, or a wrong address could
 // hit a mesh whose consumers are merely up to date.
 func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
+	mustBeEmpty := func(topic string) bool { return !r.marks.owns(topic) && (r.backup.whole || r.backup.has(topic)) }
+	if stores := s.uncounted(mustBeEmpty); len(stores) > 0 {
+		return notEmptyErrorf("the mesh may have messages already: %v", stores)
+	}
 	streams, published := s.streamsByTopic(), map[string]bool{}
 	for _, node := range s.nodes {
 		for _, topic := range node.Target.Published {

@@ -9,6 +9,9 @@ import "slices"
 func (t *Topic) Idle() (messages uint64, idle bool) { return t.messages.Load(), t.isIdle() }
 
 func (t *Topic) isIdle() bool {
+	if len(t.unreadable()) > 0 {
+		return false
+	}
 	inUse := func(c *Channel) bool { return !c.isIdle() }
 	return t.queue.isEmpty() && t.depth() == 0 && t.Retained() == 0 && !slices.ContainsFunc(t.route.Load().channels, inUse)
 }

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/attempts"
 	"github.com/nsqmesh/nsqmesh/node/internal/limits"
@@ -107,6 +108,9 @@ type Options struct {
 
 	// AvoidsLeading, unless it is nil, reports whether the same holds for the next minutes.
 	AvoidsLeading func() bool
+
+	// UncountedJournals lists this node's replicas whose messages no leader counts. It may be nil.
+	UncountedJournals func() api.UncountedStores
 
 	// Claims asks all nodes for their Channel.Claims. It may block. With nil, a new leader delivers
 	// all unfinished messages again.

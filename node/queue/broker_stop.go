@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -98,10 +99,34 @@ func (q *contents) unlockAndSave(batch []message.Message, keep func([]message.Me
 
 // flightCopies keeps a channel's messages in flight on disk while the node stops.
 type flightCopies struct {
-	// mu guards queue, and is held while waiting for the disk. It is taken before Channel.mu.
+	// mu is held while queue is used or replaced, and so while waiting for the disk. It is taken before Channel.mu.
 	mu sync.Mutex
 
-	queue *spool.Queue // nil while there are no copies
+	queue atomic.Pointer[copyQueue] // nil while there are no copies
+}
+
+// copyQueue is the disk queue of a channel's flight copies.
+type copyQueue struct {
+	*spool.Queue
+
+	// unread says why its copies from the last stop could not be read, or is nil. It never changes.
+	unread error
+}
+
+func (f *flightCopies) unreadable() error {
+	if copies := f.queue.Load(); copies != nil {
+		return copies.unread
+	}
+	return nil
+}
+
+// keepUnread leaves copies that could not be read to the next start, so that remove spares them.
+func (f *flightCopies) keepUnread() {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.unreadable() != nil {
+		_ = f.queue.Swap(nil).Close(nil) // it has nothing to write
+	}
 }
 
 // copiesSuffix follows the name of the channel's disk queue. No channel has a plus in its name.
@@ -122,10 +147,10 @@ func (f *flightCopies) write(q *contents) error {
 	if len(batch) == 0 {
 		return nil
 	}
-	if f.queue == nil {
-		f.queue = q.openCopies()
+	if f.queue.Load() == nil {
+		f.queue.Store(&copyQueue{Queue: q.openCopies()})
 	}
-	_, err := f.queue.Save(batch)
+	_, err := f.queue.Load().Save(batch)
 	return err
 }
 
@@ -133,11 +158,10 @@ func (f *flightCopies) write(q *contents) error {
 func (f *flightCopies) remove() error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	copies := f.queue
+	copies := f.queue.Swap(nil)
 	if copies == nil {
 		return nil
 	}
-	f.queue = nil
 	return copies.Remove()
 }
 
@@ -145,24 +169,47 @@ func (f *flightCopies) remove() error {
 // disk is full, they wait in memory and their files stay.
 func (c *Channel) restoreFlights() error {
 	copies := c.contents.openCopies()
-	if copies.Depth() == 0 {
+	if copies.Unreadable() == nil && copies.Depth() == 0 {
 		return copies.Close(nil)
 	}
-	var batch []message.Message // they all were in memory before
-	for next := copies.Scan(); ; {
-		some, err := next()
-		if err != nil {
-			return fmt.Errorf("read their copies: %w", errors.Join(err, copies.Close(nil)))
-		}
-		if len(some) == 0 {
-			break
-		}
-		batch = append(batch, some...)
+	return c.requeueCopies(copies)
+}
+
+// restoreFlightsAgain repeats a restoreFlights that could not read the copies, and has logged why.
+func (c *Channel) restoreFlightsAgain() {
+	f := &c.flightCopies
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.unreadable() != nil && !c.options.stopping.Load() {
+		_ = c.requeueCopies(f.queue.Load().Queue)
 	}
-	c.flightCopies.queue = copies
+}
+
+// requeueCopies moves the flight copies to the disk queue. flightCopies.mu is held, or the channel is new.
+func (c *Channel) requeueCopies(copies *spool.Queue) error {
+	batch, err := readWhole(copies) // they all were in memory before
+	if err != nil {
+		c.flightCopies.queue.Store(&copyQueue{copies, err})
+		return fmt.Errorf("read their copies: %w", err)
+	}
 	c.mu.Lock()
 	if err := c.contents.unlockAndSave(batch, c.contents.pushLoaded); err != nil {
+		c.flightCopies.queue.Store(&copyQueue{Queue: copies})
 		return err
 	}
-	return c.flightCopies.remove()
+	c.flightCopies.queue.Store(nil)
+	return copies.Remove()
+}
+
+func readWhole(q *spool.Queue) (all []message.Message, err error) {
+	if err := q.Unreadable(); err != nil {
+		return nil, err
+	}
+	for next := q.Scan(); ; {
+		some, err := next()
+		if err != nil || len(some) == 0 {
+			return all, err
+		}
+		all = append(all, some...)
+	}
 }

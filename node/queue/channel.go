@@ -371,6 +371,7 @@ func (c *Channel) Depth() int64 {
 // close ends the channel and writes all its messages to disk: waiting, in flight and deferred, which
 // keep their due times.
 func (c *Channel) close() error {
+	c.flightCopies.keepUnread()
 	if !c.end() {
 		return nil
 	}

@@ -34,7 +34,7 @@
 //	relay     messages from other nodes (inlet) and to them (outlet), and workers that use several nodes
 //	failover  finding out what became of the deliveries of a journal's previous leader
 //	operator  what users do to messages: peek, search, requeue, move, drop and drain
-//	stats     the counters of /stats, and noticing that they have changed
+//	stats     the counters of /stats, the stores that they lack, and noticing that they have changed
 //	compat    deprecated names
 //
 // To follow a message, read Topic.publish, Channel.unlockAndDispatch, Subscription.Take and
@@ -54,7 +54,7 @@
 //
 // One lock guards a channel with its parts and subscriptions; c.mu and q.mu in comments both mean it.
 // No lock named mu is held while waiting for a disk or another node, except for that of flightCopies
-// during a stop. So a slow disk holds up publishers, and the deletes, drains, stops and new durable
+// at a start or stop. So a slow disk holds up publishers, and the deletes, drains, stops and new durable
 // channels that wait for them. Everything else continues: consumers that take from memory, pauses,
 // counters, and other topics. docs/design.md has the order of all locks.
 //

@@ -16,7 +16,7 @@ func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
 	h, r := search.Holdings{Scope: scope}, t.route.Load()
 	add := func(q *contents) {
 		channel := q.name
-		if q.disk.stored() > 0 && scope.Wants(api.Waiting, api.Deferred) {
+		if q.mayHaveOnDisk() && scope.Wants(api.Waiting, api.Deferred) {
 			name := QueueName(t.name, channel)
 			places := func(_ uint64, m *message.Message) []api.Location {
 				return []api.Location{search.Stored(channel, m)}

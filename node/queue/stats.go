@@ -29,7 +29,7 @@ type SubscriptionStats struct {
 
 // Stats returns the counters of one topic (all for ""), with only the channels of one name (all for
 // ""); with such a name, topics without that channel are left out. It is nil if the topic is
-// unknown.
+// unknown. They are for display: a decision takes an Inventory.
 func (b *Broker) Stats(topic, channel string) []api.Topic {
 	var topics []*Topic
 	if topic == "" {

@@ -203,6 +203,9 @@ func (t *Topic) lessSafe() int64 {
 // IsReplicated reports whether all messages that the topic has here, and all that it will get, are
 // in replicated journals.
 func (t *Topic) IsReplicated() bool {
+	if len(t.unreadable()) > 0 {
+		return false
+	}
 	r := t.route.Load()
 	if r.sink != nil && lessSafeThan(r.policy.Safety())(r.sink) {
 		return false // until its handover, the topic's home stays in a journal with too few replicas

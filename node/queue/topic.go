@@ -156,6 +156,7 @@ func newTopic(name string, o *Options, ids *message.IDSource, h *spool.Health, c
 	t.queue.streams = func() []Stream { return t.route.Load().streams }
 	t.route.Store(&route{})
 	t.durable = o.Journals.Topic(t)
+	t.resumeWhenReadable(&t.queue.contents)
 	return t
 }
 
@@ -469,6 +470,7 @@ func (t *Topic) findOrAdd(name string, limit int) (*Channel, error) {
 func (t *Topic) addChannel(name string) (*Channel, error) {
 	persist := t.inMetadata(name)
 	c := newChannel(t.name, name, t.options, t.health, func() { t.changed(name, persist) }, t.removeIdle)
+	t.resumeWhenReadable(&c.contents)
 	c.contents.surplus = &t.surplus
 	c.consumersChanged = func() { t.changed(name, false) }
 	c.setPauseReason(paused, t.options.Paused(t.name, name))
@@ -482,9 +484,12 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 		}
 		err = t.insert(c, err)
 	}
-	if err != nil {
+	if err != nil && c.contents.mayHaveOnDisk() {
+		return nil, hiddenQueueError{err}
+	} else if err != nil {
 		return nil, err
 	}
+	t.retryFlights(c)
 	t.changed(name, persist)
 	return c, nil
 }

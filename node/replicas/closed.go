@@ -10,6 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // Only a journal's leader counts its messages. So a replica must speak up while it knows of no
@@ -40,7 +41,7 @@ func (r *Replicas) setUnloaded(id string, err error) {
 	c := &r.closed
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err == nil {
+	if err == nil || seeded.Sometimes(seeded.OverlookClosed, 1) {
 		delete(c.unloaded, id)
 		return
 	}

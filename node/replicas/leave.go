@@ -26,7 +26,9 @@ func (r *Replicas) Obstacles(ctx context.Context) []error {
 	var checks sync.WaitGroup
 	for i, s := range states {
 		checks.Go(func() {
-			if err := r.groupOf(s).checkLeave(ctx); err != nil {
+			if err := r.groupOf(s).checkLeave(ctx); err != nil && !s.isUsable() {
+				all[i] = fmt.Errorf("journal %s, whose replica here is closed (%s): %w", s.ID, s.whyClosed(), err)
+			} else if err != nil {
 				all[i] = fmt.Errorf("journal %s: %w", s.ID, err)
 			}
 		})

@@ -36,7 +36,7 @@ const (
 // Faults returns all faults.
 func Faults() []Fault {
 	return append([]Fault{AckBeforeAppend, ForgetFinish, DropDeferred, LoseDelta, SkipFlush, SkipApply, DeferByWall, FinishRelayed, SkipSync, OneCopy, ForgetRetained,
-		DeliverUnwritten, StoreLocally, ReplaceHome, RememberUnstored, BackupUnheld, ForgetDeliveries, LeaveChannels}, slices.Concat(ofQueues, ofJoins, ofDeletes, ofStorage)...)
+		DeliverUnwritten, StoreLocally, ReplaceHome, RememberUnstored, BackupUnheld, ForgetDeliveries, LeaveChannels}, slices.Concat(ofQueues, ofCounts, ofJoins, ofDeletes, ofStorage)...)
 }
 
 // ClockVariable is the environment variable that names a file with an offset for the wall clock of a seeded binary: seconds, as an

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -375,6 +376,13 @@ func (d *Drainer) moveRest(ctx context.Context) error {
 		switch remaining := measure(d.node.Broker, d.node.Mover); {
 		case err == nil && d.movedLogs && !timedOut && d.node.Broker.InFlight() > 0: // stay, so that the new nodes can learn of our consumers' FINs
 			sleep.For(ctx, Poll)
+		case len(remaining.uncounted) > 0:
+			err = errors.Join(fmt.Errorf("some messages cannot be counted: %v", remaining.uncounted), err)
+			if timedOut {
+				return errors.Join(err, ErrDrainTimeout)
+			}
+			d.recordError(err)
+			sleep.For(ctx, min(drainRetry, max(timeout, Poll)))
 		case remaining.persistent == 0 && !hasWaited && d.node.Broker.BorrowedJobs(0) > 0:
 			d.awaitBorrowedJobs(ctx)
 			hasWaited = true
@@ -421,6 +429,10 @@ type backlog struct {
 
 	// consuming is set if some channel that is not paused has both messages and consumers.
 	consuming bool
+
+	// uncounted lists the stores that may have further messages. Replicas are not among them:
+	// leaveJournals knows whether the other nodes have theirs.
+	uncounted api.UncountedStores
 }
 
 func (l backlog) total() int64 { return l.waiting + l.inFlight + l.deferred }
@@ -428,17 +440,17 @@ func (l backlog) total() int64 { return l.waiting + l.inFlight + l.deferred }
 // stuck reports whether no consumer will take the remaining messages.
 func (l backlog) stuck() bool { return !l.consuming && l.inFlight == 0 }
 
-// Persistent counts the messages that would outlive a stop of the node.
-func Persistent(broker *queue.Broker, mover *move.Mover) int64 {
-	return measure(broker, mover).persistent
+// IsEmpty reports whether the node is known to have no message that would outlive its stop.
+func IsEmpty(broker *queue.Broker, mover *move.Mover) bool {
+	remaining := measure(broker, mover)
+	return remaining.persistent == 0 && len(remaining.uncounted) == 0
 }
 
 // measure counts the unfinished messages that are still on this node, including those that are being moved away.
-func measure(broker *queue.Broker, mover *move.Mover) backlog { return measureTopic(broker, mover, "") }
-
-// measureTopic is measure for one topic, or for all if topic is empty.
-func measureTopic(broker *queue.Broker, mover *move.Mover, topic string) (sum backlog) {
-	for _, t := range broker.Stats(topic, "") {
+func measure(broker *queue.Broker, mover *move.Mover) (sum backlog) {
+	inventory := broker.Inventory("", "")
+	sum.uncounted = slices.DeleteFunc(inventory.Uncounted, func(s api.UncountedStore) bool { return s.Journal != "" })
+	for _, t := range inventory.Topics {
 		ephemeral := names.Ephemeral(t.Name)
 		sum.add(backlog{waiting: t.Depth}, ephemeral)
 		if q := broker.FindTopic(t.Name); q != nil {

@@ -34,6 +34,7 @@ func (in *Inspector) HoldForBackup(name string) backup.State {
 		})
 	}
 	// The topics are listed before the snapshot, which then has any message that has left memory.
+	s.Uncounted = in.o.Broker.Uncounted("", "")
 	s.Topics = in.nonEphemeralTopics()
 	s.Streams, s.Leads, s.Holds = journals.Hold(name)
 	for i := range s.Streams {

@@ -52,11 +52,16 @@ type dropCounts struct {
 // noteDelete records how many messages a channel holds, or the topic if channel is empty, just before the caller
 // deletes it.
 func (dc *dropCounts) noteDelete(topic, channel string) {
-	d := &api.Dropped{Topics: dc.broker.Stats(topic, channel)}
+	d := new(droppedOf(dc.broker.Inventory(topic, channel)))
 	if channel == "" {
 		d.Retained = dc.retained(topic)
 	}
 	dc.keep(api.QueueName{Topic: topic, Channel: channel}, d)
+}
+
+// droppedOf returns the report of a node that drops these messages.
+func droppedOf(i queue.Inventory) api.Dropped {
+	return api.Dropped{Topics: i.Topics, UncountedStores: i.Uncounted}
 }
 
 // retained counts a topic's retained messages in the journals that this node delivers from.
@@ -83,7 +88,7 @@ func (dc *dropCounts) take(_ context.Context, q api.QueueName) (api.Dropped, err
 	if d, found := dc.waiting.LoadAndDelete(q); found {
 		return *d.(*api.Dropped), nil
 	}
-	if len(dc.broker.Stats(q.Topic, q.Channel)) > 0 {
+	if len(dc.broker.Inventory(q.Topic, q.Channel).Topics) > 0 {
 		return api.Dropped{}, errors.New("the change has not arrived yet")
 	}
 	return api.Dropped{}, nil

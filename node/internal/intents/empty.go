@@ -152,7 +152,7 @@ func (em *Emptier) emptyAsHome(ctx context.Context, e emptyRequest) error {
 // that the home may still have messages.
 func (em *Emptier) emptyHere(ctx context.Context, t *queue.Topic, channel string) (away bool, err error) {
 	away = t.Away()
-	reportDropped(ctx, api.Dropped{Topics: em.broker.Stats(t.Name(), channel)})
+	reportDropped(ctx, droppedOf(em.broker.Inventory(t.Name(), channel)))
 	err = t.EmptyQueue(channel)
 	return away || t.Away(), err
 }

@@ -152,21 +152,28 @@ func (ic *IdleChannels) toAsk() peers.Members {
 	return ic.intents.peers.WithLeavers().Where(func(m peers.Member) bool { return !gone[m.ID] })
 }
 
+// uncountedRespite is how long a delete is put off, again and again, while a channel's messages cannot be
+// counted. Its idle time does not start over, or each election would keep all idle channels.
+const uncountedRespite = 5 * time.Second
+
 // answer returns how much longer this node wants to keep a channel: 0 if it lacks the channel, and forever if the
 // channel is in use. A stopping node keeps all, as one that is down does, because it sends its consumers away.
 func (ic *IdleChannels) answer(_ context.Context, name api.QueueName) (keep time.Duration, _ error) {
 	if errors.Is(ic.intents.broker.Refusal(), queue.ErrExiting) {
 		return math.MaxInt64, nil
 	}
+	if len(ic.intents.broker.Uncounted(name.Topic, name.Channel)) > 0 {
+		keep = uncountedRespite
+	}
 	t, c := ic.intents.findChannel(name.Topic, name.Channel)
 	if c == nil {
-		return 0, nil
+		return keep, nil
 	}
 	uses, unused := t.Unused(c)
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
 	if u, counted := ic.unused[c]; counted && unused && u.uses == uses {
-		return max(u.limit-u.passed, 0), nil
+		return max(u.limit-u.passed, keep), nil
 	}
 	return math.MaxInt64, nil
 }

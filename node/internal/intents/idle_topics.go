@@ -45,6 +45,7 @@ func (d *IdleTopics) Run(ctx context.Context) {
 // deleteIdle deletes the topics whose time is over, and notes those that are idle.
 func (d *IdleTopics) deleteIdle() {
 	now, next := time.Now(), map[*queue.Topic]idleTopic{}
+	uncounted := d.broker.Uncounted("", "")
 	for _, t := range d.broker.Topics() {
 		limit := d.policies.For(t.Name()).IdleDelete
 		published, idle := t.Idle()
@@ -56,7 +57,7 @@ func (d *IdleTopics) deleteIdle() {
 			was = idleTopic{published, now}
 		}
 		next[t] = was
-		if now.Sub(was.since) >= limit {
+		if now.Sub(was.since) >= limit && len(uncounted.Of(t.Name(), "")) == 0 {
 			d.deleted.Store(t.Name(), nil) // first, because the delete wakes MissingQueues
 			d.local.deleteIfIdle(t, published, limit)
 		}

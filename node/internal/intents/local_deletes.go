@@ -230,14 +230,15 @@ func (in *Intents) answerCopy(ctx context.Context, name api.QueueName) (string, 
 // messages of all nodes when it returns.
 func isConsumed(c *queue.Channel) bool { return c.LocalConsumers().Count > 0 || c.Shared() }
 
-// holdsBacklog reports whether a channel has messages that would wait in its topic if it had stayed deleted.
+// holdsBacklog reports whether a channel may have messages that would wait in its topic if it had stayed deleted.
 func (in *Intents) holdsBacklog(t *queue.Topic, c *queue.Channel) bool {
 	isSibling := func(other *queue.Channel) bool { return other != c && !other.Ephemeral() }
 	if slices.ContainsFunc(t.Channels(), isSibling) {
 		return false
 	}
 	hasMessages := func(s api.Channel) bool { return s.Depth+s.InFlight+s.Deferred > 0 }
-	return slices.ContainsFunc(in.broker.Stats(t.Name(), c.Name()), func(s api.Topic) bool {
+	inventory := in.broker.Inventory(t.Name(), c.Name())
+	return len(inventory.Uncounted) > 0 || slices.ContainsFunc(inventory.Topics, func(s api.Topic) bool {
 		return slices.ContainsFunc(s.Channels, hasMessages)
 	})
 }

@@ -147,7 +147,9 @@ func (pc *Changer) checkMembers(c policy.Change) error {
 func (pc *Changer) addEffects(ctx context.Context, rules *policy.Index, q lossQuestion, report *api.PolicyChange) {
 	changed := rules.WithAll(q.policies())
 	pc.tryFields(ctx, rules, changed, q, report)
-	report.Losses, report.Uncounted = pc.countLosses(ctx, q)
+	var stores api.UncountedStores
+	report.Losses, report.Uncounted, stores = pc.countLosses(ctx, q)
+	report.Doubts = append(report.Doubts, stores.Warnings()...)
 	mayLose := func(pattern string) bool { return rules.ForPattern(pattern).MayLoseUnder(changed.ForPattern(pattern)) }
 	if report.Losses == nil && !slices.ContainsFunc(q.patterns(), mayLose) {
 		report.Uncounted = nil // the change drops nothing, so the missing nodes do not matter

@@ -35,6 +35,9 @@ const (
 // it among its Copies and nobody counts it, so a preview reports the node as uncounted.
 const hiddenJournal = "hidden"
 
+// uncountedJournal does the same for the stores that a node cannot count, and that no preview waits for.
+const uncountedJournal = "uncounted"
+
 // LossCall asks a node which of its messages a new policy would drop.
 var LossCall = peers.Call[lossQuestion, []topicLoss]{
 	Name: "policy-losses", OnStream: true, Question: peers.JSON[lossQuestion](maxLossQuestion), Answer: peers.JSON[[]topicLoss](64 << 20),
@@ -89,6 +92,9 @@ type topicLoss struct {
 
 	// Counted names those of the journals that the node leads, and so has counted.
 	Counted []string `json:"counted,omitempty"`
+
+	// Uncounted lists the node's stores of the topic that are in no count.
+	Uncounted api.UncountedStores `json:"uncounted,omitempty"`
 }
 
 // lossesHere answers LossCall: it counts the messages on this node that the proposed policies would drop or store less
@@ -99,16 +105,20 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 	present := pc.policies.now.Load()
 	proposed, channelPatterns := present.with(q.policies()), q.channelParts()
 	topics := pc.topicsUnder(q, present, proposed)
+	uncounted := pc.o.Broker.Uncounted("", "")
 	var overRetainBytes map[string]int64
 	if slices.ContainsFunc(topics, func(t *queue.Topic) bool { return proposed.For(t.Name()).RetainBytes > 0 }) {
 		overRetainBytes = pc.history.expiring(proposed)
 	}
 	for _, t := range topics {
-		affected, wasHidden := false, isHidden(t)
+		affected, wasHidden, stores := false, isHidden(t), uncounted.Of(t.Name(), "")
 		addLosses := func(channel string, count func(ctx context.Context, now, next policy.Limits) queue.Losses) {
 			if now, next := present.ForChannel(t.Name(), channel), proposed.ForChannel(t.Name(), channel); now.MayLoseUnder(next) {
 				l := count(ctx, now, next)
-				affected, readErr = true, cmp.Or(readErr, l.Unread)
+				affected = true
+				if len(stores) == 0 { // otherwise the answer says what it lacks
+					readErr = cmp.Or(readErr, l.Unread)
+				}
 				all = append(all, explainLosses(t.Name(), l, now, next)...)
 			}
 		}
@@ -131,7 +141,7 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 			}
 		}
 		if affected {
-			all = append(all, pc.coverageOf(t.Name(), wasHidden || isHidden(t))...)
+			all = append(all, pc.coverageOf(t.Name(), wasHidden || isHidden(t), stores)...)
 		}
 	}
 	return all, readErr
@@ -148,7 +158,7 @@ func (pc *Changer) topicsUnder(q lossQuestion, present, proposed *snapshot) []*q
 
 // coverageOf lists this node's replicas of a topic, and which of them it leads and has thus counted in a preview. From
 // that the asking node finds the journals that nobody has counted. It returns nil if there is nothing to list.
-func (pc *Changer) coverageOf(topic string, hidden bool) []topicLoss {
+func (pc *Changer) coverageOf(topic string, hidden bool, uncounted api.UncountedStores) []topicLoss {
 	entry := topicLoss{Topic: topic, Copies: pc.o.Copies(topic)}
 	for _, c := range entry.Copies {
 		if pc.o.Journals.Leads(c.Journal) {
@@ -159,6 +169,16 @@ func (pc *Changer) coverageOf(topic string, hidden bool) []topicLoss {
 		self, _ := pc.peers.Members().Find(pc.o.Registry.ID())
 		entry.Copies = append(entry.Copies, peers.Copy{Journal: hiddenJournal, Owner: self.Name})
 	}
+	if len(uncounted) > 0 {
+		self, _ := pc.peers.Members().Find(pc.o.Registry.ID())
+		entry.Uncounted = uncounted.On(self.Name)
+		for _, s := range uncounted {
+			id := cmp.Or(s.Journal, uncountedJournal)
+			if !slices.ContainsFunc(entry.Copies, func(c peers.Copy) bool { return c.Journal == id }) {
+				entry.Copies = append(entry.Copies, peers.Copy{Journal: id, Owner: self.Name})
+			}
+		}
+	}
 	if len(entry.Copies) == 0 {
 		return nil
 	}
@@ -167,18 +187,19 @@ func (pc *Changer) coverageOf(topic string, hidden bool) []topicLoss {
 
 // countLosses asks all nodes what new policies would drop, and asks again while a handover hides
 // messages. It also names the nodes whose messages are missing from the count: those that have not
-// answered, and the owners of the journals that nobody has counted.
-func (pc *Changer) countLosses(ctx context.Context, q lossQuestion) (_ []api.PolicyLoss, uncounted []string) {
+// answered, and the owners of the journals that nobody has counted. stores has the details.
+func (pc *Changer) countLosses(ctx context.Context, q lossQuestion) (_ []api.PolicyLoss, uncounted []string, stores api.UncountedStores) {
 	q.Coverage = true
 	var answers []peers.Answer[[]topicLoss]
 	covered := peers.Cover(ctx, time.Now().Add(handoverWait), func(c *peers.Coverage) (mayWait bool) {
 		answers, c.Missing = LossCall.AskAll(ctx, pc.peers, pc.peers.Members(), q)
-		c.Answered, c.Handover = nil, false // only the latest answers are used
+		c.Answered, c.Handover, stores = nil, false, nil // only the latest answers are used
 		for _, a := range answers {
 			var counted []string
 			var copies []peers.Copy
 			for _, entry := range a.Value {
 				counted, copies = append(counted, entry.Counted...), append(copies, entry.Copies...)
+				stores = append(stores, entry.Uncounted...)
 			}
 			c.Add(a.From, distinct(counted), copies)
 			c.Handover = c.Handover || slices.ContainsFunc(copies, func(j peers.Copy) bool { return j.Journal == hiddenJournal })
@@ -186,7 +207,8 @@ func (pc *Changer) countLosses(ctx context.Context, q lossQuestion) (_ []api.Pol
 		// A node or a journal's leader can stay away for long, and the change may be an urgent repair.
 		return c.Handover && len(c.Missing) == 0
 	})
-	return sumLosses(answers), distinct(append(covered.Missing.Names(), covered.Unanswered()...))
+	stores = slices.DeleteFunc(stores, func(s api.UncountedStore) bool { return slices.Contains(covered.Answered, s.Journal) })
+	return sumLosses(answers), distinct(append(covered.Missing.Names(), covered.Unanswered()...)), stores
 }
 
 // distinct sorts a list in place, and removes its duplicates.

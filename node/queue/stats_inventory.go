@@ -1,0 +1,128 @@
+package queue
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+)
+
+// A store that cannot be read, and a journal that no node leads, have a depth of 0. So a decision
+// must not go by depths alone. It takes an Inventory, which also says what they lack.
+
+// Inventory holds the counters of some queues on this node, and the stores that they leave out.
+type Inventory struct {
+	Topics []api.Topic
+
+	// Uncounted is empty if the counters are complete.
+	Uncounted api.UncountedStores
+}
+
+// Inventory returns Stats together with Uncounted.
+func (b *Broker) Inventory(topic, channel string) Inventory {
+	uncounted := b.Uncounted(topic, channel) // first, because a store may become readable meanwhile
+	topics := b.Stats(topic, channel)
+	if len(uncounted) == 0 { // a journal may have lost its leader meanwhile
+		uncounted = b.Uncounted(topic, channel)
+	}
+	return Inventory{topics, uncounted}
+}
+
+// Uncounted lists the stores on this node that may have messages of a topic and channel, and are in
+// no depth. An empty name means all. It does not wait for the disk.
+func (b *Broker) Uncounted(topic, channel string) (all api.UncountedStores) {
+	if names.Ephemeral(topic) || names.Ephemeral(channel) {
+		return nil
+	}
+	if topic == "" {
+		b.mu.RLock()
+		topics := slices.Collect(maps.Values(b.topics))
+		b.mu.RUnlock()
+		for _, t := range topics {
+			all = append(all, t.unreadable()...)
+		}
+		slices.SortStableFunc(all, func(a, b api.UncountedStore) int { return slices.Compare(a.Topics, b.Topics) })
+	} else if t := b.FindTopic(topic); t != nil {
+		all = t.unreadable()
+	}
+	if journals := b.options.UncountedJournals; journals != nil {
+		all = append(all, journals()...)
+	}
+	return all.Of(topic, channel)
+}
+
+// unreadable lists the disk queues of the topic and its channels that cannot be read. It takes no lock.
+func (t *Topic) unreadable() (all api.UncountedStores) {
+	if names.Ephemeral(t.name) || seeded.Sometimes(seeded.OverlookUnreadable, 1) {
+		return nil
+	}
+	add := func(channel string, err error) {
+		if err != nil {
+			all = append(all, api.UncountedStore{Cause: api.StoreUnreadable, Topics: []string{t.name}, Channel: channel, Error: err.Error()})
+		}
+	}
+	r := t.route.Load()
+	add("", t.queue.unreadable())
+	for _, c := range r.channels {
+		add(c.name, c.unreadable())
+	}
+	for _, name := range r.missingNames() {
+		if err, hides := errors.AsType[hiddenQueueError](r.missing[name]); hides {
+			add(name, err)
+		}
+	}
+	return all
+}
+
+func (c *Channel) unreadable() error {
+	return cmp.Or(c.flightCopies.unreadable(), c.contents.unreadable())
+}
+
+func (q *contents) unreadable() error {
+	if q.disk == nil {
+		return nil
+	}
+	return q.disk.Unreadable()
+}
+
+// mayHaveOnDisk is false only if the disk queue is known to be empty.
+func (q *contents) mayHaveOnDisk() bool { return q.unreadable() != nil || q.disk.stored() > 0 }
+
+// hiddenQueueError is the failure to open a channel whose disk queue may have messages.
+type hiddenQueueError struct{ error }
+
+func (e hiddenQueueError) Unwrap() error { return e.error }
+
+// resumeWhenReadable has the topic look at a queue again once that can be read. Nothing else would,
+// because it has seemed empty.
+func (t *Topic) resumeWhenReadable(q *contents) {
+	if q.disk != nil {
+		q.disk.WhenReadable(t.resume)
+	}
+}
+
+// resume copies, delivers and migrates the messages that have appeared in the topic's disk queues.
+func (t *Topic) resume() {
+	t.updateRoute(func(*route) {}) // which starts the copier
+	for _, c := range t.Channels() {
+		c.dispatch()
+	}
+	t.startMigration()
+}
+
+// retryFlights keeps trying to restore a channel's flight copies while they are unreadable.
+func (t *Topic) retryFlights(c *Channel) {
+	if c.flightCopies.unreadable() == nil || t.options.stopping.Load() {
+		return
+	}
+	time.AfterFunc(copyRetry, func() {
+		c.restoreFlightsAgain()
+		t.resume()
+		t.retryFlights(c)
+	})
+}
