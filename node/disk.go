@@ -38,8 +38,12 @@ func DiskSpeedOf(r *registry.Registry, member string) diskspeed.Speed {
 	return diskspeed.Speed(r.NoteOf(member, registry.DiskNote))
 }
 
+// NeedsOwnJournal reports whether this node should keep leading on a slow disk, because the messages of a
+// replicated topic belong here.
+func (n *Node) NeedsOwnJournal() bool { return n.sender.NeedsOwnJournal() }
+
 // avoidsLeading reports whether this node leaves the replicated journals to others, because it is a sidecar or
-// its disk is slow. Messages that need replicas must then not wait here for one.
+// has announced a slow disk. Messages that need replicas must then not wait here for one.
 func (n *Node) avoidsLeading() bool {
 	return n.o.Sidecar || DiskSpeedOf(n.registry, n.registry.ID()).IsSuspect()
 }

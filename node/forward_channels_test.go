@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"slices"
@@ -8,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -88,12 +90,13 @@ func TestPublishCreatesNoChannelThatNobodyWouldRead(t *testing.T) {
 		policy   policy.Policy
 		from, to holder
 		consumer queue.Terms
+		reason   error // a drain if nil
 	}{
 		"the topic has no relay":       {policy: noRelay, from: with("a", "b"), to: with("a")},
-		"nor has the target the topic": {policy: noRelay, from: with("a", "b")},
+		"nor has the target the topic": {policy: noRelay, from: with("a", "b"), reason: journal.ErrFull},
 		"this node has no relay":       {from: with("a", "b").withoutRelay(), to: with("a")},
 		"the target has no relay":      {from: with("a", "b"), to: with("a").withoutRelay()},
-		"a later channel takes none":   {from: with("a", "b"), consumer: queue.Terms{NoRelay: true}},
+		"a later channel takes none":   {from: with("a", "b"), consumer: queue.Terms{NoRelay: true}, reason: journal.ErrFull},
 		"the consumer takes no relay":  {from: with("a", "b"), to: with("a"), consumer: queue.Terms{NoRelay: true}},
 	} {
 		runInBubble(t, name, func(t *testing.T) {
@@ -102,8 +105,9 @@ func TestPublishCreatesNoChannelThatNobodyWouldRead(t *testing.T) {
 			from.neighbour.set(to)
 			_, err := from.channel(t, "t", "b").Subscribe(nopConsumer{}, c.consumer)
 			noError(t, err)
-			from.broker.Refuse(queue.ErrDraining)
-			if err := from.publish("refused"); !errors.Is(err, queue.ErrDraining) {
+			reason := cmp.Or(c.reason, queue.ErrDraining)
+			from.broker.Refuse(reason)
+			if err := from.publish("refused"); !errors.Is(err, reason) {
 				t.Errorf("got %v, want this node's own error", err)
 			}
 			if got := from.Intake.Refusals(t.Context()); len(got) != 1 || !got[0].Now {
@@ -122,6 +126,48 @@ func TestPublishCreatesNoChannelThatNobodyWouldRead(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestDrainForwardsToANodeWithoutTheTopicAlsoWithoutTheRelay(t *testing.T) {
+	for name, c := range map[string]struct {
+		policy    policy.Policy
+		from, to  holder
+		forwarder bool
+	}{
+		"the topic has no relay":  {policy: noRelay, from: with("a", "b")},
+		"this node has no relay":  {from: with("a", "b").withoutRelay()},
+		"the target has no relay": {from: with("a", "b"), to: holder{}.withoutRelay()},
+		"a forwarder reads":       {from: with("a", "b"), forwarder: true},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			all := meshOf(t, c.policy, c.from, c.to)
+			from, to := all[0], all[1]
+			from.neighbour.set(to)
+			if c.forwarder {
+				from.forwarder(t)
+			}
+			from.broker.Refuse(queue.ErrDraining)
+			if got := from.Intake.Refusals(t.Context()); len(got) > 0 {
+				t.Errorf("got the refusals %+v, want none", got)
+			}
+			from.put(t, "t", "x")
+			to.wantContents(t, "t:a 1+0", "t:b 1+0")
+		})
+	}
+}
+
+func TestCancelledDrainLetsNoLaterStopSpreadAChannel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := meshOf(t, nil, with("a"), holder{})
+		all[0].broker.Refuse(queue.ErrDraining)
+		all[0].put(t, "t", "x")
+		all[0].broker.Refuse(nil)
+		time.Sleep(time.Minute)
+		syncRegistries(t, all...)
+		all[0].channel(t, "t", "b")
+		all[0].beginStop(t)
+		all[0].wantExiting(t, "t")
+	})
 }
 
 func TestDrainedBacklogOfAPausedTopicReachesEveryChannel(t *testing.T) {

@@ -383,7 +383,7 @@ func (n *Node) admitLog(topic string, safety policy.Safety, batch []message.Mess
 
 // checkBatch returns an error if this node must not store a batch from another node or a backup: the
 // node drains or stops, a message is too big, the batch needs replicas and the node keeps none, the
-// topic was just deleted, or the batch could loop.
+// topic was just deleted, or the batch belongs on its stopping sender.
 func (n *Node) checkBatch(b transfer.Batch) error {
 	if err := n.broker.Refusal(); err != nil {
 		return err

@@ -56,15 +56,24 @@ func TestStoppingNodeRefusesWhereThePlaceMatters(t *testing.T) {
 			n.configure(policy.Policy{"max-depth": "1"})
 			n.put(t, "t", "x")
 		},
+		"the topic drops its oldest": func(_ *testing.T, n *testNode) { n.configure(dropOldest) },
+		"the topic retains by size":  func(_ *testing.T, n *testNode) { n.configure(policy.Policy{"retain-bytes": "1GB"}) },
 		"the stop has sent a forwarder away": func(t *testing.T, n *testNode) {
-			s, err := n.channel(t, "t", "a").Subscribe(nopConsumer{}, queue.Terms{NoRelay: true})
-			noError(t, err)
+			s := n.forwarder(t)
 			n.beginStop(t)
 			s.Close()
+			time.Sleep(11 * time.Minute)
+		},
+		"a forwarder has left before a long stop": func(t *testing.T, n *testNode) {
+			n.forwarder(t).Close()
+			time.Sleep(9 * time.Minute)
+			n.beginStop(t)
+			time.Sleep(2 * time.Minute)
 		},
 	} {
 		runInBubble(t, name, func(t *testing.T) {
 			all := meshOf(t, nil, with("a"), with("a"))
+			all[1].configure(policy.Policy{"durability": "disk"}) // which is safe enough for each of these
 			prepare(t, all[0])
 			all[0].beginStop(t)
 			all[0].wantExiting(t, "t")

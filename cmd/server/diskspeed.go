@@ -24,10 +24,16 @@ type diskNotes struct{ s *Server }
 
 func (d diskNotes) takesPart() bool { return d.s.mesh != nil && !d.s.opts.Sidecar }
 
+// Announce says nothing against the disk of a node that must keep leading. Its warnings do not depend on that.
 func (d diskNotes) Announce(speed string) {
-	if d.takesPart() {
-		d.s.registry.SetNote(registry.DiskNote, []byte(speed))
+	if !d.takesPart() {
+		return
 	}
+	isSuspect := d.s.diskMonitor.Trouble() != nil
+	if isSuspect && d.s.ready.started.Load() && d.s.node.NeedsOwnJournal() {
+		speed = ""
+	}
+	d.s.registry.SetNote(registry.DiskNote, []byte(speed))
 }
 
 func (d diskNotes) Speeds() (all []string) {

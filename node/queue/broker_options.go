@@ -154,6 +154,9 @@ type Options struct {
 	// share.
 	stopping *atomic.Bool
 
+	// stopBegan holds nil until Broker.Save is called.
+	stopBegan *atomic.Pointer[time.Time]
+
 	// tapped is set once any channel has had SetTap, so that publishers otherwise need not look for
 	// taps.
 	tapped *atomic.Bool
@@ -242,7 +245,7 @@ func (o Options) withDefaults() Options {
 	if o.DataPath == "" {
 		o.DataPath = "."
 	}
-	o.stopping, o.tapped = new(atomic.Bool), new(atomic.Bool)
+	o.stopping, o.stopBegan, o.tapped = new(atomic.Bool), new(atomic.Pointer[time.Time]), new(atomic.Bool)
 	o.budget, o.shortage, o.copying = membudget.New(o.MemoryLimit), new(shortage), make(chan struct{}, maxCopying)
 	o.listing = new(spool.Listing)
 	o.attempts = attempts.NewLog(o.MemoryLimit)

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -31,6 +32,8 @@ func (b *Broker) Save() error {
 	if b.dirLock == nil || b.options.stopping.Swap(true) { // the broker was never opened, or is stopping already
 		return nil
 	}
+	began := time.Now()
+	b.options.stopBegan.Store(&began)
 	saves := []func() error{b.metadata.persist}
 	for _, t := range b.Topics() {
 		if names.Ephemeral(t.name) {

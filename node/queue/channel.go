@@ -124,6 +124,10 @@ type Channel struct {
 	// messages of other nodes.
 	noRelay int32
 
+	// noRelayUntil is the monotonic time until which such a consumer that has left is expected back, or 0.
+	// It is in seconds, which keeps the channel in its size class.
+	noRelayUntil int32
+
 	// borrowers counts the subscriptions that may be reading bodies in the relay's buffers. The
 	// relay must not reuse those meanwhile.
 	borrowers atomic.Int32

@@ -206,8 +206,9 @@ func (s *Subscription) Close() {
 	s.closed = true
 	c.dispatcher.Leave(&s.recipient)
 	s.leaveProcess()
-	if s.noRelay && !c.options.stopping.Load() { // a stop sends it away, but it will return for this node's messages
+	if s.noRelay {
 		c.noRelay--
+		c.noRelayUntil = int32((time.Since(c.contents.start) + noRelayReturnsWithin).Seconds())
 	}
 	c.consumers = slices.DeleteFunc(c.consumers, func(other *Subscription) bool { return other == s })
 	others := c.localConsumers()

@@ -139,12 +139,20 @@ func (c *Channel) loadForRelay() Load {
 	return l
 }
 
-// RefusesRelay reports whether a consumer with Terms.NoRelay keeps the messages of other nodes out of
-// the channel. One that leaves during a stop still counts.
+// noRelayReturnsWithin is how long a channel expects a consumer with Terms.NoRelay back.
+const noRelayReturnsWithin = 10 * time.Minute
+
+// RefusesRelay reports whether the channel has a consumer with Terms.NoRelay, or expects one back, which
+// would miss the messages of other nodes. The time of a stop does not count, because it keeps consumers away.
 func (c *Channel) RefusesRelay() bool {
+	now := time.Now()
+	if began := c.options.stopBegan.Load(); began != nil {
+		now = *began
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.noRelay > 0
+	mayReturn := c.noRelayUntil > 0 && now.Sub(c.contents.start) < time.Duration(c.noRelayUntil)*time.Second
+	return c.noRelay > 0 || mayReturn
 }
 
 // takesRelayed reports whether the channel delivers messages of other nodes. With a forwarder such

@@ -19,6 +19,8 @@ const probeFile = "nsqmesh.sync-probe"
 
 // Mesh exchanges the Speed of disks with the nodes that may lead.
 type Mesh interface {
+	// Announce is called at each change, and after each period while the disk is suspect, because the
+	// node's reasons to keep leading come and go.
 	Announce(speed string)
 
 	// Speeds returns what the live nodes have announced.
@@ -79,9 +81,11 @@ func (m *Monitor) Run(ctx context.Context, mesh Mesh) error {
 		m.setTrouble(speed, j.syncTime)
 		if speed != last {
 			m.logChange(last, speed, j.syncTime)
-			mesh.Announce(string(speed))
-			last = speed
 		}
+		if speed != last || speed.IsSuspect() {
+			mesh.Announce(string(speed))
+		}
+		last = speed
 	}
 	return nil
 }

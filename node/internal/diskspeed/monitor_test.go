@@ -95,8 +95,8 @@ func TestMonitorTellsSlowDisksFromOthers(t *testing.T) {
 					_ = f.Sync()
 				}
 				running.Wait()
-				if !slices.Equal(mesh.announced, test.want) {
-					t.Errorf("announced %q, want %q", mesh.announced, test.want)
+				if got := slices.Compact(mesh.announced); !slices.Equal(got, test.want) {
+					t.Errorf("announced %q, want %q", got, test.want)
 				}
 				if want := slices.Contains(test.want, Slow); strings.Contains(log.String(), "is slow") != want {
 					t.Errorf("logged %q, want a warning: %t", &log, want)

@@ -2,8 +2,10 @@ package transfer
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -87,8 +89,10 @@ func (s *Sender) checkTarget(sh *shipment, to peers.Member, lacked []string) err
 		return nil
 	case sh.duringStop:
 		return s.checkTargetOfStop(sh.Topic, to, lacked)
-	case sh.Safety.Replicated(): // its channels spread with the replicas anyway
+	case len(lacked) == 0, sh.Safety.Replicated(): // channels spread with the replicas anyway
 		return nil
+	case errors.Is(s.o.Broker.Refusal(), queue.ErrDraining) && s.isNewHolder(sh.Topic, to.ID):
+		return nil // the backlog goes there too, so consumers have to follow
 	}
 	for _, channel := range lacked {
 		if !to.Relays || !s.takesRelayed(sh.Topic, channel) {
@@ -96,6 +100,22 @@ func (s *Sender) checkTarget(sh *shipment, to peers.Member, lacked []string) err
 		}
 	}
 	return nil
+}
+
+type topicOnNode struct{ topic, node string }
+
+// newHolderFor is how long a node still counts as new to a topic, which it may register before its channels.
+const newHolderFor = time.Minute
+
+// isNewHolder reports whether a node lacks a whole topic, or did a moment ago. Such a node would get all
+// channels in any case, as soon as it used the topic.
+func (s *Sender) isNewHolder(topic, node string) bool {
+	key := topicOnNode{topic, node}
+	if _, hasTopic := s.o.Peers.Holders(topic).Find(node); !hasTopic {
+		s.lackedAt.Store(key, time.Now())
+	}
+	at, lacked := s.lackedAt.Load(key)
+	return lacked && time.Since(at.(time.Time)) < newHolderFor
 }
 
 // takesRelayed reports whether the consumers of a channel on this node get the messages of other nodes.
@@ -107,15 +127,12 @@ func (s *Sender) takesRelayed(topic, channel string) bool {
 	return s.relays(topic) && (c == nil || !c.RefusesRelay())
 }
 
-// relays reports whether the relay is on for a topic at this node.
-func (s *Sender) relays(topic string) bool { return s.o.Relays && !s.o.PolicyOf(topic).NoRelay }
-
 // channelShipment returns the empty shipment that creates a channel ahead of sh.
 func (s *Sender) channelShipment(sh *shipment, channel string) *shipment {
 	empty := &shipment{Batch: Batch{Topic: sh.Topic, Channel: channel}, kind: Forwarded, timeout: targetTimeout, repeatable: true}
 	if !s.hasFixedRoute(sh) {
 		// The other node must create the topic only if it would for the messages, and in the same way.
-		empty.kind, empty.timeout, empty.Safety = sh.kind, sh.timeout, sh.Safety
+		empty.kind, empty.timeout, empty.Safety, empty.Diverted = sh.kind, sh.timeout, sh.Safety, sh.Diverted
 		empty.Drained = sh.kind == Moved // brings no deleted channel back
 	}
 	return empty

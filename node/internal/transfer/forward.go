@@ -52,6 +52,9 @@ func (s *Sender) Forward(topic string, batch []message.Message, reason error) er
 	for pause := quorumPause; ; pause = min(pause+pause/4, maxQuorumPause) {
 		sh.Safety = s.safetyOf(topic)
 		sh.maybeStored = sh.maybeStored || ResultOf(reason).Outcome == Unknown
+		if s.isBoundDuringStop(sh) {
+			reason = queue.ErrExiting
+		}
 		r := Decline(ErrNoTarget)
 		if !s.isStop(reason) || s.forwardsDuringStop(sh, reason) {
 			r = s.forwardOnce(sh)

@@ -74,6 +74,9 @@ type Sender struct {
 	// leaders maps each policy.Home to the Target that has last taken its publishes, which is tried first.
 	leaders sync.Map
 
+	// lackedAt maps a topicOnNode to the time at which isNewHolder last found that node without the topic.
+	lackedAt sync.Map
+
 	// logLimit thins out warnings, because publishers may retry thousands of times a second.
 	logLimit loglimit.Limiter
 }

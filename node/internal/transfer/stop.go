@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -31,13 +30,7 @@ type stopState struct {
 	// ctx limits the shipments with duringStop, and cancel ends it.
 	ctx    context.Context
 	cancel context.CancelFunc
-
-	// newHolders has a topicOnNode for each topic that this stop has brought to another node. That node
-	// may register the topic before its channels.
-	newHolders sync.Map
 }
-
-type topicOnNode struct{ topic, node string }
 
 // MayForward is like OthersMayTake, and also accepts the error of a node that stops.
 func (s *Sender) MayForward(err error) bool { return OthersMayTake(err) || s.isStop(err) }
@@ -68,40 +61,33 @@ func (s *Sender) placeMatters(sh *shipment) bool {
 	}
 	isPausedOnlyHere := func(c *queue.Channel) bool { return c.Paused() && !s.o.Registry.Paused(sh.Topic, c.Name()) }
 	pausedOnlyHere := (t.Paused() && !s.o.Registry.Paused(sh.Topic, "")) || slices.ContainsFunc(t.Channels(), isPausedOnlyHere)
-	readOnlyHere := !s.relays(sh.Topic) || hasForwarder(t)
-	return pausedOnlyHere || readOnlyHere || t.WouldRefuse(sh.Messages)
+	return pausedOnlyHere || s.isBound(sh.Topic) || t.WouldRefuse(sh.Messages)
 }
 
-// hasForwarder reports whether a topic has a consumer like nsq_to_nsq, which reads only this node.
-func hasForwarder(t *queue.Topic) bool {
-	return slices.ContainsFunc(t.Channels(), (*queue.Channel).RefusesRelay)
+// isBoundDuringStop reports whether a stop refuses a shipment, whatever has kept this node from storing it.
+// While a stop hands its journals over, a publish fails for lack of a leader, and not yet with ErrExiting.
+func (s *Sender) isBoundDuringStop(sh *shipment) bool {
+	return s.o.Broker.Stopping() && !s.hasFixedRoute(sh) && s.isBound(sh.Topic)
 }
 
-// CheckDiverted returns an error if this node must not take a batch from one that stops. A forwarder here
-// may be copying the topic to that node, and would get its own copies again and again.
+// CheckDiverted returns an error if this node must not take a batch from one that stops. That node knows
+// neither the policies in this one's config file, nor of a forwarder here, which may be copying the topic to
+// it and would get its own copies again and again.
 func (s *Sender) CheckDiverted(b Batch) error {
-	if !b.Diverted {
-		return nil
-	}
-	if t := s.o.Broker.FindTopic(b.Topic); t != nil && hasForwarder(t) {
-		return errors.New("it has a consumer that takes no messages of other nodes")
+	if b.Diverted && s.isBound(b.Topic) {
+		return errors.New("the messages could stay unread there, loop, or push others out")
 	}
 	return nil
 }
 
-// checkTargetOfStop is checkTarget for a stopping node. A restart must spread no channel. A node that
-// lacks the whole topic would get all its channels in any case, as soon as it used the topic.
+// checkTargetOfStop is checkTarget for a stopping node. A restart must spread no channel.
 func (s *Sender) checkTargetOfStop(topic string, to peers.Member, lacked []string) error {
 	if !to.Relays {
 		return errors.New("its relay is off")
 	}
-	if _, isNew := s.stop.newHolders.Load(topicOnNode{topic, to.ID}); isNew || len(lacked) == 0 {
-		return nil
-	}
-	if _, hasTopic := s.o.Peers.Holders(topic).Find(to.ID); hasTopic {
+	if len(lacked) > 0 && !s.isNewHolder(topic, to.ID) {
 		return fmt.Errorf("it lacks channel %s", lacked[0])
 	}
-	s.stop.newHolders.Store(topicOnNode{topic, to.ID}, nil)
 	return nil
 }
 

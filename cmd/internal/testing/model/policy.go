@@ -22,6 +22,9 @@ type policy struct {
 	retains bool
 	retain  time.Duration
 
+	// retainsBySize stands for retain-bytes.
+	retainsBySize bool
+
 	// requeues stands for requeue-on-disconnect.
 	requeues bool
 
@@ -54,20 +57,35 @@ func effective(config, mesh Settings) policy {
 		p.window = cmp.Or(duration("dedupe-window"), 5*time.Minute)
 		p.retain = max(p.retain, p.window)
 	}
-	bySize := s["retain-bytes"] != "" && s["retain-bytes"] != "0"
+	p.retainsBySize = s["retain-bytes"] != "" && s["retain-bytes"] != "0"
 	switch {
 	case p.replicas > 1:
 		p.survives = Wipe
 	case s["durability"] == "fsync":
 		p.survives = PowerCut
-	case s["durability"] == "disk" || p.retain > 0 || bySize || p.homed():
+	case s["durability"] == "disk" || p.retain > 0 || p.retainsBySize || p.homed():
 		p.survives = Kill
 	}
-	p.retains = p.retain > 0 || bySize
-	if bySize {
+	p.retains = p.retain > 0 || p.retainsBySize
+	if p.retainsBySize {
 		p.retain = 0
 	}
 	return p
+}
+
+// SlowDiskMayLead reports whether the messages of a replicated topic may belong on the node that took them,
+// which then keeps its journal on a slow disk.
+func (m *Model) SlowDiskMayLead() bool {
+	needsOwnJournal := func(p policy) bool {
+		dropsForRoom := (p.dropOldest && p.maxDepth > 0) || p.retainsBySize
+		return p.replicas > 1 && !p.homed() && (p.noRelay || dropsForRoom)
+	}
+	for _, t := range m.topics {
+		if m.anyPolicy(t, needsOwnJournal) {
+			return true
+		}
+	}
+	return false
 }
 
 // EveryNode stands for all nodes that have no config file of their own.

@@ -90,11 +90,13 @@ func (w *world) obstacleToProgress(topic string) string {
 		w.call(n.number, nsqdPort, "GET /journals", "").into(&some)
 		all = append(all, some.Journals...)
 	}
+	mustHandOver := false
+	w.tell(func(m *model.Model) { mustHandOver = !m.SlowDiskMayLead() })
 	for _, j := range api.MergeJournals(all) {
 		switch {
 		case j.Role != "leader":
 			return fmt.Sprintf("journal %s has no leader", j.ID)
-		case j.Leader == slow && len(w.running()) == len(w.nodes):
+		case j.Leader == slow && mustHandOver && len(w.running()) == len(w.nodes):
 			return fmt.Sprintf("%s still leads journal %s", slow, j.ID)
 		}
 	}

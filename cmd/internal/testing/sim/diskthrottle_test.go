@@ -1,0 +1,32 @@
+package sim
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+func TestSlowDiskLeadsOnlyWhileItsMessagesBelongThere(t *testing.T) {
+	long(t)
+	byHand(t, "mesh nodes=3\npolicy replicas=3 max-depth=100 when-full=drop-oldest\ncreate\nwait for=12s", func(w *world, take func(string)) {
+		wantLeader := func(when string, want bool) {
+			t.Helper()
+			var has api.Journals
+			w.call(3, nsqdPort, "GET /journals", "").into(&has)
+			if got := slices.ContainsFunc(has.Journals, func(j api.Journal) bool { return j.Role == "leader" }); got != want {
+				t.Errorf("%s the slow node leads: %t, want %t", when, got, want)
+			}
+			if !strings.Contains(w.get(3, nsqdPort, "/metrics"), "\nnsqmesh_disk_slow 1") {
+				t.Errorf("%s the slow node does not warn", when)
+			}
+		}
+		take("throttle node=3 sync=300ms\npublish node=3\nwait for=20s\nawait-progress")
+		wantLeader("with drop-oldest", true)
+		take("policy replicas=3\nwait for=15s")
+		wantLeader("without it", false)
+		take("policy replicas=3 relay=false\nwait for=15s")
+		wantLeader("without the relay", true)
+	})
+}

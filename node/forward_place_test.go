@@ -1,0 +1,97 @@
+package node
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+var dropOldest = policy.Policy{"max-depth": "100", "when-full": "drop-oldest"}
+
+// forwarder subscribes a consumer like nsq_to_nsq to the channel a of the topic t.
+func (n *testNode) forwarder(t *testing.T) *queue.Subscription {
+	t.Helper()
+	s, err := n.channel(t, "t", "a").Subscribe(nopConsumer{}, queue.Terms{NoRelay: true})
+	noError(t, err)
+	return s
+}
+
+func TestForwarderIsForgottenAfterTenMinutes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := meshOf(t, nil, with("a"), with("a"))
+		all[0].forwarder(t).Close()
+		time.Sleep(10 * time.Minute)
+		all[0].beginStop(t)
+		all[0].put(t, "t", "x")
+		all[1].wantContents(t, "t:a 1+0")
+	})
+}
+
+func TestStopPassesOverANodeWhoseOwnPolicyBindsTheTopic(t *testing.T) {
+	for name, p := range map[string]policy.Policy{"drop-oldest": dropOldest, "no relay": noRelay} {
+		runInBubble(t, name, func(t *testing.T) {
+			all := meshOf(t, nil, with("a"), with("a"), holder{})
+			all[1].configure(p)
+			all[2].configure(p)
+			all[0].beginStop(t)
+			all[0].wantExiting(t, "t")
+			if all[2].broker.FindTopic("t") != nil {
+				t.Error("the refused publish has created its topic")
+			}
+		})
+	}
+}
+
+func TestStopRefusesABoundTopicWhileItHandsItsJournalOver(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := meshOf(t, nil, with("a"), with("a"))
+		all[0].forwarder(t)
+		noError(t, all[0].broker.Save())
+		if err := all[0].Forward("t", []message.Message{{Body: "x"}}, queue.ErrNotLeader); !errors.Is(err, queue.ErrExiting) {
+			t.Errorf("got %v, want %v", err, queue.ErrExiting)
+		}
+		all[1].wantContents(t)
+	})
+}
+
+func TestStopSendsATopicToItsHomeWhateverItDrops(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, home, _ := awayAndHome(t, policy.Policy{"key": "topic", "max-depth": "100", "when-full": "drop-oldest"})
+		away.forwarder(t)
+		away.beginStop(t)
+		away.put(t, "t", "x")
+		home.wantContents(t, "t:a 1+0")
+	})
+}
+
+func TestOnlyBoundReplicatedTopicsNeedTheOwnJournal(t *testing.T) {
+	a, off := with("a"), with("a").withoutRelay()
+	three := []holder{a, a, a}
+	for name, c := range map[string]struct {
+		policy policy.Policy
+		nodes  []holder
+		want   bool
+	}{
+		"plain":               {policy.Policy{"replicas": "3"}, three, false},
+		"relay off here":      {policy.Policy{"replicas": "3"}, []holder{off, a, a}, true},
+		"relay off elsewhere": {policy.Policy{"replicas": "3"}, []holder{a, a, off}, true},
+		"relay=false":         {policy.Policy{"replicas": "3", "relay": "false"}, three, true},
+		"drop-oldest":         {policy.Policy{"replicas": "3", "max-depth": "9", "when-full": "drop-oldest"}, three, true},
+		"limits that refuse":  {policy.Policy{"replicas": "3", "max-depth": "9", "max-bytes": "1GB"}, three, false},
+		"retained everywhere": {policy.Policy{"replicas": "3", "retain-bytes": "1GB"}, three, false},
+		"retained on some":    {policy.Policy{"replicas": "3", "retain-bytes": "1GB"}, []holder{a, a, a, a}, true},
+		"a home":              {policy.Policy{"replicas": "3", "key": "topic", "max-depth": "9", "when-full": "drop-oldest"}, three, false},
+		"no replicas":         {dropOldest, three, false},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			if got := meshOf(t, c.policy, c.nodes...)[0].NeedsOwnJournal(); got != c.want {
+				t.Errorf("got %t, want %t", got, c.want)
+			}
+		})
+	}
+}
