@@ -55,7 +55,7 @@ func (s *Subscription) Finish(ids []message.ID, failed func(i int, err error)) (
 		}
 		// A FIN skips endDelivery, which would copy the message only to drop it.
 		c.counts.finishes += uint64(countIfOwn(&f.message))
-		if c.latency != nil {
+		if c.latency != nil && f.isOwn() { // the source node measures a relayed message
 			c.latency.Add(wall - f.message.Timestamp)
 		}
 		if f.message.Attempts >= firstRecorded && !c.isDroppedByRelay(f) {

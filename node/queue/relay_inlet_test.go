@@ -278,3 +278,18 @@ func TestNewLeaderReclaimsWhatItsOwnConsumerGotFromTheLast(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyTheSourceMeasuresARelayedMessagesLatency(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		o.LatencyPercentiles, o.LatencyWindow = []float64{1}, time.Minute
+		c, f := withSource(t, o)
+		s, _ := subscribe(t, c, 1, Terms{})
+		f.inlet.Deliver(numbered(1, 1))
+		s.Finish(message.IDs(take(s)), noFailure(t))
+		f.wantAnswers(Answer{ID: 1, Outcome: Finished})
+		if c.latency.HasSamples() {
+			t.Error("the consumer's node has a sample too")
+		}
+	})
+}
