@@ -51,6 +51,9 @@ type ending struct {
 	// refundsAttempt is set if the delivery does not count towards max-attempts.
 	refundsAttempt bool
 
+	// keepsMessage is set if the attempt is refunded where max-attempts would drop the message.
+	keepsMessage bool
+
 	// isError is set if the source node lists the failure in Channel.Errors.
 	isError bool
 
@@ -66,7 +69,7 @@ var endings = [causes]ending{
 	byReturn:            {outcome: Returned, refundsAttempt: true},
 	byTimeout:           {outcome: TimedOut, count: (*counts).addTimeout, isError: true, recordedAs: api.AttemptTimedOut},
 	byDisconnect:        {outcome: TimedOut, count: (*counts).addRequeue, isError: true, recordedAs: api.AttemptTimedOut},
-	byOperator:          {outcome: Requeued, count: (*counts).addRequeue, recordedAs: api.AttemptReleased},
+	byOperator:          {outcome: Requeued, count: (*counts).addRequeue, keepsMessage: true, recordedAs: api.AttemptReleased},
 	byFailover:          {outcome: TimedOut, recordedAs: api.AttemptUnclaimed},
 	byStop:              {outcome: TimedOut, isError: true, recordedAs: api.AttemptCutOff},
 	byClaimedFinish:     {outcome: Finished, recordedAs: api.AttemptFinished},
@@ -142,6 +145,8 @@ func (c *Channel) retryOrGiveUp(m *message.Message, e *ending, delay time.Durati
 		return false
 	case e.refundsAttempt:
 		m.Attempts--
+	case e.keepsMessage && c.isLastAttempt(m) && c.policy.DeadLetter == "":
+		m.Attempts = c.policy.MaxAttempts - 1 // the limit may have been lowered meanwhile
 	case e.outcome == Rejected:
 		c.giveUp(m, why)
 		return false

@@ -2,6 +2,8 @@ package queue
 
 import (
 	"cmp"
+	"errors"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -53,45 +55,54 @@ func (d *deadLetters) add(m *message.Message, last *Failure) {
 	q.inFlight.explain(f, *cmp.Or(last, &Failure{Outcome: Returned, ID: m.ID, Error: unknownEnd}))
 	if !d.publishing {
 		d.publishing = true
-		go d.publish(nil)
+		go d.publish(deadBatch, nil)
 	}
 }
 
 // publish moves all dead letters to the topic that the policy names now, and retries until that
-// succeeds. On a retry, refused has the letters of the failed batch, whose ids are reused so that
-// each is recorded only once.
-func (d *deadLetters) publish(refused []Letter) {
+// succeeds. The first batch has at most limit letters. refused has the oldest letters if they were
+// tried before; their ids are reused, so that each is recorded only once.
+func (d *deadLetters) publish(limit int, refused []Letter) {
 	c := d.channel
-	for ids, batch := d.next(); len(ids) > 0; ids, batch = d.next() {
-		for i := range min(len(refused), len(ids)) {
-			if letter := batch.Letters[i]; refused[i].Original == letter.Original && refused[i].Published == letter.Published {
+	for ids, batch := d.next(limit); len(ids) > 0; ids, batch = d.next(limit) {
+		known := min(len(refused), len(ids))
+		for i, letter := range batch.Letters[:known] {
+			if refused[i].Original == letter.Original && refused[i].Published == letter.Published {
 				batch.Letters[i] = refused[i]
 			}
 		}
-		refused = nil
+		refused = refused[known:]
 		if batch.Topic == "" { // the policy has none any more, so they return to the channel
 			d.end(ids, Requeued)
 			continue
 		}
-		if err := c.options.Republish(batch); err != nil {
-			c.options.Log.Error("failed to publish dead letters, retrying", "topic", c.topic, "channel", c.name, "to", batch.Topic, "err", err)
-			time.AfterFunc(deadRetry, func() { d.publish(batch.Letters) })
-			return
+		err := c.options.Republish(batch)
+		if err == nil {
+			d.end(ids, Finished)
+			limit = min(2*limit, deadBatch)
+			continue
 		}
-		d.end(ids, Finished)
+		refused = slices.Concat(batch.Letters, refused)
+		if errors.Is(err, ErrFull) && len(ids) > 1 { // max-depth refuses a batch whole, and this one may never fit
+			limit = len(ids) / 2
+			continue
+		}
+		c.options.Log.Error("failed to publish dead letters, retrying", "topic", c.topic, "channel", c.name, "to", batch.Topic, "err", err)
+		time.AfterFunc(deadRetry, func() { d.publish(limit, refused) })
+		return
 	}
 }
 
-// next returns the next batch to publish on the dead-letter topic, and the ids under which its
+// next returns up to limit letters to publish on the dead-letter topic, and the ids under which their
 // originals are held in flight. If none is left, it notes that publishing has ended.
-func (d *deadLetters) next() (ids []message.ID, batch Again) {
+func (d *deadLetters) next(limit int) (ids []message.ID, batch Again) {
 	c := d.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var dead []message.Message
 	var letters []Letter
 	for _, f := range c.contents.inFlight.of(&d.Subscription) {
-		if c.exiting || len(dead) == deadBatch {
+		if c.exiting || len(dead) == limit {
 			break
 		}
 		m, last := f.message, c.contents.inFlight.detailsOf(f).failure
@@ -101,7 +112,7 @@ func (d *deadLetters) next() (ids []message.ID, batch Again) {
 			After: last.Outcome, Original: last.ID, Worker: last.Worker, Error: last.Error,
 		})
 	}
-	dead = message.Front(dead, deadBatch, MoveBytes)
+	dead = message.Front(dead, limit, MoveBytes)
 	d.publishing = len(dead) > 0
 	batch = c.contents.prepareRepublish(cmp.Or(c.policy, &policy.Limits{}).DeadLetter, dead)
 	batch.Letters = letters[:len(dead)]

@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"fmt"
 	"os"
 	"path/filepath"
 	"sync/atomic"
@@ -308,4 +309,73 @@ func TestARefusedLetterIsRecordedOnce(t *testing.T) {
 			t.Errorf("the topic has %+v, and the record %+v", some, record)
 		}
 	})
+}
+
+func TestDeadLettersFitIntoASmallTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const jobs, room = 21, 7
+		b := brokerWithPolicies(t, testOptions(t), map[string]*policy.Limits{"t": {MaxAttempts: 1, DeadLetter: "dead"}, "dead": {MaxDepth: room}})
+		dead, c := topicOf(t, b, "dead"), channelOf(t, topicOf(t, b, "t"), "c")
+		var bodies []string
+		for i := range jobs {
+			bodies = append(bodies, fmt.Sprint("job ", i))
+		}
+		publish(t, topicOf(t, b, "t"), bodies...)
+		s, _ := subscribe(t, c, jobs, Terms{})
+		var ids []message.ID
+		for len(ids) < jobs {
+			ids = append(ids, message.IDs(take(s))...)
+		}
+		s.Requeue(ids, make([]time.Duration, jobs), noFailure(t))
+		s.SetReady(0)
+		for range jobs / room {
+			synctest.Wait()
+			if n, err := b.Withdraw(dead, nil, Withdrawal{Back: true}); n != room || err != nil {
+				t.Fatalf("%d letters were sent back (%v), want %d", n, err, room)
+			}
+			time.Sleep(deadRetry)
+		}
+		wantBodies(t, drain(t, c), bodies...)
+		text, _ := os.ReadFile(filepath.Join(b.options.DataPath, "nsqmesh.letters"))
+		if n := len(ParseLetters(text)); n != jobs {
+			t.Errorf("%d origins are recorded, want %d", n, jobs)
+		}
+	})
+}
+
+func TestReleaseRefundsOnlyAnAttemptThatWouldDropItsJob(t *testing.T) {
+	for name, tc := range map[string]struct {
+		limits      policy.Limits // from the second attempt on
+		nextAttempt uint16        // 0 for a dead letter
+	}{
+		"an attempt is left":           {policy.Limits{MaxAttempts: 3}, 3},
+		"it is the last attempt":       {policy.Limits{MaxAttempts: 2}, 2},
+		"the limit was lowered":        {policy.Limits{MaxAttempts: 1}, 1},
+		"there is a dead-letter topic": {policy.Limits{MaxAttempts: 2, DeadLetter: "dead"}, 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				policies := map[string]*policy.Limits{}
+				b := brokerWithPolicies(t, testOptions(t), policies)
+				c := channelOf(t, topicOf(t, b, "t"), "c")
+				publish(t, topicOf(t, b, "t"), "job")
+				s, _ := subscribe(t, c, 1, Terms{})
+				s.Requeue(message.IDs(take(s)), []time.Duration{0}, noFailure(t))
+				held := message.IDs(take(s))
+				policies["t"] = &tc.limits
+				b.Enforce()
+				if n, err := c.Release(held); n != 1 || err != nil {
+					t.Fatalf("%d were released (%v), want 1", n, err)
+				}
+				var next uint16
+				for _, m := range take(s) {
+					next = m.Attempts
+				}
+				synctest.Wait()
+				if lost := c.stats().Lost; next != tc.nextAttempt || lost.Discarded > 0 {
+					t.Errorf("the next attempt is %d, want %d; the losses are %+v", next, tc.nextAttempt, lost)
+				}
+			})
+		})
+	}
 }

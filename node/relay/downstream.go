@@ -458,6 +458,13 @@ type remoteConsumer struct {
 	// offered is set while the node has an offer, and so will pull when it has room. outlet.mu guards
 	// it.
 	offered bool
+
+	// reclaimed holds the deliveries that an operator has ended, until sendReclaimed. Its lock is taken
+	// after those of queues.
+	reclaimed struct {
+		sync.Mutex
+		batches [][]queue.Delivery
+	}
 }
 
 // A channel finds these by type assertion.
@@ -489,11 +496,26 @@ func (rc *remoteConsumer) Wake() {
 // Reclaimed implements queue.ReclaimWatcher. If the frame is lost, the deliveries end at that node
 // with their answers or timeouts.
 func (rc *remoteConsumer) Reclaimed(ended []queue.Delivery) {
+	rc.reclaimed.Lock()
+	rc.reclaimed.batches = append(rc.reclaimed.batches, ended)
+	rc.reclaimed.Unlock()
 	rc.session.tasks.Go(func() {
 		rc.mu.Lock() // so that the frame does not overtake its messages
 		defer rc.mu.Unlock()
-		rc.session.send((*stream).send, frameReclaimed, appendDeliveries(rc.number, ended))
+		rc.sendReclaimed()
 	})
+}
+
+// sendReclaimed tells the node which deliveries have ended. That must precede the next deliveries of
+// those messages, which look the same if their attempts were refunded. rc.mu is held.
+func (rc *remoteConsumer) sendReclaimed() {
+	rc.reclaimed.Lock()
+	batches := rc.reclaimed.batches
+	rc.reclaimed.batches = nil
+	rc.reclaimed.Unlock()
+	for _, ended := range batches {
+		rc.session.send((*stream).send, frameReclaimed, appendDeliveries(rc.number, ended))
+	}
 }
 
 // Close implements queue.Consumer: the channel is gone.
@@ -560,6 +582,7 @@ func (rc *remoteConsumer) answerPull(how sendMethod) {
 	rc.pulled = 0
 	rc.subscription.SetReady(0)
 	more := rc.subscription.ShouldAsk()
+	rc.sendReclaimed()
 	if rc.sendBatch(batch, more, how) {
 		rc.session.relay.traffic.add(channelName{rc.channel.Topic(), rc.channel.Name()}, rc.session.node, 0, len(batch))
 	} else {

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -46,4 +47,29 @@ func TestRelayedMessageIsTakenBackOnce(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestRefundedAttemptOutlastsTheEndOfTheOneBefore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, "source", "other")
+		defer m.end()
+		m.policy.Store(&policy.Limits{MaxAttempts: 1})
+		worker := m.consume("other", 2) // with room for the next delivery, which has the same attempt
+		m.publish("source", "x")
+		worker.take()
+		for _, rc := range m.nodes["source"].relay.sessions["other"].consumers {
+			rc.mu.Lock() // the release comes in the middle of a pull
+			m.channel("source", "t", "c").Reclaim(queue.Reclaim{})
+			rc.pulled = 1
+			rc.subscription.Ask(1, nil)
+			rc.answerPull((*stream).send)
+			again := worker.take()
+			rc.mu.Unlock()
+			if len(again) != 1 || again[0].Attempts != 1 {
+				t.Fatalf("after the release came %+v, want the first attempt again", again)
+			}
+			synctest.Wait()
+			worker.subscription.Finish(message.IDs(again), noFailure(t))
+		}
+	})
 }
