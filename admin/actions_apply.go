@@ -213,10 +213,15 @@ func (d definitions) planDeletes(ctx context.Context, c *api.Comparison) (spared
 	if err != nil {
 		return nil, err
 	}
+	withLeavers, err := d.recentMembers(ctx) // consumers also wait for a node that has stopped empty
+	if err != nil {
+		return nil, err
+	}
+	down := filter(withLeavers, func(m *member) bool { return !m.Sidecar && (m.Stopping || !m.reachable()) })
 	c.Delete = slices.DeleteFunc(c.Delete, func(q api.QueueName) bool {
 		p := d.newPlanner(actionOn("delete", q), mesh)
 		p.planDelete(ctx, p.countQueue(ctx))
-		if why := p.whyInUse(); why != "" {
+		if why := p.whyInUse(ctx, down); why != "" {
 			c.Plan.Notes = append(c.Plan.Notes, fmt.Sprintf("%v is not pruned: %s", q, why))
 			spared = append(spared, q)
 			return true
@@ -227,8 +232,9 @@ func (d definitions) planDeletes(ctx context.Context, c *api.Comparison) (spared
 	return spared, nil
 }
 
-// whyInUse returns why the queue may have a consumer, or "" if it has none. Call planDelete first.
-func (p *planner) whyInUse() string {
+// whyInUse returns why the queue may have a consumer, or "" if it has none. The permanent nodes that are down count
+// only if messages are at stake, so that a lost node does not stop all pruning. Call planDelete first.
+func (p *planner) whyInUse(ctx context.Context, down memberList) string {
 	if p.consumers > 0 {
 		return "it has " + Plural(p.consumers, "consumer")
 	}
@@ -237,7 +243,23 @@ func (p *planner) whyInUse() string {
 			return m.Name + " does not answer, and may have a consumer of it"
 		}
 	}
+	mayHaveMessages := len(p.plan.Drops) > 0 || len(p.plan.Doubts) > 0
+	for _, m := range down {
+		if mayHaveMessages || p.mayHoldUncounted(ctx, m) {
+			return m.Name + " is down, and may have a consumer or messages of it"
+		}
+	}
 	return ""
+}
+
+// mayHoldUncounted reports whether a node that is down may hold messages of the action's topic. Its last counters cannot
+// tell, because it may have taken messages since.
+func (p *planner) mayHoldUncounted(ctx context.Context, m *member) bool {
+	if m.leftEmpty || m.reachable() {
+		return false
+	}
+	isOurs := func(t api.Topic) bool { return t.Name == p.act.Topic }
+	return m.Address == "" || slices.ContainsFunc(p.a.registeredTopics(ctx, m.Address), isOurs)
 }
 
 // Progress says how far the actions of a rollout have come.

@@ -146,6 +146,32 @@ func TestPruneSparesWhatHasAConsumer(t *testing.T) {
 	o.await(0, `"rollout":`, "mesh", "events", "delete-channel", "--json")
 }
 
+func TestPruneSparesMessagesWhileANodeIsDown(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it restarts nodes")
+	}
+	t.Parallel()
+	for name, downHasMessages := range map[string]bool{"it has stopped empty": false, "it has the messages": true} {
+		t.Run(name, func(t *testing.T) {
+			o := startOperator(t)
+			const file = "[topic.listed]\n[end]"
+			o.applies(file, 0, "made")
+			o.post(0, "/topic/create?topic=unused", "")
+			if downHasMessages {
+				o.publish(2, "jobs", "job", 3)
+			} else {
+				o.publish(0, "jobs", "job", 3)
+			}
+			o.await(0, `jobs .* 3 `, "topic", "list")
+			o.nodes[2].Stop()
+			o.await(0, `node3 .*left`, "mesh")
+			o.applies(file, 0, "(?s)^- topic unused\n.*topic jobs is not pruned: node3 is down.*made 1 change", "--prune")
+			o.nodes[2].Restart()
+			o.await(0, "^- topic jobs", "apply", tempFile(t, file), "--prune")
+		})
+	}
+}
+
 func TestWhatPruneSparesKeepsItsPolicies(t *testing.T) {
 	o := operator{T: t, nodes: []*servertest.Node{servertest.Start(t)}}
 	o.applies(`[policy.'log*']
