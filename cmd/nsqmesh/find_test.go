@@ -3,12 +3,17 @@ package main
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -279,6 +284,40 @@ func TestDeadLettersKeepTheirOriginThroughATakeover(t *testing.T) {
 	o.await(0, "^8 dead letters would be", "dead-letters", "send-back", "orders", "--all", "--preview")
 	o.await(0, "^sent back", "dead-letters", "send-back", "orders", "--all")
 	o.await(0, `^(order ..\n){8}$`, "peek", "orders", "billing", "--raw")
+}
+
+func TestSendBackOutlastsAChangeOfLeader(t *testing.T) {
+	if testing.Short() {
+		t.Skip("it waits for elections")
+	}
+	t.Parallel()
+	o := startOperator(t)
+	o.setPolicy("orders", "replicas=3 max-attempts=1 dead-letter-topic=dead")
+	o.kill(2, "orders", 8)
+	letters := o.found("dead-letter", "list", "orders")
+	leader := slices.IndexFunc(o.nodes, func(n *servertest.Node) bool { return n.HTTP == letters[0].Places[0].Address })
+	o.nodes[leader], o.nodes[2] = o.nodes[2], o.nodes[leader]
+
+	var actions atomic.Int32
+	toNode := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: o.nodes[0].HTTP})
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		if strings.HasSuffix(req.URL.Path, "/actions") {
+			switch actions.Add(1) {
+			case 1:
+				_, _ = io.WriteString(w, `{"nodes":[{"text":"answered 503 NO_QUORUM: leadership transfer in progress"}]}`)
+				return
+			case 2:
+				o.nodes[2].Stop()
+			}
+		}
+		toNode.ServeHTTP(w, req)
+	}))
+	defer proxy.Close()
+	status, out, errOut := nsqmesh("dead-letter", "send-back", "orders", "--all", "-n=6", "--address="+proxy.URL)
+	if status != 0 || out != "sent back 6 dead letters\n" {
+		t.Errorf("got status %d and %s%s", status, out, errOut)
+	}
+	o.await(0, `^(order ..\n){6}$`, "peek", "orders", "billing", "--raw")
 }
 
 func TestANodeAsksForOriginsThatItHasMissed(t *testing.T) {

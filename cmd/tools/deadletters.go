@@ -15,8 +15,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 const deadLettersManual = `nsqmesh dead-letter lists the messages that reached max-attempts, sends them
@@ -144,69 +142,6 @@ func excerpt(body []byte) string {
 	return admin.OneLine(string(body))
 }
 
-// letterQueue is a queue of one node in which dead letters wait.
-type letterQueue struct{ node, address, topic, channel string }
-
-// letterChoice holds the letters to send back or drop. They are chosen first and then taken by id, so that a user agrees to a number, and
-// a letter that fails again meanwhile is not taken twice.
-type letterChoice struct {
-	sendBack bool
-	ids      map[letterQueue][]string
-	n        int64
-	skipped  map[string]int64 // by reason
-	origins  map[string]bool  // the topics that get letters back
-	plan     api.Plan
-}
-
-// add selects a letter or, if it cannot be sent back or dropped, counts the reason.
-func (ch *letterChoice) add(m *api.FoundMessage) error {
-	waiting := slices.DeleteFunc(m.Places, func(p api.Location) bool { return p.State != api.Waiting || names.Ephemeral(p.Channel) })
-	inOtherChannel := func(p api.Location) bool { return p.Channel != waiting[0].Channel }
-	switch other := slices.IndexFunc(waiting, inOtherChannel); {
-	case other >= 0:
-		return cli.WrongUsage("letters wait in several channels of %s: name that topic, and --channel=%s or --channel=%s", m.Topic, waiting[0].Channel, waiting[other].Channel)
-	case len(waiting) == 0:
-		ch.skipped["a consumer of the dead-letter topic has or has deferred them"]++
-	case ch.sendBack && m.Letter == nil:
-		ch.skipped["their origin is not known"]++
-	case ch.sendBack && (names.Ephemeral(m.Letter.Topic) || names.Ephemeral(m.Letter.Channel)):
-		ch.skipped["they come from an ephemeral channel"]++
-	default:
-		ch.n++
-		if ch.sendBack {
-			ch.origins[m.Letter.Topic] = true
-		} else {
-			ch.plan.AddDrop(api.Drop{Topic: m.Topic, Channel: waiting[0].Channel, State: api.Dead, Messages: 1})
-		}
-		for _, p := range waiting {
-			q := letterQueue{p.Node, p.Address, m.Topic, p.Channel}
-			ch.ids[q] = append(ch.ids[q], m.ID)
-		}
-	}
-	return nil
-}
-
-// revivesJobs reports whether any letter returns to a topic with replace. A policy that cannot be read must not hold up
-// a send-back.
-func (ch *letterChoice) revivesJobs(ctx context.Context, c *cluster.Cluster) bool {
-	for topic := range ch.origins {
-		var answer struct{ Rules policy.Rules }
-		_ = c.Get(ctx, "/policy", admin.Params("topic", topic), &answer)
-		if !policy.NewRules(answer.Rules).For(topic).Replace.IsZero() {
-			return true
-		}
-	}
-	return false
-}
-
-// approve asks for the user's consent. A script is warned too before it revives jobs, as in a replay.
-func (ch *letterChoice) approve(ctx context.Context, review *cli.Review, std cli.Stdio) (bool, error) {
-	if ch.sendBack {
-		return review.Decide(ctx, std, "Send them back?", ch.plan)
-	}
-	return review.Approve(ctx, std, "Drop them?", func() (api.Plan, error) { return ch.plan, nil })
-}
-
 // lettersResult is the output of send-back and drop.
 type lettersResult struct {
 	Done    string           `json:"done"` // sent back or dropped
@@ -221,7 +156,7 @@ func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, ve
 	if chosen := len(t.ids) > 0 || t.text != "" || t.from.Given || t.until.Given; chosen == t.all { // both or neither
 		return cli.WrongUsage("%s needs either --all, or a choice by --id, --text, --from or --until", verb)
 	}
-	choice := letterChoice{sendBack: verb == "send-back", ids: map[letterQueue][]string{}, skipped: map[string]int64{}, origins: map[string]bool{}}
+	choice := newLetterChoice(verb == "send-back")
 	if err := t.eachLetter(ctx, c, std, choice.add); err != nil {
 		return err
 	}
@@ -229,7 +164,7 @@ func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, ve
 		choice.plan.Ends = []string{api.SendBackRevives}
 	}
 	result := lettersResult{
-		Done: "dropped", Preview: t.review.Preview, Letters: choice.n, Stay: choice.skipped,
+		Done: "dropped", Preview: t.review.Preview, Letters: choice.count(), Stay: choice.skipped,
 		Missing: append([]api.Unsearched{}, t.missing...), Plan: choice.plan,
 	}
 	if choice.sendBack {
@@ -241,8 +176,9 @@ func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, ve
 		if !approved {
 			return err
 		}
-		if result.Letters, failed = choice.apply(ctx, c); failed == nil && result.Letters < choice.n {
-			rest := cli.Plural(choice.n-result.Letters, "letter")
+		result.Letters, failed = choice.apply(ctx, c, t.searchAgain(ctx, c, std))
+		if failed == nil && result.Letters < choice.count() {
+			rest := cli.Plural(choice.count()-result.Letters, "letter")
 			failed = cmp.Or(mayBeOnAbsentNode(ctx, c, rest), fmt.Errorf("%s had left their place meanwhile: list them again", rest))
 		}
 	}
@@ -260,21 +196,12 @@ func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, ve
 	return errors.Join(shown, failed, t.unsearched())
 }
 
-// apply takes the letters out of their queues, and returns how many. A node that fails does not stop the others.
-func (ch *letterChoice) apply(ctx context.Context, c *cluster.Cluster) (n int64, failed error) {
-	for q, all := range ch.ids {
-		act := admin.Action{Kind: admin.DropWaiting, Topic: q.topic, Channel: q.channel, Nodes: []string{cmp.Or(q.address, q.node)}}
-		if ch.sendBack {
-			act.Kind = admin.SendBack
-		}
-		for act.IDs = range slices.Chunk(all, idsPerAction) {
-			r, err := perform(ctx, c, act)
-			n += countMessages(&r)
-			if err != nil {
-				failed = errors.Join(failed, err)
-				break
-			}
-		}
+// searchAgain returns the search for letters that have been chosen. It leaves out the filters that depend on the time
+// or on other letters.
+func (t *lettersTool) searchAgain(ctx context.Context, c *cluster.Cluster, std cli.Stdio) letterSearch {
+	return func(use func(*api.FoundMessage) error) error {
+		again := finder{topic: t.topic, channel: t.channel, text: t.text, ignoreCase: t.ignoreCase, states: t.states, withheld: t.withheld}
+		_, err := again.each(ctx, c, std, use)
+		return cmp.Or(err, again.unsearched())
 	}
-	return n, failed
 }

@@ -84,11 +84,10 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 	if err := mesh.CheckQueue(ctx, topic, channel); err != nil {
 		return err
 	}
-	parts, err := splitByIDs(act)
-	if err != nil {
+	if err := checkIDs(act.IDs); err != nil {
 		return err
 	}
-	wanted := int64(len(act.IDs))
+	parts, wanted := splitByIDs(act), int64(len(act.IDs))
 	approved, err := t.review.Approve(ctx, std, question(words[0], cli.Plural(wanted, "message")), planOf(ctx, mesh, parts...))
 	if !approved {
 		return err
@@ -110,14 +109,18 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 // idsPerAction keeps the ids of one action within the 64 KiB that a node allows for a URL.
 const idsPerAction = 1000
 
-// splitByIDs divides an action into some that nodes accept. It checks all ids first, because a node would
-// refuse only the part with a mistyped one.
-func splitByIDs(act admin.Action) (parts []admin.Action, _ error) {
-	for _, id := range act.IDs {
+// checkIDs returns an error for a mistyped id. A node would refuse only the part of an action that has it.
+func checkIDs(ids []string) error {
+	for _, id := range ids {
 		if _, ok := nodemessage.ParseID([]byte(id)); !ok {
-			return nil, fmt.Errorf("INVALID_ID: %q is not the id of a message, which has 16 hex digits", id)
+			return fmt.Errorf("INVALID_ID: %q is not the id of a message, which has 16 hex digits", id)
 		}
 	}
+	return nil
+}
+
+// splitByIDs divides an action into some that nodes accept.
+func splitByIDs(act admin.Action) (parts []admin.Action) {
 	// Ids sort by age, so moved messages keep their order. The parts have equal sizes, because only the
 	// preview of a small one has details, which would seem to be those of all.
 	ids := slices.Sorted(slices.Values(act.IDs))
@@ -126,7 +129,7 @@ func splitByIDs(act admin.Action) (parts []admin.Action, _ error) {
 		act.IDs = ids[i*len(ids)/count : (i+1)*len(ids)/count]
 		parts = append(parts, act)
 	}
-	return parts, nil
+	return parts
 }
 
 // takeAll performs each part as one kind after another, until all its ids are found. It returns the number of

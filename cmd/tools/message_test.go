@@ -14,10 +14,7 @@ func TestIDsAreSplitEvenlyAndByAge(t *testing.T) {
 		for i := range count {
 			newestFirst = append(newestFirst, fmt.Sprintf("%016x", count-i))
 		}
-		parts, err := splitByIDs(admin.Action{IDs: newestFirst})
-		if err != nil {
-			t.Fatal(err)
-		}
+		parts := splitByIDs(admin.Action{IDs: newestFirst})
 		for _, part := range parts {
 			if n, least := len(part.IDs), count/len(parts); n < least || n > idsPerAction {
 				t.Errorf("%d ids: a part has %d, want %d to %d", count, n, least, idsPerAction)
