@@ -98,6 +98,11 @@ func (b *Broker) Load() (err error) {
 	}
 	defer func() {
 		if err != nil {
+			// A program may start another node on this directory, so nothing may go on writing to it.
+			for _, t := range b.Topics() {
+				t.stop()
+			}
+			_ = errors.Join(closeTopics(b.Topics()), b.options.Journals.Close())
 			_ = unlockDir(b.dirLock)
 			b.dirLock = nil
 		}
@@ -461,7 +466,19 @@ func (b *Broker) Close() error {
 		t.AwaitPublishers()
 	}
 	failed := b.metadata.seal()
-	failed = errors.Join(failed, inParallel(len(topics), closingQueues, func(i int) error {
+	failed = errors.Join(failed, closeTopics(topics))
+	b.mu.Lock()
+	for len(b.busy) > 0 { // the files of some topics are still being opened or removed
+		b.nameFreed.Wait()
+	}
+	b.mu.Unlock()
+	b.checkBudgetIsEmpty()
+	return errors.Join(failed, b.options.Journals.Close(), unlockDir(b.dirLock))
+}
+
+// closeTopics ends topics, and writes their messages to disk.
+func closeTopics(topics []*Topic) error {
+	return inParallel(len(topics), closingQueues, func(i int) error {
 		t := topics[i]
 		end := t.close
 		if names.Ephemeral(t.name) { // it ends with the process, and so do the files of its ordinary channels
@@ -471,14 +488,7 @@ func (b *Broker) Close() error {
 			return fmt.Errorf("close topic %s: %w", t.name, err)
 		}
 		return nil
-	}))
-	b.mu.Lock()
-	for len(b.busy) > 0 { // the files of some topics are still being opened or removed
-		b.nameFreed.Wait()
-	}
-	b.mu.Unlock()
-	b.checkBudgetIsEmpty()
-	return errors.Join(failed, b.options.Journals.Close(), unlockDir(b.dirLock))
+	})
 }
 
 // closingQueues is how many queues are closed at a time, because each waits for its own fsyncs. With

@@ -110,3 +110,28 @@ func TestCloseWritesWhatSaveCouldNot(t *testing.T) {
 		wantDelivered(t, reload(t, b), "t", "a", "b")
 	})
 }
+
+// closingJournals notes whether it was closed.
+type closingJournals struct {
+	noJournals
+	closed bool
+}
+
+func (j *closingJournals) Close() error {
+	j.closed = true
+	return nil
+}
+
+func TestAFailedLoadLeavesNothingRunning(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		old, _ := busyChannel(t)
+		succeed(t, old.Close())
+		o, journals := old.options, new(closingJournals)
+		o.Disk, o.Journals = &forbiddingDisk{pattern: "nsqd.dat.*"}, journals
+		b := New(o)
+		if err := b.Load(); err == nil || !journals.closed || !b.FindTopic("t").FindChannel("c").exiting {
+			t.Errorf("Load returns %v, and has left a journal or a channel open", err)
+		}
+		wantDelivered(t, reload(t, old), "t", "a", "b")
+	})
+}
