@@ -305,6 +305,9 @@ func journalTable(all []api.Journal, p cli.Paint) *cli.Table {
 		if len(j.Warnings) > 0 {
 			state = p.Bad(j.Warnings[len(j.Warnings)-1]) // a missing leader or majority is listed last
 		}
+		if j.Replicas == 0 { // no replica can be read
+			j.Owner = "(unknown)"
+		}
 		t.Add(cmp.Or(j.Owner, "(gone)"), cmp.Or(j.Leader, "none"), strings.Join(nodes, " "), behind, state)
 	}
 	return t

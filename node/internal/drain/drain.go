@@ -379,7 +379,7 @@ func (d *Drainer) moveRest(ctx context.Context) error {
 		case len(remaining.uncounted) > 0:
 			err = errors.Join(fmt.Errorf("some messages cannot be counted: %v", remaining.uncounted), err)
 			if timedOut {
-				return errors.Join(err, ErrDrainTimeout)
+				return fmt.Errorf("%w: %w", err, ErrDrainTimeout)
 			}
 			d.recordError(err)
 			sleep.For(ctx, min(drainRetry, max(timeout, Poll)))
