@@ -72,6 +72,7 @@ func (d *stuckDetector) diagnoseChannel(c *ChannelRow) {
 	d.describeThrottle(c)
 	s := &symptoms{ChannelRow: c, trend: trend, filterWarning: filterWarning}
 	s.limits, s.minDepth = d.limits(c.Topic, c.Name)
+	c.stalled = s.isStalled()
 	for _, candidate := range channelDiagnoses {
 		if why := candidate.explain(s); why != "" {
 			c.Stuck, c.Why = candidate.kind, why
@@ -115,6 +116,20 @@ func (s *symptoms) isBehind() bool {
 		removed = max(removed, t.In-t.Grown)
 	}
 	return float64(s.Depth) > s.limits.Behind.Seconds()*float64(removed)/spanSeconds(t)
+}
+
+// isStalled reports whether consumers have lately finished none of their work. That may be too early
+// for an alert, because jobs can be long.
+func (s *symptoms) isStalled() bool {
+	heldBack := s.Paused > 0 || s.Throttled != ""
+	hasWork := s.InFlight > 0 || (s.Depth > 0 && !heldBack)
+	if s.Clients == 0 || !hasWork {
+		return false
+	}
+	if s.trend.SpanMs < api.LatelySpan.Milliseconds() {
+		return !s.hasFinished
+	}
+	return s.trend.FinishedLately == 0
 }
 
 func (s *symptoms) hasLargeBacklog() bool { return s.isBehind() || s.isDeep() }

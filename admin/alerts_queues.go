@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -196,7 +197,11 @@ func (d *stuckDetector) diagnoseTopic(t *TopicRow) {
 func (s *MeshState) stuckAlerts() (list []Alert) {
 	for i := range s.Topics {
 		if t := &s.Topics[i]; t.Stuck != "" {
-			list = append(list, t.alert())
+			a := t.alert()
+			if t.Stuck == Refusing && t.Refusals[0].Reason == api.RefusedFull {
+				a.Next = cmp.Or(adviceIfStalled(s.channelsOf(t.Name)...), a.Next)
+			}
+			list = append(list, a)
 		}
 	}
 	for i := range s.Channels {
@@ -206,11 +211,29 @@ func (s *MeshState) stuckAlerts() (list []Alert) {
 			if c.Growth > 0 {
 				urgency += time.Hour.Seconds() * float64(c.Growth)
 			}
-			list = append(list, Alert{Kind: c.Stuck, Topic: c.Topic, Channel: c.Name, Text: c.Why, urgency: urgency})
+			a := Alert{Kind: c.Stuck, Topic: c.Topic, Channel: c.Name, Text: c.Why, urgency: urgency}
+			if c.Stuck == Behind || c.Stuck == Deep || c.Stuck == Losing {
+				a.Next = adviceIfStalled(*c)
+			}
+			list = append(list, a)
 		}
 	}
 	slices.SortStableFunc(list, func(x, y Alert) int {
 		return cmp.Or(slices.Index(StuckKinds, x.Kind)-slices.Index(StuckKinds, y.Kind), cmp.Compare(y.urgency, x.urgency))
 	})
 	return list
+}
+
+// adviceIfStalled returns what to do instead of adding consumers, if those of the fullest channel finish nothing.
+// Otherwise it returns "".
+func adviceIfStalled(channels ...ChannelRow) string {
+	if len(channels) == 0 {
+		return ""
+	}
+	c := slices.MaxFunc(channels, func(a, b ChannelRow) int { return cmp.Compare(a.Held(), b.Held()) })
+	if !c.stalled {
+		return ""
+	}
+	return fmt.Sprintf("The consumers of %s/%s have finished nothing lately. "+
+		"Their logs and `nsqmesh channel info %[1]s/%[2]s` show whether they hang, fail or have long jobs.", c.Topic, c.Name)
 }

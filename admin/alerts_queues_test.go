@@ -173,3 +173,35 @@ func TestDeadLettersNameOnlyACertainSource(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyConsumersThatFinishJobsAreToldToAddMore(t *testing.T) {
+	const minute = 60_000
+	for name, tc := range map[string]struct {
+		depth   int64
+		trend   api.Trend
+		addMore bool
+	}{
+		"too slow":            {500, api.Trend{SpanMs: minute, In: 600, Out: 100, FinishedLately: 50, Grown: 500}, true},
+		"hung from the start": {500, api.Trend{SpanMs: minute, In: 500, Grown: 500}, false},
+		"hung after a while":  {500, api.Trend{SpanMs: 5 * minute, In: 600, Out: 100, Grown: 500}, false},
+		"new, deep and hung":  {1000, api.Trend{}, false},
+		"new, deep and busy":  {1000, api.Trend{Out: 1}, true},
+		"hung, so it expires": {5, api.Trend{SpanMs: minute, Lost: 7}, false},
+	} {
+		c := ChannelRow{Topic: "t", Name: "c", hasFinished: tc.trend.Out > 0}
+		c.Nodes, c.Counts = []string{"n1"}, Counts{Depth: tc.depth, InFlight: 1, Clients: 1, Ready: 1}
+		full := TopicRow{Name: "t", Refusals: []PublishRefusal{{Reason: api.RefusedFull, Nodes: c.Nodes}}}
+		d := &stuckDetector{Thresholds: Thresholds{Depth: 1000, Behind: time.Minute}, trends: channelTrends{{"t", "c"}: tc.trend}}
+		d.diagnoseChannel(&c)
+		d.diagnoseTopic(&full)
+		alerts := withNextSteps((&MeshState{Topics: []TopicRow{full}, Channels: []ChannelRow{c}}).stuckAlerts())
+		if len(alerts) != 2 {
+			t.Errorf("%s: got %v, want alerts for the topic and the channel", name, alerts)
+		}
+		for _, a := range alerts {
+			if strings.HasPrefix(a.Next, "Add ") != tc.addMore {
+				t.Errorf("%s: %v. %s", name, a, a.Next)
+			}
+		}
+	}
+}

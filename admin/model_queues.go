@@ -232,6 +232,9 @@ type ChannelRow struct {
 	// hasFinished is set if consumers have finished a message since the start.
 	hasFinished bool
 
+	// stalled is set if the channel has consumers and work for them, and they have lately finished none.
+	stalled bool
+
 	// reach tells whether failed connections between nodes keep messages from their consumers.
 	reach channelReach
 }
