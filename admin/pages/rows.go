@@ -154,7 +154,7 @@ func (p *Pages) topicRow(t *admin.TopicRow) row {
 }
 
 func topicTags(t *admin.TopicRow) (tags []tag) {
-	tags = append(tags, pausedTag(t.Paused, len(t.Nodes))...)
+	tags = append(refusalTag(t), pausedTag(t.Paused, len(t.Nodes))...)
 	if t.Schedule != nil {
 		tags = append(tags, tag{"schedule", "note", "its policy publishes a message at each tick"})
 	}
@@ -162,6 +162,20 @@ func topicTags(t *admin.TopicRow) (tags []tag) {
 		tags = append(tags, tag{"tombstoned", "warn", "hidden from lookups: " + joinNames(t.Tombstoned)})
 	}
 	return append(tags, awayTag(t.Away, len(t.Nodes))...)
+}
+
+// refusalTag returns a tag if a topic refuses publishes, may do so, or has lately.
+func refusalTag(t *admin.TopicRow) []tag {
+	isCurrent := func(r admin.PublishRefusal) bool { return len(r.Nodes) > 0 }
+	switch {
+	case t.Stuck == admin.NoHome, t.Stuck == admin.Restoring, slices.ContainsFunc(t.Refusals, isCurrent):
+		return []tag{{admin.AlertLabel(admin.Refusing), "bad", t.Why}}
+	case t.Safety.CopyState == admin.Halted: // only the nodes that have the topic report refusals
+		return []tag{{"no quorum", "bad", "publishes may fail, and messages are not delivered"}}
+	case len(t.Refusals) > 0:
+		return []tag{{"refused publishes lately", "warn", t.Why}}
+	}
+	return nil
 }
 
 // awayTag returns a tag if only unreachable nodes have a topic or channel, or no node has it.

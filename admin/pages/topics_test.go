@@ -46,3 +46,26 @@ func TestChannelPageSaysWhenTheBacklogClears(t *testing.T) {
 		t.Errorf("the page says %s", text)
 	}
 }
+
+func TestTopicsThatRefusePublishesAreMarked(t *testing.T) {
+	now := []admin.PublishRefusal{{Nodes: []string{"n1"}}}
+	for name, tc := range map[string]struct {
+		queue    admin.Queue
+		refusals []admin.PublishRefusal
+		want     string
+	}{
+		"a node refuses":    {admin.Queue{Stuck: admin.Refusing}, now, "refuses publishes"},
+		"during a handover": {admin.Queue{Stuck: admin.Handover}, now, "refuses publishes"},
+		"its home is down":  {admin.Queue{Stuck: admin.NoHome}, nil, "refuses publishes"},
+		"it is restored":    {admin.Queue{Stuck: admin.Restoring}, nil, "refuses publishes"},
+		"it has no quorum":  {admin.Queue{Safety: admin.Safety{CopyState: admin.Halted}}, nil, "no quorum"},
+		"some were refused": {admin.Queue{Stuck: admin.Deep}, []admin.PublishRefusal{{Lately: 3}}, "refused publishes lately"},
+		"another problem":   {admin.Queue{Stuck: admin.Handover}, nil, ""},
+	} {
+		tc.queue.Nodes = []string{"n1"}
+		tags := topicTags(&admin.TopicRow{Queue: tc.queue, Refusals: tc.refusals})
+		if got := strings.Join(mapSlice(tags, func(t tag) string { return t.Label }), ", "); got != tc.want {
+			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
+	}
+}
