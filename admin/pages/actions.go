@@ -21,12 +21,13 @@ import (
 func parseAction(req *http.Request) admin.Action {
 	a := admin.Action{
 		Kind: admin.Kind(req.PathValue("kind")), Topic: strings.TrimSpace(req.FormValue("topic")), Channel: strings.TrimSpace(req.FormValue("channel")),
-		Nodes: formValues(req, "node"), Delete: req.FormValue("delete") != "", Body: req.FormValue("body"), IDs: formValues(req, "id"),
+		Nodes: formValues(req, "node"), Delete: req.FormValue("delete") != "", IDs: formValues(req, "id"),
 		To: strings.TrimSpace(req.FormValue("to")), From: req.FormValue("from"), Client: req.FormValue("client"), Pattern: strings.TrimSpace(req.FormValue("pattern")),
 	}
 	if a.Kind == admin.SetPolicy || a.Kind == admin.ChangePolicy {
 		a.Policy, a.Unset = parsePolicy(req)
 	}
+	a.Body = strings.ReplaceAll(req.FormValue("body"), "\r\n", "\n") // a browser sends each line break as CRLF
 	a.Defer = parseDelay(strings.TrimSpace(req.FormValue("defer")))
 	if a.Kind == admin.RescheduleJob {
 		a.Due, _ = parseDue(req) // the action refuses the zero time, and loadJob says why
