@@ -1,7 +1,9 @@
 package pages
 
 import (
+	"crypto/sha256"
 	"errors"
+	"fmt"
 	"net/http"
 	"slices"
 	"strings"
@@ -18,6 +20,9 @@ type usersPage struct {
 
 	Form    api.UserChange
 	Problem string
+
+	// Version is the userVersion of the form's user when the form was opened.
+	Version string
 
 	// Changed is the result of the change that was just made, or nil.
 	Changed *api.UserChanged
@@ -48,16 +53,35 @@ func (p *Pages) users(v *visit) (err error) {
 		page.Form.Verb = verb
 	case i >= 0 && slices.Contains([]string{api.ReplaceUser, api.SetUser, api.DeleteUser}, verb):
 		page.Form = api.UserChange{Verb: verb, User: page.List.Users[i].User}
+		page.Version = p.userVersion(page.Form.Name)
 	}
 	return nil
 }
 
+// userVersion returns a fingerprint of a user's login and rights, which is the same on all nodes. It is empty if there
+// is no such user.
+func (p *Pages) userVersion(name string) string {
+	if p.Users == nil {
+		return ""
+	}
+	account := p.Users.ByName(name)
+	if account == nil {
+		return ""
+	}
+	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, account.Login(), account.Role, account.Grants)))
+}
+
 // changeUser applies the form and renders the list. It cannot redirect, because a new token is shown once and stored
-// nowhere.
+// nowhere. So a reload sends the form again, which is then refused, because its user has changed.
 func (p *Pages) changeUser(w http.ResponseWriter, req *http.Request) {
-	v, page := p.visit(req), &usersPage{}
+	v, page := p.visit(req), &usersPage{Version: req.PostFormValue("version")}
 	v.Here = "/users"
 	change, token, err := readUserForm(req)
+	if page.Version != "" && page.Version != p.userVersion(change.Name) {
+		page.Problem = "Nothing was changed this time: the form was already sent, or " + change.Name + " has changed since it was opened."
+		p.renderUsers(w, v, http.StatusConflict, page)
+		return
+	}
 	if err == nil {
 		page.Changed, err = p.Admin.ChangeUser(v.ctx(), change)
 	}
@@ -67,8 +91,12 @@ func (p *Pages) changeUser(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	page.NewToken = token
+	p.renderUsers(w, v, http.StatusOK, page)
+}
+
+func (p *Pages) renderUsers(w http.ResponseWriter, v *visit, status int, page *usersPage) {
 	page.List, _ = p.Admin.ListUsers(v.ctx()) // whoever may change them may list them
-	p.render(w, v, http.StatusOK, "users", "Users", page)
+	p.render(w, v, status, "users", "Users", page)
 }
 
 // readUserForm returns the change that a form asks for, with the hash of its password or of a new
