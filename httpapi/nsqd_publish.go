@@ -8,6 +8,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
@@ -202,30 +203,17 @@ func cutInt32(s string) (n int32, rest string, ok bool) {
 
 // readBody reads a body into one string, which its messages share. It reads up to limit+1 bytes, so the caller can detect an
 // oversized body. With an error it returns the bytes read so far.
-func readBody(req *http.Request, limit int64) (string, error) {
-	if req.ContentLength < 0 {
-		body, err := io.ReadAll(io.LimitReader(req.Body, limit+1))
-		return string(body), err // a copy, because ReadAll may have taken twice the memory
+func readBody(req *http.Request, limit int64) (_ string, err error) {
+	var body []byte
+	if length := min(req.ContentLength, limit+1); length < 0 || length > node.SmallBody {
+		body, err = node.ReadBody(req.Body, limit+1)
+	} else {
+		var n int
+		body = make([]byte, length)
+		n, err = io.ReadFull(req.Body, body)
+		body = body[:n]
 	}
-	body, err := readAnnounced(req.Body, min(req.ContentLength, limit+1))
 	return unsafe.String(unsafe.SliceData(body), len(body)), err // body is never modified again
-}
-
-// readAnnounced reads length bytes into a new buffer: one allocation for a small body. For a large one it grows the buffer as bytes
-// arrive, so that a client cannot reserve memory just by announcing a length.
-func readAnnounced(r io.Reader, length int64) ([]byte, error) {
-	const small = 64 << 10
-	body := make([]byte, min(length, small))
-	for n := 0; ; {
-		more, err := io.ReadFull(r, body[n:])
-		n += more
-		if err != nil || int64(n) == length {
-			return body[:n], err
-		}
-		larger := make([]byte, min(length, 4*int64(n)))
-		copy(larger, body)
-		body = larger
-	}
 }
 
 // maxPooledBatch is the capacity, in messages, of the largest batch that is reused.

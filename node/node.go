@@ -142,6 +142,11 @@ type Node struct {
 	// Workers serves the consumers that poll over HTTP.
 	Workers *receiver.Service
 
+	// Uploads bounds the memory for the large bodies of clients. AdminUploads does so for the admin
+	// API and the web UI, which hold a body while they pass it to another node's nsqd API: with one
+	// allowance, two nodes could wait for each other. Both are nil without a memory limit.
+	Uploads, AdminUploads *Uploads
+
 	// IdleChannels applies the setting channel-idle-delete.
 	IdleChannels *IdleChannels
 
@@ -206,6 +211,7 @@ func New(o Options) *Node {
 	}
 	n := &Node{o: o, broker: o.Queues.Broker, registry: o.Registry, changes: o.Queues.Watch()}
 	n.LastBackup = lastbackup.Load(o.Queues.volume, o.Queues.dir, n.broker.Clock().Time, o.Log)
+	n.Uploads, n.AdminUploads = newUploads(n.broker.MemoryLimit())
 	n.peers = peers.New(o.Mesh, o.Registry)
 	n.limits = n.newLimits()
 	n.Witnesses = witnesses.New(n.peers, o.Registry.ID())

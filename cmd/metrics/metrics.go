@@ -71,6 +71,14 @@ type Node struct {
 	Uncounted                api.UncountedStores
 	DiskSlow                 bool
 	Memory                   *api.MemoryBudget // nil without a limit
+	Uploads                  Uploads
+}
+
+// Uploads describes the large bodies that clients are sending.
+type Uploads struct {
+	Bytes   int64
+	Waiting int
+	Aborted uint64
 }
 
 // Mesh holds the node's gossip statistics and member list.

@@ -56,6 +56,9 @@ func (s *scrape) node(n Node) {
 		gauge(s, "memory_holds_back", help, oneIf(m.Slows), "effect", "slowed")
 		gauge(s, "memory_holds_back", help, oneIf(m.Refuses), "effect", "refused")
 		gauge(s, "memory_holds_back", help, oneIf(m.Drops), "effect", "dropped")
+		gauge(s, "upload_bytes", "Memory that large bodies hold or have reserved while they arrive and are stored.", n.Uploads.Bytes)
+		gauge(s, "uploads_waiting", "Large bodies that wait for memory.", n.Uploads.Waiting)
+		counter(s, "uploads_aborted_total", "Connections closed because their upload had stalled while others waited for memory.", n.Uploads.Aborted)
 	}
 	if n.DiskFree >= 0 {
 		gauge(s, "disk_free_bytes", "Free space on the disk of the data directory. Absent on Windows.", n.DiskFree)

@@ -97,7 +97,7 @@ func (l lateBoundHandler) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 func (s *Server) startAdmin() {
 	a := s.admin
 	if s.hasPages() {
-		s.serveHTTP("admin HTTP", s.listeners.admin, a.Handler(pages.New(a).Handler()), s.tls.admin)
+		s.serveHTTP("admin HTTP", s.listeners.admin, s.countAdminUploads(a.Handler(pages.New(a).Handler())), s.tls.admin)
 		s.node.Witnesses.Use(a)
 		s.life.run("copies of events", s.node.Witnesses.Run)
 		s.life.onStop("last events", s.handOverEvents)

@@ -13,7 +13,8 @@ import (
 // withMeshAPI returns a handler that serves the admin API, which covers the whole mesh, under
 // nodehttp.API and passes all other paths to own. The CLI then needs only an nsqd or lookup port.
 func (s *Server) withMeshAPI(own http.Handler, port admin.APIPort) http.Handler {
-	mesh := s.admin.APIHandler(port)
+	own = s.countUploads(own)
+	mesh := s.countAdminUploads(s.admin.APIHandler(port))
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if !strings.HasPrefix(req.URL.Path, nodehttp.API+"/") {
 			own.ServeHTTP(w, req)

@@ -25,6 +25,7 @@ func (s *Server) startNsqd() {
 	}
 	s.tcp = nsqd.New(s.nsqdOptions(), s.node)
 	s.tcp.Refused = s.node.Intake.Refused
+	s.tcp.Uploads = s.node.Uploads
 	s.tcp.Find = s.broker.FindTopic
 	s.tcp.StartPublish = s.node.StartPublish
 	o := httpapi.NsqdOptions{
@@ -161,6 +162,7 @@ func (s *Server) nodeMetrics() metrics.Node {
 	return metrics.Node{
 		Healthy: s.broker.Health() == nil, Ready: ready,
 		Draining:    s.drainer.Draining(),
+		Uploads:     s.uploadMetrics(),
 		Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total, DiskSlow: s.diskMonitor.Trouble() != nil,
 		DiskReserve: reserve, DiskRefusals: s.disk.Refusals(), RemovedEarly: s.disk.Removed(), Budgets: s.disk.Budgets(),
 		Journals: s.node.JournalStats(), Replicated: s.node.Replication.Status(),

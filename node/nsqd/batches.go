@@ -125,7 +125,10 @@ func (w *work) dropPublishes() {
 			*b = batch{}
 		}
 	}
-	w.inUse, w.commands = 0, w.commands[:0]
+	for _, u := range w.uploads {
+		u.End()
+	}
+	w.inUse, w.commands, w.uploads = 0, w.commands[:0], nil
 }
 
 // between returns the messages of the commands in [first, end).

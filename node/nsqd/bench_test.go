@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 
@@ -70,6 +71,23 @@ func BenchmarkPublish(b *testing.B) {
 		b.ReportAllocs()
 		stream(b, h, l, "MPUB bench\n"+mpubBody(bodies...), 1, int64(len(okFrame)))
 	})
+}
+
+// BenchmarkLargePublishes measures the reading of bodies that span reads. The topic drops them.
+func BenchmarkLargePublishes(b *testing.B) {
+	const topic = " bench#ephemeral\n"
+	for _, c := range []struct{ name, command string }{
+		{"PUB of 16 kB", "PUB" + topic + sized(strings.Repeat("b", 16<<10))},
+		{"PUB of 100 kB", "PUB" + topic + sized(strings.Repeat("b", 100_000))},
+		{"PUB of 1 MB", "PUB" + topic + sized(strings.Repeat("b", 1_000_000))},
+		{"MPUB of 200 kB", "MPUB" + topic + mpubBody(slices.Repeat([]string{strings.Repeat("b", 1000)}, 200)...)},
+	} {
+		b.Run(c.name, func(b *testing.B) {
+			h := newHarness(b, testOptions(), func(o *queue.Options) { o.MemQueueSize = 1 })
+			b.ReportAllocs()
+			stream(b, h, h.listen("tcp", "127.0.0.1:0"), c.command, 4, int64(len(okFrame)))
+		})
+	}
 }
 
 // BenchmarkConsume measures delivering and finishing a message, at several RDY counts.

@@ -15,6 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/groupcommit"
+	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -118,6 +119,7 @@ func newConn(s *Server, raw net.Conn) *conn {
 func (c *conn) Serve() {
 	c.server.o.Log.Debug("client connected", "client", c.raw.RemoteAddr())
 	err := c.commandLoop()
+	c.in.upload.end()
 	// The gathered commands precede whatever has ended the loop, so their error comes first.
 	if pending := c.executeGathered(); pending != nil {
 		err = pending
@@ -241,8 +243,10 @@ func (c *conn) handleCommand(line []byte) error {
 	switch k {
 	case pub, dpub, mpub:
 		if err := c.publish(k, first, second); err != nil {
+			c.work.pieces = nil // the connection lives on while the client reads the error
 			return c.markPublish(err)
 		}
+		c.in.upload.handOver(c.work)
 		return nil
 	case fin, req, unhandled, touch:
 		return c.gatherResponse(k, first, second, rest)
@@ -312,6 +316,9 @@ type work struct {
 	// pieces collects the messages of an MPUB that arrives over several reads. They join their batch
 	// only when all are there and valid.
 	pieces []message.Message
+
+	// uploads count the large bodies among the gathered publishes.
+	uploads []*membudget.Upload
 
 	// ids names the messages of the gathered FINs, REQs or TOUCHes.
 	ids []message.ID

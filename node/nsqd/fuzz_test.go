@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
@@ -109,7 +110,7 @@ func TestAnnouncedBodySizeIsNotAllocated(t *testing.T) {
 				c.Close()
 			}
 			testkit.WaitWithin(t, 30*time.Second, "no clients", func() bool { return len(h.server.Clients()) == 0 })
-			if each := (allocated() - before) / clients; each > 4*initialBodySize {
+			if each := (allocated() - before) / clients; each > 4*membudget.SmallBody {
 				t.Errorf("each took %d bytes", each)
 			}
 		})

@@ -15,6 +15,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -76,9 +77,13 @@ func newHarness(t testing.TB, o Options, more ...func(*queue.Options)) *harness 
 		t.Fatal(err)
 	}
 	h := &harness{t: t, broker: broker, server: New(o, realBroker{broker}), o: o}
+	h.server.Uploads = membudget.NewUploads(32 << 20)
 	h.close = sync.OnceFunc(func() {
 		h.server.Close()
 		h.serve.Wait()
+		if held, _, _ := h.server.Uploads.Stats(); held != 0 {
+			t.Errorf("uploads hold %d bytes after the stop", held)
+		}
 		if err := broker.Close(); err != nil {
 			t.Error(err)
 		}

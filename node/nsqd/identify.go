@@ -136,6 +136,7 @@ func (c *conn) identify() error {
 	if err := json.Unmarshal(body, &id); err != nil {
 		return fail(badBody, "IDENTIFY failed to decode JSON body").because(err)
 	}
+	c.in.upload.end()
 	if err := c.negotiated.apply(&id, &c.server.o); err != nil {
 		return err
 	}
@@ -195,7 +196,7 @@ func (c *conn) readBody(verb string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, _, err := c.in.next(n)
+	b, _, err := c.in.body(n)
 	if err != nil {
 		return nil, readFailure(err, badBody, "%s failed to read body", verb)
 	}

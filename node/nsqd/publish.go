@@ -65,7 +65,7 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 	if err != nil {
 		return err
 	}
-	body, own, err := c.in.next(n)
+	body, own, err := c.in.body(n)
 	if err != nil {
 		return readFailure(err, badMessage, "%s failed to read message body", verb)
 	}
@@ -161,7 +161,8 @@ func (c *conn) openTopic(k kind) error {
 	return nil
 }
 
-// publishMany reads an MPUB. Only the sizes of its messages delimit it; the total size merely has to be in range.
+// publishMany reads an MPUB. Only the sizes of its messages delimit it; the total size merely has to be in range,
+// and so has the sum of the bodies.
 func (c *conn) publishMany() error {
 	if c.server.o.Auth != nil {
 		if err := c.mayPublish("MPUB"); err != nil {
@@ -200,18 +201,20 @@ func (w *work) addWhole(into *batch, b []byte, o *Options) int {
 	if count <= 0 || count > maxMessages(o.MaxBodySize) {
 		return 0
 	}
+	room := o.MaxBodySize
 	for range count {
 		n := int64(0)
 		if len(b)-at >= 4 {
 			n = int64(int32(binary.BigEndian.Uint32(b[at:])))
 			at += 4
 		}
-		if n <= 0 || n > o.MaxMsgSize || n > int64(len(b)-at) {
+		if n <= 0 || n > min(o.MaxMsgSize, room, int64(len(b)-at)) {
 			into.messages, w.borrowed = into.messages[:messages], w.borrowed[:borrowed]
 			return 0
 		}
 		w.addBorrowed(into, message.Message{}, b[at:at+int(n)])
 		at += int(n)
+		room -= n
 	}
 	return at
 }
@@ -219,6 +222,8 @@ func (w *work) addWhole(into *batch, b []byte, o *Options) int {
 // addPieces reads the messages of an MPUB that has not fully arrived. They are published only when all are there, because one invalid
 // message fails the whole command.
 func (c *conn) addPieces(size int) error {
+	c.in.beginUpload(c.server.o.MaxBodySize) // size may be wrong
+	defer c.in.upload.complete()
 	b, _, err := c.in.next(4)
 	if err != nil {
 		return readFailure(err, badBody, "MPUB failed to read message count")
@@ -227,7 +232,7 @@ func (c *conn) addPieces(size int) error {
 	if count <= 0 || int64(count) > maxMessages(c.server.o.MaxBodySize) {
 		return fail(badBody, "MPUB invalid message count %d", count)
 	}
-	w, bodies := c.work, slab{left: size}
+	w, bodies, total := c.work, slab{left: size}, int64(0)
 	for i := range count {
 		b, _, err := c.in.next(4)
 		if err != nil {
@@ -239,6 +244,9 @@ func (c *conn) addPieces(size int) error {
 		}
 		if limit := c.server.o.MaxMsgSize; int64(n) > limit {
 			return fail(badMessage, "MPUB message too big %d > %d", n, limit)
+		}
+		if total += int64(n); total > c.server.o.MaxBodySize {
+			return fail(badBody, "MPUB body too big %d > %d", total, c.server.o.MaxBodySize)
 		}
 		b, own, err := c.in.next(n)
 		if err != nil {

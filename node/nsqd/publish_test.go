@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -51,7 +52,7 @@ func (nopConsumer) Close() {}
 // command, cut into random pieces.
 func TestEverySizeInAnyPieces(t *testing.T) {
 	var sizes []int
-	for _, border := range []int{1, 100, ownBuffer, sharedBuffer, initialBodySize * 4, 1 << 20} {
+	for _, border := range []int{1, 100, ownBuffer, sharedBuffer, membudget.SmallBody * 4, 1 << 20} {
 		for d := -40; d <= 8; d += 8 {
 			if n := border + d; n > 0 && n <= 1<<20 {
 				sizes = append(sizes, n)

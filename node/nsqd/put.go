@@ -32,6 +32,10 @@ var errNotTried = errors.New("not tried: an earlier publish has failed")
 // read to wait for more publishes, where that saves writes or wake-ups.
 func (c *conn) put() error {
 	w := c.work
+	if next := &c.in.upload; next.isArriving() { // a slow disk is no stall of the client
+		next.counted.Pause()
+		defer next.counted.Resume()
+	}
 	w.copyBodies()
 	var began time.Time
 	if w.isDurable() {

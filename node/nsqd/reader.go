@@ -12,6 +12,7 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
@@ -26,10 +27,6 @@ const (
 	ownBuffer = 16 << 10
 	// layerReadSize is the read size under TLS and compressions, which ask for one command at a time.
 	layerReadSize = 8 << 10
-
-	// initialBodySize is the first allocation for a body that is longer than ownBuffer. It grows as
-	// bytes arrive, so a client cannot make the node allocate megabytes just by announcing them.
-	initialBodySize = 64 << 10
 
 	// maxEmptyReads is how many reads in a row may return nothing, as a decompressor's can.
 	maxEmptyReads = 1000
@@ -67,6 +64,8 @@ type reader struct {
 
 	// unread is the part of buf that has arrived and is not consumed yet.
 	unread []byte
+
+	upload upload
 
 	// pace decides whether the next read waits for many commands at once.
 	pace coalescer
@@ -162,22 +161,22 @@ func (r *reader) next(n int) (b []byte, own bool, err error) {
 	return b, false, nil
 }
 
-// readLong reads n bytes into their own allocation. That grows as they arrive, because n is untrusted.
+// readLong reads n bytes into their own allocation. Beyond a small size it takes memory only as they arrive, because n is
+// untrusted.
 func (r *reader) readLong(n int) ([]byte, error) {
 	if err := r.prepareRefill(); err != nil {
 		return nil, err
 	}
-	b := append(make([]byte, 0, min(n, max(initialBodySize, len(r.unread)))), r.unread...)
+	head := r.unread
 	r.unread = nil
-	for len(b) < n {
-		if len(b) == cap(b) {
-			b = append(make([]byte, 0, min(n, 4*cap(b))), b...)
-		}
-		m, err := r.read(b[len(b):cap(b)])
-		if err != nil {
-			return nil, err
-		}
-		b = b[:len(b)+m]
+	if n <= membudget.SmallBody {
+		b := make([]byte, n)
+		_, err := io.ReadFull(r, b[copy(b, head):])
+		return b, err
+	}
+	b, err := membudget.ReadAll(head, r, int64(n))
+	if len(b) < n {
+		return nil, cmp.Or(err, io.ErrUnexpectedEOF)
 	}
 	return b, nil
 }
@@ -192,7 +191,7 @@ func (r *reader) fill() error {
 		return r.wait()
 	}
 	kept := copy(r.buf.b, r.unread)
-	n, err := r.read(r.buf.b[kept:])
+	n, err := r.Read(r.buf.b[kept:])
 	r.unread = r.buf.b[:kept+n]
 	return err
 }
@@ -210,6 +209,9 @@ func (r *reader) sharesBuffer() bool { return r.socket != nil && !r.layered }
 // wait returns the read buffer to the pool, waits for input, and reads it into another pooled
 // buffer. If the coalescer advises it, it first waits briefly for many bytes at once.
 func (r *reader) wait() (err error) {
+	if err := r.awaitMemory(); err != nil {
+		return err
+	}
 	if err := r.prepareRead(); err != nil {
 		return err
 	}
@@ -240,6 +242,7 @@ func (r *reader) wait() (err error) {
 		r.unread = r.buf.b[:r.pace.bytes]
 		r.received += len(r.unread)
 		r.filled += len(r.unread)
+		r.upload.arrived += int64(len(r.unread))
 	}
 	return err
 }
@@ -314,9 +317,12 @@ func (r *reader) setTimeout(d time.Duration) {
 	r.setDeadline(time.Time{})
 }
 
-// read reads at least one byte, through TLS or compression if the client uses them. Before those read the socket, the
+// Read reads at least one byte, through TLS or compression if the client uses them. Before those read the socket, the
 // gathered commands are executed, which may set r.failed.
-func (r *reader) read(b []byte) (int, error) {
+func (r *reader) Read(b []byte) (int, error) {
+	if err := r.awaitMemory(); err != nil {
+		return 0, err
+	}
 	for range maxEmptyReads {
 		n, err := r.src.Read(b)
 		if r.failed != nil { // no command may follow a failed one, even if it is already decoded
@@ -324,6 +330,7 @@ func (r *reader) read(b []byte) (int, error) {
 		}
 		if n > 0 {
 			r.filled += n
+			r.upload.arrived += int64(n)
 			return n, nil
 		}
 		if err != nil { // TLS may end without a read of the socket, and the client may still wait for answers

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -136,6 +137,9 @@ type Server struct {
 	// result to done later. If it is nil or returns false, the batch goes to Broker.Publish on a
 	// goroutine of its own. It may be set before Serve.
 	StartPublish func(g *queue.PutGroup, t *queue.Topic, batch []message.Message, done func(error)) bool
+
+	// Uploads bounds the memory for large bodies. Nil is no limit. It may be set before Serve.
+	Uploads *membudget.Uploads
 
 	// lingering counts the input of all connections that waits for a shared write, in bytes.
 	// maxLingeringInNode limits it.

@@ -7,6 +7,8 @@
 //
 // Ephemeral bytes and indexes can neither go to disk nor be expected to leave soon. So they do not take each other's
 // room: indexes grow as if there were no ephemeral bytes, up to the size of the budget.
+//
+// The bodies that clients are still sending have allowances of their own; see Uploads.
 package membudget
 
 import (
