@@ -23,6 +23,12 @@ const (
 	// maxStreams is the number of open memberlist connections at which no more are accepted. It
 	// bounds what strangers can hold, but must allow for many nodes that join at once.
 	maxStreams = 128
+
+	// memberlist reads an encrypted message whole before it learns whether the sender has the key.
+	// So streams share maxUnverified bytes beyond their first smallStream, which is enough for dozens
+	// of lists of the largest mesh at once.
+	maxUnverified = 16 << 20
+	smallStream   = 64 << 10
 )
 
 // transport carries memberlist's traffic. Its two sockets live as long as the mesh, although a new memberlist is created after the
@@ -225,6 +231,9 @@ type memberlistConn struct {
 
 	// guard checks the incoming bytes and strips their envelope before memberlist reads them.
 	guard streamGuard
+
+	// received counts the bytes of an accepted, encrypted stream. transport.mu guards it.
+	received int
 }
 
 // track wraps a memberlist connection, so that its input is validated and Shutdown can close it.
@@ -245,7 +254,24 @@ func (c *memberlistConn) Read(b []byte) (int, error) {
 	if c.guard.cluster != "" && errors.Is(err, errOtherCluster) {
 		c.reject()
 	}
+	if accepted := c.guard.cluster != ""; accepted && !c.guard.plain && !c.mayKeep(n) {
+		return 0, fmt.Errorf("%w: too many large streams are open", errStreamRefused)
+	}
 	return n, nameCause(err)
+}
+
+// mayKeep counts n more bytes, and reports whether the stream is small, or all are within maxUnverified.
+func (c *memberlistConn) mayKeep(n int) bool {
+	c.transport.mu.Lock()
+	defer c.transport.mu.Unlock()
+	if c.received += n; c.received <= smallStream {
+		return true
+	}
+	total := 0
+	for other := range c.transport.open {
+		total += max(other.received-smallStream, 0)
+	}
+	return total <= maxUnverified
 }
 
 // reject tells a node of another cluster why it is refused. It then reads until that node hangs up or memberlist's
