@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -30,14 +31,31 @@ func (u *User) maxBodyBytes() int64 {
 	if u.May(access.Need{Rights: access.Publish, SomeTopic: true}) || u.managesAll() {
 		return maxActionBytes
 	}
+	if u.needsLogin() {
+		return maxLoginBody
+	}
 	return maxSmallBody
+}
+
+// needsLogin reports whether the user is anonymous, and may therefore see nothing.
+func (u *User) needsLogin() bool {
+	return u.Name == "" && !u.May(access.Need{Rights: access.View, SomeTopic: true})
 }
 
 func (u *User) managesAll() bool { return u.May(access.Need{Rights: access.Manage}) }
 
 // limitForm limits the body of a request for a page. A form encodes a message less compactly than JSON does.
 func limitForm(req *http.Request, u *User) {
-	req.Body = http.MaxBytesReader(nil, req.Body, 2*u.maxBodyBytes())
+	if !u.needsLogin() {
+		req.Body = http.MaxBytesReader(nil, req.Body, 2*u.maxBodyBytes())
+		return
+	}
+	// A parsed query can take twenty times its size, and must not be held while a stranger delays the body.
+	body, err := io.ReadAll(http.MaxBytesReader(nil, req.Body, maxLoginBody))
+	if err != nil { // net/http will still wait for the rest
+		body, req.URL.RawQuery = nil, ""
+	}
+	req.Body = io.NopCloser(bytes.NewReader(body))
 }
 
 // jsonBody returns a decoder for the body of a request, within the limits of its sender. Unless she manages the whole

@@ -43,7 +43,7 @@ type watcher struct {
 	// purpose is the request's argument "for"; see routesFor.
 	purpose string
 
-	// topics names the watched topics. If it is empty, all that the client may see are watched.
+	// topics names the watched topics, each once. If it is empty, all that the client may see are watched.
 	topics []string
 
 	// revision is the revision of the registry that the client has.
@@ -75,7 +75,9 @@ func (a *lookupdAPI) watch(w http.ResponseWriter, req *http.Request) {
 		writeError(w, toAPIError(queue.ErrExiting))
 		return
 	}
-	x := &watcher{a: a, req: req, purpose: q.Get("for"), topics: q.all("topic")}
+	topics := q.all("topic")
+	slices.Sort(topics)
+	x := &watcher{a: a, req: req, purpose: q.Get("for"), topics: slices.Clone(slices.Compact(topics))}
 	x.resume(cmp.Or(req.Header.Get("Last-Event-Id"), q.Get("since")))
 	ctx, cancel := context.WithCancel(req.Context())
 	defer cancel()

@@ -73,6 +73,7 @@ func TestWatchByPolling(t *testing.T) {
 		}
 		first := want(l.poll(t, "wait=30s"), "all: t[c]@n1 to: n1 n2")
 		want(l.poll(t, "wait=30s&topic=t&topic=x"), "all: t[c]@n1 to: n1 n2")
+		want(l.poll(t, "wait=30s&topic=t&topic=x&topic=t&topic=%74"), "all: t[c]@n1 to: n1 n2")
 		want(l.poll(t, "wait=30s&topic=x"), "all: to: n1 n2")
 
 		start := time.Now()

@@ -13,16 +13,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// params holds the parameters of a request, which come from its URL only and never from a form. The first of several values wins. A
-// query without escapes is searched in place, because building a map would be a large part of the cost of a publish; both ways give
-// the same result (FuzzParams).
+// params holds the parameters of a request, which come from its URL only and never from a form. The first of several values wins. The
+// query is searched in place, because a map would be a large part of the cost of a publish, and can take twenty times the query's
+// size. The results are those of net/url (FuzzParams).
 type params struct {
-	// raw is the query, if it has no escapes.
 	raw string
 
-	// values is the parsed query, which takes the place of raw. It is nil unless the query has
-	// escapes, or params.all has needed it.
-	values url.Values
+	// escaped is set if raw has escapes.
+	escaped bool
 
 	// malformed is set if the query is invalid. Reading any parameter is then an error.
 	malformed bool
@@ -32,15 +30,14 @@ type params struct {
 	err error
 }
 
-// paramsOf returns the URL parameters of a request. A query without escapes stays unparsed, which saves each publish a
-// map.
+// paramsOf returns the URL parameters of a request.
 func paramsOf(req *http.Request) params {
 	raw := req.URL.RawQuery
 	if !strings.ContainsAny(raw, "%+;") {
 		return params{raw: raw}
 	}
-	values, err := url.ParseQuery(raw)
-	return params{values: values, malformed: err != nil}
+	_, err := url.QueryUnescape(raw)
+	return params{raw: raw, escaped: true, malformed: err != nil || strings.Contains(raw, ";")}
 }
 
 // fail records err, unless an earlier error is recorded.
@@ -52,34 +49,41 @@ func (p *params) Get(key string) string {
 	return value
 }
 
-// lookup returns the first value of a parameter, and whether it is present. An unparsed query is searched in place.
+// lookup returns the first value of a parameter, and whether it is present.
 func (p *params) lookup(key string) (value string, ok bool) {
-	if p.malformed {
-		p.fail(errInvalidRequest)
-		return "", false
-	}
-	if p.values != nil {
-		return p.values.Get(key), p.values.Has(key)
-	}
-	for rest := p.raw; rest != ""; {
-		var pair string
-		pair, rest, _ = strings.Cut(rest, "&")
-		if name, value, _ := strings.Cut(pair, "="); name == key && pair != "" {
-			return value, true
-		}
-	}
-	return "", false
+	value, _, ok = p.find(key, p.raw)
+	return value, ok
 }
 
 // all returns every value of a parameter that may come more than once.
-func (p *params) all(key string) []string {
-	if _, ok := p.lookup(key); !ok {
-		return nil
+func (p *params) all(key string) (values []string) {
+	for value, rest, ok := p.find(key, p.raw); ok; value, rest, ok = p.find(key, rest) {
+		values = append(values, value)
 	}
-	if p.values == nil {
-		p.values, _ = url.ParseQuery(p.raw) // cannot fail without escapes
+	return values
+}
+
+// find returns the first value of a parameter in a part of the query, and what follows it.
+func (p *params) find(key, part string) (value, rest string, ok bool) {
+	if p.malformed {
+		p.fail(errInvalidRequest)
+		return "", "", false
 	}
-	return p.values[key]
+	for rest = part; rest != ""; {
+		var pair string
+		pair, rest, _ = strings.Cut(rest, "&")
+		if name, value, _ := strings.Cut(pair, "="); p.unescape(name) == key && pair != "" {
+			return p.unescape(value), rest, true
+		}
+	}
+	return "", "", false
+}
+
+func (p *params) unescape(text string) string {
+	if p.escaped {
+		text, _ = url.QueryUnescape(text) // paramsOf has checked it
+	}
+	return text
 }
 
 // required returns a required parameter.

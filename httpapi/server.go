@@ -28,12 +28,13 @@ func bodyTimeout(length int64) time.Duration {
 	return requestTimeout + time.Duration(length/minBodyRate)*time.Second
 }
 
-// extendTimeout gives large bodies more time than the server's ReadTimeout, which is enough for all others.
-func extendTimeout(h http.Handler) http.Handler {
+// prepareBody gives large bodies more time than the server's ReadTimeout, which is enough for all others.
+func prepareBody(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if req.ContentLength < 0 || req.ContentLength >= minBodyRate {
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(bodyTimeout(req.ContentLength))) // fails if the client has left
 		}
+		req.Trailer = nil // no route reads it, and one line of a header can announce thousands
 		h.ServeHTTP(w, req)
 	})
 }
@@ -44,7 +45,7 @@ func NewServer(h http.Handler, log *slog.Logger) *http.Server {
 	protocols := new(http.Protocols)
 	protocols.SetHTTP1(true)
 	return &http.Server{
-		Handler:           extendTimeout(h),
+		Handler:           prepareBody(h),
 		ReadHeaderTimeout: readHeaderTimeout,
 		ReadTimeout:       requestTimeout, // net/http lifts it once the body has arrived
 		IdleTimeout:       -1,

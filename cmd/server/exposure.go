@@ -19,6 +19,9 @@ func (o *Options) guardsClients() bool {
 	return o.TLSClientAuthPolicy != "" || len(o.AuthHTTPAddresses) > 0 || o.AuthClients
 }
 
+// hasLogins reports whether any port requires a login, if only that of the web UI.
+func (o *Options) hasLogins() bool { return o.guardsClients() || o.AuthFile != "" }
+
 // meshIsOpen reports whether the node authenticates its clients but not other nodes: gossip is on,
 // with neither a gossip key nor a cluster certificate.
 func (o *Options) meshIsOpen() bool {

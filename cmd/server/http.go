@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/headerlimit"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 )
@@ -39,6 +40,9 @@ func (s *Server) serveHTTP(name string, l net.Listener, api http.Handler, config
 			}
 		}
 		serve = func() error { return server.ServeTLS(l, "", "") }
+	}
+	if s.opts.hasLogins() { // other nodes accept the headers that stock NSQ does
+		serve = func() error { return headerlimit.Serve(server, l) }
 	}
 	s.life.serve(name, func() error { return ignoreClosed(serve()) })
 	s.life.onStopErr(name, func() error { return shutdownHTTP(server) })

@@ -18,7 +18,7 @@ import (
 // startLookupd starts the nsqlookupd role: it answers lookups, and stock nsqds register there. It
 // then starts gossip and the catalog group, which therefore stop before the lookup ports do.
 func (s *Server) startLookupd() {
-	tcp := lookupd.New(lookupd.Options{Log: s.log, Daemon: lookupd.Daemon{
+	tcp := lookupd.New(lookupd.Options{Log: s.log, Guarded: s.opts.hasLogins(), Daemon: lookupd.Daemon{
 		BroadcastAddress: s.opts.BroadcastAddress, Hostname: s.host, Version: cli.StockVersion,
 		TCPPort: portOf(s.listeners.lookupTCP), HTTPPort: portOf(s.listeners.lookupHTTP),
 	}}, s.registry)

@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
 	"crypto/tls"
 	"errors"
 	"log/slog"
@@ -254,8 +255,10 @@ const maxAnswers = 1000
 
 // askServers returns the answer of an authorization server, and keeps it until it expires.
 func (g *Gate) askServers(ctx context.Context, c Credentials) (*Principal, error) {
+	key, digest := c, sha256.Sum256([]byte(c.Secret))
+	key.Secret = string(digest[:]) // a server may also answer for a stranger's long token, with no rights
 	g.mu.Lock()
-	p := g.answers[c]
+	p := g.answers[key]
 	g.mu.Unlock()
 	if p != nil && !p.Expired(time.Now()) {
 		return p, nil
@@ -269,7 +272,7 @@ func (g *Gate) askServers(ctx context.Context, c Credentials) (*Principal, error
 	if len(g.answers) >= maxAnswers {
 		clear(g.answers)
 	}
-	g.answers[c] = p
+	g.answers[key] = p
 	return p, nil
 }
 

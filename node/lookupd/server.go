@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/tcpserver"
@@ -29,6 +30,9 @@ const (
 	bufferSize  = 256     // holds any valid command; a node may have thousands of these connections
 	maxIdentify = 1 << 20
 
+	// maxGuardedIdentify is far above what an nsqd sends.
+	maxGuardedIdentify = 16 << 10
+
 	magicTimeout = time.Minute
 	writeTimeout = 30 * time.Second
 	closeTimeout = time.Second
@@ -39,6 +43,10 @@ const (
 type Options struct {
 	Daemon // sent to nsqds in answer to IDENTIFY
 	Log    *slog.Logger
+
+	// Guarded says that the node requires a login at other ports. This protocol has none, so it
+	// then takes no large IDENTIFY.
+	Guarded bool
 }
 
 // Server serves the connections of stock nsqds.
@@ -233,6 +241,7 @@ func (s *session) identify() ([]byte, error) {
 	if p.BroadcastAddress == "" || p.TCPPort == 0 || p.HTTPPort == 0 || p.Version == "" {
 		return nil, fatal("E_BAD_BODY IDENTIFY missing fields")
 	}
+	plaintext.CutNames(&p.Hostname, &p.BroadcastAddress, &p.Version, &p.TopologyZone, &p.TopologyRegion, &p.Member)
 	p.RemoteAddress = s.conn.RemoteAddr().String()
 	s.nsqd = s.registry.IdentifyMember(p.Producer, p.Member)
 	s.o.Log.Info("nsqd connected", "remote", p.RemoteAddress, "broadcast", p.BroadcastAddress,
@@ -248,7 +257,7 @@ func (s *session) readBody() ([]byte, error) {
 		return nil, fatal("E_BAD_BODY IDENTIFY failed to read body size")
 	}
 	size := int32(binary.BigEndian.Uint32(prefix[:]))
-	if size < 0 || size > maxIdentify {
+	if size < 0 || size > maxIdentify || (s.o.Guarded && size > maxGuardedIdentify) {
 		return nil, fatal("E_BAD_BODY IDENTIFY invalid body size")
 	}
 	body, err := io.ReadAll(io.LimitReader(s.r, int64(size)))

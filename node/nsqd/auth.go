@@ -46,6 +46,7 @@ func (c *conn) authenticate(parameter []byte) error {
 	if c.auth.Count() == 0 {
 		return c.refuseAnonymous(fail(unauthorized, "AUTH no authorizations found"))
 	}
+	c.updateNeedsLogin()
 	answer, err := json.Marshal(struct {
 		Identity    string `json:"identity"`
 		IdentityURL string `json:"identity_url"`
@@ -56,6 +57,13 @@ func (c *conn) authenticate(parameter []byte) error {
 	}
 	c.work.answers = appendFrame(c.work.answers, frameResponse, answer)
 	return nil
+}
+
+// updateNeedsLogin sets c.needsLogin. A required client certificate is a login too.
+func (c *conn) updateNeedsLogin() {
+	o := &c.server.o
+	wantsCertificate := o.TLSRequired && o.TLS != nil && o.TLS.ClientAuth != tls.NoClientCert
+	c.needsLogin.Store((o.Auth != nil && c.auth == nil) || (wantsCertificate && c.tls == nil))
 }
 
 // authorize fetches the client's identity and permissions from the Authorizer, and stores them in

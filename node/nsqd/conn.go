@@ -72,6 +72,10 @@ type conn struct {
 
 	tls *tls.Conn // nil without TLS
 
+	// needsLogin is set until the client has logged in, if it must. Nothing large is kept for it
+	// meanwhile. It is atomic because the writes of heartbeats read it.
+	needsLogin atomic.Bool
+
 	// credentials are kept from AUTH, to ask for the client's permissions again when they expire.
 	credentials *access.Credentials
 
@@ -103,6 +107,7 @@ func newConn(s *Server, raw net.Conn) *conn {
 		out:        writer{conn: raw},
 		negotiated: defaultSettings(&s.o),
 	}
+	c.updateNeedsLogin()
 	c.in.init(c)
 	c.out.dst = writerFor(raw, c.in.socket)
 	c.consumer.out, c.consumer.socket, c.consumer.lastRun = &c.out, c.in.socket, time.Now()

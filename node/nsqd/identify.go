@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"crypto/tls"
 	"encoding/json"
-	"fmt"
 	"io"
 	"strings"
 	"time"
@@ -13,6 +12,7 @@ import (
 	"github.com/klauspost/compress/s2"
 
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -141,10 +141,11 @@ func (c *conn) identify() error {
 		return err
 	}
 	c.negotiated.terms.NoRelay = isForwarder(id.UserAgent)
-	c.negotiated.terms.Process = id.process()
 	c.negotiated.stopsAtError = stopsAtError(id.UserAgent)
 	c.negotiated.dismissal = id.dismissal()
 	c.negotiated.sharesWrites = !c.negotiated.stopsAtError && !id.isEarlierGoClient()
+	plaintext.CutNames(&id.ClientID, &id.Hostname, &id.UserAgent, &id.ProcessID, &id.TopologyZone, &id.TopologyRegion)
+	c.negotiated.terms.Process = id.process()
 	c.mu.Lock()
 	c.info.ClientID, c.info.Hostname, c.info.UserAgent = id.ClientID, id.Hostname, id.UserAgent
 	c.info.Zone, c.info.Region = id.TopologyZone, id.TopologyRegion
@@ -190,11 +191,17 @@ func (id *identity) isEarlierGoClient() bool {
 	return !id.ReadsAfterError && (id.ReportDuplicates || (likeGoNSQ && id.ShortID == nil))
 }
 
+// maxBodyBeforeLogin leaves room for any token that also fits into an HTTP header.
+const maxBodyBeforeLogin = 64 << 10
+
 // readBody reads the body of IDENTIFY or AUTH. It is valid until more is read.
 func (c *conn) readBody(verb string) ([]byte, error) {
 	n, err := c.readSize(verb, "body", c.server.o.MaxBodySize)
 	if err != nil {
 		return nil, err
+	}
+	if n > maxBodyBeforeLogin && c.needsLogin.Load() {
+		return nil, fail(badBody, "%s body too big %d > %d", verb, n, maxBodyBeforeLogin)
 	}
 	b, _, err := c.in.body(n)
 	if err != nil {
@@ -331,7 +338,7 @@ func (c *conn) negotiate(id *identity) error {
 	}
 	c.work.answers = appendFrame(c.work.answers, frameResponse, answer)
 	if !f.TLS && !f.Deflate && !f.Snappy {
-		return nil
+		return c.flush() // or the answers to repeated IDENTIFYs would pile up
 	}
 	if err := c.upgrade(&f); err != nil {
 		return fail(identifyFailed, "IDENTIFY failed %v", err).because(err)
@@ -376,11 +383,7 @@ func (c *conn) upgrade(f *features) error {
 		layer = s2.NewWriter(out, s2.WriterSnappyCompat(), s2.WriterConcurrency(1), s2.WriterBlockSize(snappyBlock))
 		c.in.src = s2.NewReader(in, s2.ReaderMaxBlockSize(snappyBlock), s2.ReaderAllocBlock(1<<10))
 	} else {
-		w, err := flate.NewWriter(out, f.DeflateLevel)
-		if err != nil {
-			return fmt.Errorf("start deflate: %w", err)
-		}
-		layer, c.in.src = w, flate.NewReader(in)
+		layer, c.in.src = &deflater{dst: out, level: f.DeflateLevel, needsLogin: &c.needsLogin}, flate.NewReader(in)
 	}
 	c.out.addLayer(out, out.Flush)
 	c.out.addLayer(layer, layer.Flush)
@@ -407,6 +410,7 @@ func (c *conn) startTLS(early []byte) error {
 	below.in, c.in.src = c.in.src, t // TLS goes between the reader and its source
 	c.out.addLayer(t, below.records.Flush)
 	c.tls = t
+	c.updateNeedsLogin()
 	c.mu.Lock()
 	c.info.setTLS(t.ConnectionState())
 	c.mu.Unlock()

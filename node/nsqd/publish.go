@@ -65,7 +65,13 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 	if err != nil {
 		return err
 	}
-	body, own, err := c.in.body(n)
+	var body []byte
+	var own bool
+	if c.needsLogin.Load() {
+		err = c.in.skip(n) // as in a stock nsqd, the refusal follows the body
+	} else {
+		body, own, err = c.in.body(n)
+	}
 	if err != nil {
 		return readFailure(err, badMessage, "%s failed to read message body", verb)
 	}

@@ -161,6 +161,18 @@ func (r *reader) next(n int) (b []byte, own bool, err error) {
 	return b, false, nil
 }
 
+// skip discards the next n bytes.
+func (r *reader) skip(n int) error {
+	for len(r.unread) < n {
+		n, r.unread = n-len(r.unread), nil
+		if err := r.fill(); err != nil {
+			return err
+		}
+	}
+	r.unread = r.unread[n:]
+	return nil
+}
+
 // readLong reads n bytes into their own allocation. Beyond a small size it takes memory only as they arrive, because n is
 // untrusted.
 func (r *reader) readLong(n int) ([]byte, error) {

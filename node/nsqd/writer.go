@@ -1,7 +1,6 @@
 package nsqd
 
 import (
-	"bufio"
 	"encoding/binary"
 	"io"
 	"net"
@@ -125,22 +124,40 @@ type writeBuffer struct {
 	// mu guards buf. The writer's lock is not enough, because TLS also writes while it reads.
 	mu sync.Mutex
 
-	buf *bufio.Writer
+	// buf grows with the output, so a client that only gets answers costs little.
+	buf []byte
+
+	dst io.Writer
 }
 
-func newWriteBuffer(dst io.Writer) *writeBuffer {
-	const overhead = deliveryBytes / 8 // room for what TLS or compression adds to one batch of messages
-	return &writeBuffer{buf: bufio.NewWriterSize(dst, deliveryBytes+overhead)}
-}
+// maxWriteBuffer has room for one batch of messages, and for what TLS or compression adds to it.
+const maxWriteBuffer = deliveryBytes + deliveryBytes/8
+
+func newWriteBuffer(dst io.Writer) *writeBuffer { return &writeBuffer{dst: dst} }
 
 func (g *writeBuffer) Write(b []byte) (int, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.buf.Write(b)
+	if len(g.buf)+len(b) > maxWriteBuffer {
+		if err := g.send(); err != nil {
+			return 0, err
+		}
+	}
+	g.buf = append(g.buf, b...)
+	return len(b), nil
 }
 
 func (g *writeBuffer) Flush() error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.buf.Flush()
+	return g.send()
+}
+
+// send empties the buffer. g.mu is held.
+func (g *writeBuffer) send() (err error) {
+	if len(g.buf) > 0 {
+		_, err = g.dst.Write(g.buf)
+		g.buf = g.buf[:0]
+	}
+	return err
 }

@@ -17,3 +17,15 @@ func ClientName(id, host string) string {
 	host = Brief(host, max(2*maxNamePart-len(id), maxNamePart))
 	return Brief(id, 2*maxNamePart-len(host)) + " on " + host
 }
+
+// maxName is how many bytes a node keeps of a name that a client gives itself.
+const maxName = 1 << 10
+
+// CutNames shortens the names that a client has given itself, so that they do not keep a large request in memory.
+func CutNames(names ...*string) {
+	for _, name := range names {
+		if len(*name) > maxName {
+			*name = strings.Clone(strings.ToValidUTF8((*name)[:maxName], ""))
+		}
+	}
+}
