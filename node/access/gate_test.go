@@ -122,3 +122,18 @@ func TestManyRightsAreNamedByTheirRole(t *testing.T) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
+
+func TestCachedAnswersDoNotKeepTheirTokens(t *testing.T) {
+	server := newAuthServer(t, http.StatusOK, grantAll)
+	gate := NewGate(Options{Servers: testAuthServers(t, ServerOptions{Addresses: []string{server.addr()}})})
+	for i, end := range []string{"a", "b"} {
+		if _, err := gate.askServers(t.Context(), Credentials{Secret: strings.Repeat("x", 10_000) + end}); err != nil || len(gate.answers) != i+1 {
+			t.Fatalf("got %v, and %d answers", err, len(gate.answers))
+		}
+	}
+	for key := range gate.answers {
+		if len(key.Secret) > 100 {
+			t.Errorf("the cache keeps %d bytes of a token", len(key.Secret))
+		}
+	}
+}

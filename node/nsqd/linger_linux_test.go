@@ -128,3 +128,11 @@ func TestSmallPublishesShareAWriteInABusyNode(t *testing.T) {
 		}
 	}
 }
+
+func TestAnUploadDoesNotWaitForTheHeldOneBeforeIt(t *testing.T) {
+	c, _ := duringAWrite(t, "snappy", func(h *harness, c *client) { // compressed, they fit into the socket
+		h.useUpAllowance().End()
+		c.Send(strings.Repeat("PUB t\n"+sized(strings.Repeat("x", 100_000)), 3))
+	})
+	c.expect("response OK", "response OK", "response OK")
+}
