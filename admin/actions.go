@@ -74,14 +74,14 @@ func (a *Admin) do(ctx context.Context, act Action, rollout string, members *mem
 	r.Job = job
 	r.summarize()
 	a.Log.Info("admin action", "who", u.Name, "from", u.From, "action", act.Kind, "topic", act.Topic, "channel", act.Channel,
-		"ok", r.OK, "result", r.Account())
+		"ok", r.OK, "result", clip(r.Account(), maxEntryBytes))
 	e := AuditEntry{When: now, Who: u.Name, From: u.From, Via: a.Name, Action: r.Action, Result: *r, Rollout: rollout}
-	a.audit.add(e.withShortLists())
+	a.audit.add(e)
 	a.share(e.abridged())
 	return r, nil
 }
 
-// admit checks an action and the rights of its user, and returns the members.
+// admit checks an action and the rights of its user, clears its unused fields, and returns the members.
 func (a *Admin) admit(ctx context.Context, act *Action, members *memberResolver) (memberList, error) {
 	if a.readOnly(ctx) {
 		return nil, ErrForbidden
@@ -97,6 +97,7 @@ func (a *Admin) admit(ctx context.Context, act *Action, members *memberResolver)
 	if err := act.check(); err != nil {
 		return nil, err
 	}
+	act.clearUnused()
 	mesh, err := members.membersOf(ctx, act)
 	if err != nil || (act.Kind == ForgetNode && !a.InNode()) { // a command may use a name that only the lookup API knows
 		return mesh, err
@@ -105,11 +106,12 @@ func (a *Admin) admit(ctx context.Context, act *Action, members *memberResolver)
 	return mesh, err
 }
 
-// RecentResult returns the result with the given key if its action was performed through this node in the last minute, and nil otherwise.
-func (a *Admin) RecentResult(key string) *Result {
+// RecentResultFor returns the result with the given key if its action was performed through this node in
+// the last minute, and nil otherwise. A key is no secret, so it has only what the user of ctx may see.
+func (a *Admin) RecentResultFor(ctx context.Context, key string) *Result {
 	for e := range a.audit.backward {
-		if e.Result.Key == key && time.Since(e.When) < time.Minute {
-			return new(e.Result)
+		if e.Result.Key == key && time.Since(e.When) < time.Minute && Shows(ctx, &e.Action) {
+			return &hideJobs(ctx, []AuditEntry{*e})[0].Result
 		}
 	}
 	return nil

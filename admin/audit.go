@@ -1,11 +1,13 @@
 package admin
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"maps"
@@ -60,45 +62,75 @@ func (l *auditLog) load() error {
 	if l.file == "" {
 		return nil
 	}
-	b, err := l.disk.ReadAround(l.file)
-	if errors.Is(err, files.ErrBadSector) {
+	var read decodedLines
+	err := l.disk.StreamAround(l.file, func(in io.Reader) (err error) {
+		read, err = decodeLines(in)
+		return err
+	})
+	damaged := errors.Is(err, files.ErrBadSector)
+	switch {
+	case damaged:
 		l.log.Error("failed to read a part of a log of events", "file", l.file, "err", err)
-		err = l.disk.Replace(l.file, b) // an append to the damaged file might fail
-	}
-	if errors.Is(err, fs.ErrNotExist) {
+	case errors.Is(err, fs.ErrNotExist):
 		return nil
-	}
-	if err != nil {
+	case err != nil:
 		return fmt.Errorf("read audit log: %w", err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	entries, newer := decodeLines(b)
-	l.entries = trim(entries)
-	l.lines = bytes.Count(b, []byte("\n"))
-	if newer > 0 {
-		l.log.Error("audit log has a newer format, keeping new entries in memory only", "file", l.file, "format", newer)
+	l.entries, l.lines = trim(read.entries), read.lines
+	switch {
+	case read.newerFormat > 0:
+		l.log.Error("audit log has a newer format, keeping new entries in memory only", "file", l.file, "format", read.newerFormat)
 		l.file = ""
-	}
-	if !bytes.HasSuffix(b, []byte("\n")) { // rewrite the file next time, so that no entry continues a broken line
+	case damaged, read.oversized: // an append to a damaged file might fail
+		l.rewrite()
+	case read.endsInLine: // rewrite the file next time, so that no entry continues a broken line
 		l.lines = 2 * maxAuditEntries
 	}
 	return nil
 }
 
-// decodeLines returns the entries that it can read, and the format of any line that is too new for that.
-func decodeLines(b []byte) (entries []AuditEntry, newerFormat int) {
-	for text := range bytes.Lines(b) {
+// decodedLines is the content of a log file, or of a batch of copies.
+type decodedLines struct {
+	entries []AuditEntry
+
+	// lines also counts those that cannot be decoded.
+	lines int
+
+	// newerFormat is the format of any line that is too new to be read, or 0.
+	newerFormat int
+
+	// oversized is set if some entry was far beyond its bounds.
+	oversized bool
+
+	// endsInLine is set if the last line lacks its newline.
+	endsInLine bool
+}
+
+// decodeLines returns the entries that it can read, within their bounds. It fails only if in does.
+func decodeLines(in io.Reader) (d decodedLines, _ error) {
+	cutter := &jsonCutter{in: in}
+	lines := bufio.NewReader(cutter)
+	for {
+		text, err := lines.ReadBytes('\n')
 		var line auditLine
-		switch err := json.Unmarshal(bytes.TrimPrefix(text, []byte(byteOrderMark)), &line); {
-		case err != nil:
+		switch {
+		case json.Unmarshal(bytes.TrimPrefix(text, []byte(byteOrderMark)), &line) != nil:
 		case line.Format > auditFormat:
-			newerFormat = line.Format
+			d.newerFormat = line.Format
 		default:
-			entries = append(entries, line.AuditEntry)
+			d.entries = append(d.entries, line.bounded())
 		}
+		if errors.Is(err, io.EOF) {
+			d.oversized, d.endsInLine = cutter.hasCut, len(text) > 0
+			return d, nil
+		}
+		if err != nil {
+			return d, err
+		}
+		d.lines++
 	}
-	return entries, newerFormat
 }
 
 func encodeLines(entries ...AuditEntry) []byte {
@@ -140,8 +172,9 @@ func trimNewestFirst(list []AuditEntry) []AuditEntry {
 	return list
 }
 
-// add records an entry.
+// add records an entry, within its bounds.
 func (l *auditLog) add(e AuditEntry) {
+	e = e.bounded().clone()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.entries = append(l.entries, e)
@@ -193,15 +226,20 @@ func (l *auditLog) write(entries ...AuditEntry) {
 	if l.file == "" || len(entries) == 0 {
 		return
 	}
-	var err error
 	if l.lines >= 2*maxAuditEntries {
-		l.lines = len(l.entries)
-		err = l.disk.Replace(l.file, encodeLines(l.entries...))
-	} else {
-		l.lines += len(entries)
-		err = l.disk.Append(l.file, encodeLines(entries...))
+		l.rewrite()
+		return
 	}
-	if err != nil {
+	l.lines += len(entries)
+	if err := l.disk.Append(l.file, encodeLines(entries...)); err != nil {
+		l.log.Error("failed to write audit log", "err", err)
+	}
+}
+
+// rewrite replaces the file with the entries in memory. l.mu is held.
+func (l *auditLog) rewrite() {
+	l.lines = len(l.entries)
+	if err := l.disk.Replace(l.file, encodeLines(l.entries...)); err != nil {
 		l.log.Error("failed to write audit log", "err", err)
 	}
 }
@@ -228,10 +266,13 @@ const auditTTL = 10 * time.Second
 // Audit returns the actions and events of all nodes, each timed by the clock of the node that recorded it.
 func (a *Admin) Audit(ctx context.Context) (*Audit, error) {
 	all, err := cached(ctx, a.cacheOf(ctx), cacheKey{target: mergedLogs}, auditTTL, func() (*Audit, error) { return a.mergeLogs(detached(ctx)) })
-	if err == nil && topicFilterOf(ctx) != nil {
-		return all.only(ctx), nil
+	if err != nil {
+		return nil, err
 	}
-	return all, err
+	if topicFilterOf(ctx) != nil {
+		all = all.only(ctx)
+	}
+	return &Audit{Coverage: all.Coverage, Entries: hideJobs(ctx, all.Entries), Events: all.Events}, nil
 }
 
 // mergeLogs fetches the logs of all nodes, and merges them so that each action and event appears once.
@@ -270,6 +311,10 @@ func (a *Audit) addCopies(copies []AuditEntry) {
 	}
 	for _, e := range copies {
 		switch {
+		case listed[e.id()] && e.namesJob(): // its node hides the id from nodes without a token
+			if i := slices.IndexFunc(a.Entries, func(own AuditEntry) bool { return own.id() == e.id() }); i >= 0 {
+				a.Entries[i].setJob(e.Action.Name)
+			}
 		case listed[e.id()]:
 		case e.Through == "" && e.Action.Kind.Known():
 			e.Result.Action = e.Action // a copy leaves it out to save space

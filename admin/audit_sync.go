@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"hash/fnv"
+	"io"
 	"net/url"
 	"slices"
 	"strconv"
@@ -82,6 +83,51 @@ func (a *auditAnswer) add(e listedEntry) {
 	*list = append(*list, *e.AuditEntry)
 }
 
+// ReadStream decodes an answer entry by entry, within their bounds, because that of an older node may
+// not fit into memory.
+func (a *auditAnswer) ReadStream(body io.Reader) error {
+	in := json.NewDecoder(&jsonCutter{in: body})
+	fields := map[json.Token]any{
+		"now": &a.Now, "entries": &a.Entries, "events": &a.Events, "copies": &a.Copies, "sum": &a.Sum, "keys": &a.Keys,
+	}
+	return decodeEach(in, '{', func() error {
+		name, err := in.Token()
+		if err != nil {
+			return err
+		}
+		switch field := fields[name].(type) {
+		case nil: // a newer release has added it
+			return in.Decode(new(json.RawMessage))
+		case *[]AuditEntry:
+			return decodeEach(in, '[', func() error {
+				var e AuditEntry
+				err := in.Decode(&e)
+				*field = append(*field, e.bounded())
+				return err
+			})
+		default:
+			return in.Decode(field)
+		}
+	})
+}
+
+// decodeEach calls decode for each element of the next object or array, which may be null.
+func decodeEach(in *json.Decoder, opening json.Delim, decode func() error) error {
+	switch first, err := in.Token(); {
+	case err != nil || first == nil:
+		return err
+	case first != opening:
+		return fmt.Errorf("got %v instead of %v", first, opening)
+	}
+	for in.More() {
+		if err := decode(); err != nil {
+			return err
+		}
+	}
+	_, err := in.Token()
+	return err
+}
+
 // isRoutine reports whether the entry is an event of another node that every member logs alike, such as a start, so
 // that few need to be asked for it. A crash with a count of lost messages is not: only some nodes know that.
 func (e *AuditEntry) isRoutine() bool {
@@ -109,6 +155,11 @@ func (a *Admin) AuditJSON() (json.RawMessage, error) { return a.AuditPartJSON(ni
 // the entries, or none if their checksum, which is never 0, is still SUM. only=KEYS returns those entries.
 // routine=false leaves out the starts and stops of other nodes.
 func (a *Admin) AuditPartJSON(args url.Values) (json.RawMessage, error) {
+	return a.AuditPartFor(context.Background(), args)
+}
+
+// AuditPartFor is AuditPartJSON without the ids of jobs that the user of ctx may not read.
+func (a *Admin) AuditPartFor(ctx context.Context, args url.Values) (json.RawMessage, error) {
 	answer := auditAnswer{Now: time.Now()}
 	only := slices.Sorted(strings.SplitSeq(args.Get("only"), "."))
 	for e := range a.ownEntries {
@@ -131,6 +182,9 @@ func (a *Admin) AuditPartJSON(args url.Values) (json.RawMessage, error) {
 	}
 	if args.Get("keys_unless") == answer.Sum.String() {
 		answer.Keys = nil
+	}
+	for _, list := range answer.lists() {
+		*list = hideJobs(ctx, *list)
 	}
 	return json.Marshal(answer)
 }
@@ -211,8 +265,13 @@ func (a *Admin) syncLogs(ctx context.Context, members memberList) (union auditAn
 	for i, r := range fetched {
 		listed[i].err = cmp.Or(listed[i].err, r.err)
 		listed[i].took += r.took
-		if r.err == nil {
-			next.store(r.value)
+		if r.err != nil {
+			continue
+		}
+		for _, key := range next.store(r.value) {
+			if !slices.Contains(next.indexes[r.member.Address].Keys, key) { // cutting an older node's entry has changed its key
+				keys = append(keys, key)
+			}
 		}
 	}
 	for _, key := range keys {

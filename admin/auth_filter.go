@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"slices"
 	"strings"
 	"sync"
 
@@ -141,6 +142,30 @@ func (a Audit) only(ctx context.Context) *Audit {
 	a.Events = filter(a.Events, shown)
 	a.Limited = true
 	return &a
+}
+
+// namesJob reports whether the entry has the id of a job.
+func (e *AuditEntry) namesJob() bool { return e.Action.Kind.isOnJob() && e.Action.Name != "" }
+
+func (e *AuditEntry) setJob(id string) { e.Action.Name, e.Result.Action.Name = id, id }
+
+// hideJobs returns audit entries without the ids of jobs that the user of ctx may not read, since an
+// id is a part of a body. It does not change entries.
+func hideJobs(ctx context.Context, entries []AuditEntry) []AuditEntry {
+	v, hasUser := ctx.Value(visitorKey{}).(visitor)
+	isHidden := func(e AuditEntry) bool {
+		return e.namesJob() && !v.user.May(access.Need{Rights: access.Consume, Topic: e.Action.Topic})
+	}
+	if !hasUser || !slices.ContainsFunc(entries, isHidden) {
+		return entries
+	}
+	entries = slices.Clone(entries)
+	for i := range entries {
+		if isHidden(entries[i]) {
+			entries[i].setJob("")
+		}
+	}
+	return entries
 }
 
 // maxSummed limits the series that stand in for "all topics", because their names go into one URL.

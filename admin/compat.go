@@ -93,3 +93,8 @@ func DescribeLiteral(f *api.Found) string {
 	}
 	return "the earlier release on " + JoinNames(f.Literal) + " finds a text only as it is stored, with its escapes and spaces"
 }
+
+// RecentResult is RecentResultFor a user who sees everything.
+//
+// Deprecated: use RecentResultFor.
+func (a *Admin) RecentResult(key string) *Result { return a.RecentResultFor(context.Background(), key) }

@@ -170,6 +170,9 @@ func (c *cache) timeoutFor(node *member) time.Duration {
 	return c.timeout
 }
 
+// maxCachedTarget limits the requests whose answers are cached, because users choose parts of them.
+const maxCachedTarget = 16 << 10
+
 // fetch gets target from a member, or from the cache if it was fetched within cacheTTL.
 func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target string) (*T, error) {
 	if err := m.unreachableError(); err != nil {
@@ -184,7 +187,8 @@ func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target str
 	cache := a.cacheOf(ctx)
 	ctx, cancel := context.WithTimeout(ctx, cache.timeoutFor(m))
 	defer cancel()
-	return cached(ctx, cache, cacheKey{m.Address, target}, cacheTTL, func() (*T, error) {
+	ttl := keepIf(len(target) <= maxCachedTarget, cacheTTL)
+	return cached(ctx, cache, cacheKey{m.Address, target}, ttl, func() (*T, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), cache.timeout) // other callers share this request
 		defer cancel()
 		into := new(T)

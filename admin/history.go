@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math"
 	"net/http"
 	"net/url"
@@ -104,21 +105,51 @@ type storedHistory struct {
 	end time.Time
 }
 
-// maxHistories limits the number of stored histories; each takes up to 20 KB per series.
-const maxHistories = 300
+// bytes estimates the history's memory.
+func (h *storedHistory) bytes() (sum int) {
+	const lists, valueBytes, sliceBytes = 9, 8, 24 // a series has that many lists besides its latencies
+	for i := range h.Series {
+		s := &h.Series[i]
+		sum += len(s.Of) + (lists+len(s.Latency))*(sliceBytes+valueBytes*cap(s.Depth))
+	}
+	return sum
+}
+
+// The limits of all stored histories. One series takes up to 30 kB, and a request may name a thousand.
+const maxHistories, maxHistoryBytes = 300, 16 << 20
 
 // storeHistory stores and returns the history in r. If the request failed, it returns the last stored one, or nil.
 func (c *lastKnown) storeHistory(r reply[api.History], target string) *storedHistory {
 	key := cacheKey{r.member.Address, target}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if r.err == nil {
-		if len(c.histories) >= maxHistories {
-			clear(c.histories)
-		}
-		c.histories[key] = &storedHistory{r.value, time.Now().Add(-time.Duration(r.value.AgeMs) * time.Millisecond)}
+	if r.err != nil {
+		return c.histories[key]
 	}
-	return c.histories[key]
+	h := &storedHistory{r.value, time.Now().Add(-time.Duration(r.value.AgeMs) * time.Millisecond)}
+	if len(target) > maxCachedTarget {
+		return h
+	}
+	if len(c.histories) >= maxHistories {
+		clear(c.histories)
+	}
+	c.histories[key] = h
+	c.dropLargestHistories()
+	return h
+}
+
+// dropLargestHistories keeps the histories within maxHistoryBytes. c.mu is held.
+func (c *lastKnown) dropLargestHistories() {
+	total := 0
+	for _, h := range c.histories {
+		total += h.bytes()
+	}
+	bySize := func(a, b cacheKey) int { return c.histories[a].bytes() - c.histories[b].bytes() }
+	for total > maxHistoryBytes {
+		largest := slices.MaxFunc(slices.Collect(maps.Keys(c.histories)), bySize)
+		total -= c.histories[largest].bytes()
+		delete(c.histories, largest)
+	}
 }
 
 // add merges the i-th series of a node's answer into s, if it exists. Nodes sample independently, so merged values are up to one

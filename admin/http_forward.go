@@ -123,6 +123,11 @@ func (p forwarder) forward(w http.ResponseWriter, req *http.Request, to *member)
 		writeFailure(w, nodehttp.NotPassed, errors.New("only a login by token can be passed on"))
 		return
 	}
+	// The member cannot know that the port of an anonymous caller is read-only.
+	if port.Token == "" && req.URL.Path == "/config/auth_http_addresses" && !user.May(access.Need{Rights: access.Profile}) {
+		writeFailure(w, nodehttp.NotPassed, errors.New("its answer may have a password"))
+		return
+	}
 	port.Header = http.Header{"User-Agent": {req.UserAgent()}}
 	body, err := io.ReadAll(http.MaxBytesReader(w, req.Body, limit))
 	if err != nil {

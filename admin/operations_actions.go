@@ -1,6 +1,11 @@
 package admin
 
-import "github.com/nsqmesh/nsqmesh/httpapi/openapi"
+import (
+	"slices"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+)
 
 // anyAction describes each kind of action, with the fields that it requires and those that it may have.
 var anyAction = openapi.OneOf{Of: Action{}, Field: "kind", Variants: []openapi.Variant{
@@ -39,4 +44,41 @@ var anyAction = openapi.OneOf{Of: Action{}, Field: "kind", Variants: []openapi.V
 // variant describes one kind of action for OpenAPI. required and optional are field names, separated by spaces.
 func variant(kind Kind, required, optional, help string) openapi.Variant {
 	return openapi.Variant{Value: string(kind), Required: required, Optional: optional, Help: help}
+}
+
+// clearUnused clears the fields that anyAction does not list for the action's kind, so that they are
+// neither passed on nor stored. Nodes stays, because every kind checks it. Events stay as they are.
+func (act *Action) clearUnused() {
+	i := slices.IndexFunc(anyAction.Variants, func(v openapi.Variant) bool { return v.Value == string(act.Kind) })
+	if i < 0 {
+		return
+	}
+	fields := strings.Fields(anyAction.Variants[i].Required + " " + anyAction.Variants[i].Optional)
+	uses := func(field string) bool { return slices.Contains(fields, field) }
+	*act = Action{
+		Kind: act.Kind, Nodes: act.Nodes, Drain: act.Drain, asNsqadmin: act.asNsqadmin,
+		Topic:   keepIf(uses("topic"), act.Topic),
+		Channel: keepIf(uses("channel"), act.Channel),
+		Delete:  keepIf(uses("delete"), act.Delete),
+		Body:    keepIf(uses("body"), act.Body),
+		Base64:  keepIf(uses("base64"), act.Base64),
+		Defer:   keepIf(uses("defer"), act.Defer),
+		Due:     keepIf(uses("due"), act.Due),
+		IDs:     keepIf(uses("ids"), act.IDs),
+		To:      keepIf(uses("to"), act.To),
+		From:    keepIf(uses("from"), act.From),
+		Client:  keepIf(uses("client"), act.Client),
+		Pattern: keepIf(uses("pattern"), act.Pattern),
+		Policy:  keepIf(uses("policy"), act.Policy),
+		Unset:   keepIf(uses("unset"), act.Unset),
+		Name:    keepIf(act.Kind.isOnJob(), act.Name),
+	}
+}
+
+// keepIf returns value if keep is set, and otherwise the zero value.
+func keepIf[T any](keep bool, value T) (kept T) {
+	if keep {
+		return value
+	}
+	return kept
 }

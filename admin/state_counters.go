@@ -45,7 +45,7 @@ type lastKnown struct {
 	stats map[string]statsPair
 
 	// histories holds the last answer to each request for a node's history. It is cleared when it has
-	// reached maxHistories.
+	// reached maxHistories, and the largest are dropped beyond maxHistoryBytes.
 	histories map[cacheKey]*storedHistory
 }
 

@@ -336,7 +336,38 @@ func (a *Nsqd) getConfig(req *http.Request, _ *params) (any, error) {
 	if !ok {
 		return nil, ErrFixedOption // also stands for an unknown option
 	}
+	if servers, isList := value.([]string); isList && optionOf(req) == "auth_http_addresses" {
+		// A profile has the command line, so its readers know the passwords anyway.
+		if sender, _, _ := a.routes.gate.Caller(req); !sender.May(access.Need{Rights: access.Profile}) {
+			return withoutSecrets(servers), nil
+		}
+	}
 	return value, nil
+}
+
+// withoutSecrets masks the credentials and the query of each URL. It does not parse them, because a
+// password with an unescaped character must be masked too.
+func withoutSecrets(urls []string) []string {
+	const mask = "xxxxx"
+	masked := make([]string, len(urls))
+	for i, rest := range urls {
+		if scheme, after, ok := strings.Cut(rest, "://"); ok {
+			masked[i], rest = scheme+"://", after
+		}
+		at, query := strings.LastIndex(rest, "@"), strings.Index(rest, "?")
+		if query >= 0 && query < at { // either may be a part of the secret
+			masked[i] += mask
+			continue
+		}
+		if query >= 0 {
+			rest = rest[:query+1] + mask
+		}
+		if at >= 0 {
+			rest = mask + rest[at:]
+		}
+		masked[i] += rest
+	}
+	return masked
 }
 
 // putConfig sets the option in the path to the value in the body, until the next start.

@@ -5,7 +5,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/statsd"
 )
 
@@ -118,8 +120,13 @@ func (a *Nsqd) addClients(stats *api.Stats, topic string) {
 }
 
 // audit serves this node's audit log: the part that the query selects or, if AuditPart is not set, all of it.
+// Without a users file anybody may read it, but not the ids of jobs in it.
 func (a *Nsqd) audit(req *http.Request, _ *params) (any, error) {
-	if a.AuditPart == nil {
+	sender, _, _ := a.routes.gate.Caller(req) // the gate has admitted the request
+	switch {
+	case a.Events != nil && !sender.May(access.Need{Rights: access.Consume}):
+		return a.Events.AuditPartFor(admin.WithUser(req.Context(), admin.User{Principal: sender}), req.URL.Query())
+	case a.AuditPart == nil:
 		return a.Audit()
 	}
 	return a.AuditPart(req.URL.Query())

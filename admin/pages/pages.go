@@ -254,7 +254,7 @@ func (p *Pages) visit(req *http.Request) *visit {
 	}
 	v.NextTheme = map[string]string{"": "dark", "dark": "light", "light": "auto"}[v.Theme]
 	if key := req.URL.Query().Get("done"); key != "" {
-		if r := p.Admin.RecentResult(key); r != nil && admin.Shows(req.Context(), &r.Action) {
+		if r := p.Admin.RecentResultFor(req.Context(), key); r != nil {
 			v.Done = &outcome{r, kindLabel(r.Action.Kind) + " " + subject(r.Action) + ": " + r.Summary + "."}
 		}
 	}

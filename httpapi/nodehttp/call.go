@@ -33,10 +33,23 @@ func (p Port) Call(ctx context.Context, r Request, into any) error {
 	return Read(resp, into)
 }
 
+// streamed is an answer that decodes itself while it arrives, and so needs no limit on its size.
+type streamed interface{ ReadStream(io.Reader) error }
+
 // Read decodes the JSON of a response into into, and closes it. A *string or *Raw gets the body as it is, and nil ignores it. Any
 // status but 200 is a *StatusError.
 func Read(resp *http.Response, into any) error {
 	defer resp.Body.Close()
+	if strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && resp.Header.Get("Content-Security-Policy") != "" {
+		return ErrPage
+	}
+	if answer, ok := into.(streamed); ok && resp.StatusCode == http.StatusOK {
+		if err := answer.ReadStream(resp.Body); err != nil {
+			return fmt.Errorf("decode answer: %w", err)
+		}
+		_, _ = io.CopyN(io.Discard, resp.Body, bytes.MinRead) // a connection is used again only after the end of the body
+		return nil
+	}
 	var body bytes.Buffer
 	body.Grow(int(max(min(resp.ContentLength, maxAnswer), 0)) + bytes.MinRead)
 	_, err := body.ReadFrom(io.LimitReader(resp.Body, maxAnswer+1))
@@ -45,8 +58,6 @@ func Read(resp *http.Response, into any) error {
 		return fmt.Errorf("read answer: %w", err)
 	case body.Len() > maxAnswer:
 		return fmt.Errorf("read answer: it has more than %d MiB", maxAnswer>>20)
-	case strings.HasPrefix(resp.Header.Get("Content-Type"), "text/html") && resp.Header.Get("Content-Security-Policy") != "":
-		return ErrPage // the web UI has answered, which shares some paths with the APIs
 	case resp.StatusCode != http.StatusOK:
 		return parseStatusError(resp.StatusCode, body.Bytes())
 	}

@@ -1,6 +1,8 @@
 package files
 
 import (
+	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -281,4 +283,33 @@ func (r *SectorReader) ReadFile() (content []byte, err error) {
 func (v Volume) ReadAround(path string) ([]byte, error) {
 	r := SectorReader{Disk: v, Path: path, Root: filepath.Dir(path), Suspects: new(Suspects), Doubt: WaitOnSuspect}
 	return r.ReadFile()
+}
+
+// StreamAround is ReadAround for a file that may not fit into memory. read gets zeros for the bad
+// sectors, and ErrBadSector is returned afterwards.
+func (v Volume) StreamAround(path string, read func(io.Reader) error) error {
+	return v.withFile(path, os.O_RDONLY, func(f Handle) error {
+		in := &sectorStream{
+			from: SectorReader{Disk: v, Path: path, File: f, Root: filepath.Dir(path), Suspects: new(Suspects), Doubt: WaitOnSuspect},
+		}
+		err := read(bufio.NewReaderSize(in, 16*SectorSize))
+		return cmp.Or(err, in.damage)
+	})
+}
+
+// sectorStream reads a file from its start, and goes on after bad sectors.
+type sectorStream struct {
+	from   SectorReader
+	offset int64
+	damage error // the first ErrBadSector, or nil
+}
+
+// Read implements io.Reader.
+func (s *sectorStream) Read(b []byte) (int, error) {
+	n, err := s.from.ReadAt(b, s.offset)
+	s.offset += int64(n)
+	if errors.Is(err, ErrBadSector) {
+		s.damage, err = cmp.Or(s.damage, err), nil
+	}
+	return n, err
 }
