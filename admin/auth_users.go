@@ -42,6 +42,9 @@ func (a *Admin) ChangeUser(ctx context.Context, c api.UserChange) (*api.UserChan
 	if err := a.mayManageUsers(ctx); err != nil {
 		return nil, err
 	}
+	text, _ := json.Marshal(c) // strings cannot fail
+	c = api.UserChange{}
+	_ = json.Unmarshal(text, &c) // the copy's strings keep no form in memory
 	changed, err := a.UserKeeper.Change(ctx, c)
 	if err != nil {
 		return nil, err

@@ -168,7 +168,9 @@ func (l memberList) targets(topic string, names []string) (list memberList, err 
 		if m == nil {
 			return nil, errInvalidNode
 		}
-		list = append(list, m)
+		if !slices.Contains(list, m) { // each would cost a concurrent request
+			list = append(list, m)
+		}
 	}
 	return list, nil
 }

@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"errors"
+	"fmt"
 	"math"
 	"net/http"
 	"strings"
@@ -48,13 +49,22 @@ func (a *Nsqd) recordBackupEnd(req *http.Request, failure string) {
 	}
 }
 
+// maxHoldName is far above the names that nsqmesh backup makes.
+const maxHoldName = 256
+
+var errInvalidHold = &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_HOLD: it has more than %d bytes", maxHoldName)}
+
 // backupState describes this node for a backup or restore. With hold=NAME it also pins a snapshot of the journals to
 // read from.
 func (a *Nsqd) backupState(req *http.Request, q *params) (any, error) {
-	if snapshot := q.Get("hold"); snapshot != "" { // a restore reads the state too, without a snapshot
+	snapshot := q.Get("hold")
+	if len(snapshot) > maxHoldName {
+		return nil, errInvalidHold
+	}
+	if snapshot != "" { // a restore reads the state too, without a snapshot
 		a.recordBackupStart(req, snapshot)
 	}
-	state := a.Node.HoldForBackup(q.Get("hold"))
+	state := a.Node.HoldForBackup(snapshot)
 	if a.MeshID != nil {
 		state.Mesh, state.Unjoined = a.MeshID()
 	}

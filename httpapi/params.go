@@ -22,6 +22,10 @@ type params struct {
 	// escaped is set if raw has escapes.
 	escaped bool
 
+	// copies is set if the request's line is long. Values are then copied, because one that is stored,
+	// such as the name of a new channel, would keep the whole line in memory.
+	copies bool
+
 	// malformed is set if the query is invalid. Reading any parameter is then an error.
 	malformed bool
 
@@ -30,14 +34,17 @@ type params struct {
 	err error
 }
 
+// longURI is above the length of ordinary requests, whose parameters cost no allocation.
+const longURI = 512
+
 // paramsOf returns the URL parameters of a request.
 func paramsOf(req *http.Request) params {
-	raw := req.URL.RawQuery
+	raw, copies := req.URL.RawQuery, len(req.RequestURI) > longURI
 	if !strings.ContainsAny(raw, "%+;") {
-		return params{raw: raw}
+		return params{raw: raw, copies: copies}
 	}
 	_, err := url.QueryUnescape(raw)
-	return params{raw: raw, escaped: true, malformed: err != nil || strings.Contains(raw, ";")}
+	return params{raw: raw, copies: copies, escaped: true, malformed: err != nil || strings.Contains(raw, ";")}
 }
 
 // fail records err, unless an earlier error is recorded.
@@ -73,6 +80,9 @@ func (p *params) find(key, part string) (value, rest string, ok bool) {
 		var pair string
 		pair, rest, _ = strings.Cut(rest, "&")
 		if name, value, _ := strings.Cut(pair, "="); p.unescape(name) == key && pair != "" {
+			if p.copies {
+				value = strings.Clone(value)
+			}
 			return p.unescape(value), rest, true
 		}
 	}
