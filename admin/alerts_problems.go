@@ -79,6 +79,8 @@ var meshProblems = []problem{
 	{kind: "memory", ofNode: lacksMemory,
 		next: "Find the channels that fill it with `nsqmesh channel lag`: consume their backlogs, and repair their consumers if those fail. " +
 			"Or give the node more memory."},
+	{kind: "connections", ofNode: refusesClients,
+		next: "Find the program that leaks connections, with `ss -tn` on that host. Or raise `ulimit -n`, and restart the node."},
 	{kind: "drain", ofNode: failedToDrain,
 		next: "Remove the cause, and run `nsqmesh node drain {node}` again."},
 	{kind: "replicas", ofMesh: lacksReplicas, failsCheck: true,
@@ -310,6 +312,10 @@ func lacksMemory(_ *MeshState, m *member) Alert {
 		return Alert{}
 	}
 	return Alert{Grave: b.Refuses, Text: "its memory for messages has run out, so it " + strings.Join(effects, " and ")}
+}
+
+func refusesClients(_ *MeshState, m *member) Alert {
+	return alertIf(m.Vitals != nil && m.Vitals.RefusesClients, "it turns new connections away, because it is short of file descriptors")
 }
 
 func failedToDrain(_ *MeshState, m *member) Alert {

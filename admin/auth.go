@@ -78,6 +78,10 @@ func FormToken(ctx context.Context) string { return visitorOf(ctx).csrfToken }
 func (a *Admin) identify(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		v := a.authenticate(w, req)
+		if err := a.limitConnection(w, req, &v); err != nil {
+			writeRefusal(w, req, err)
+			return
+		}
 		isAPI := a.isAPI(req.URL.Path) || onAPIPort(req.Context())
 		if !isAPI {
 			limitForm(req, &v.user)
@@ -99,6 +103,20 @@ func (a *Admin) identify(h http.Handler) http.Handler {
 			http.Redirect(w, req, a.loginPath("", a.LocalPath(pageOf(req))), http.StatusSeeOther)
 		}
 	})
+}
+
+// limitConnection keeps a visitor from holding more idle connections than she may, and returns
+// ErrTooManyConnections or nil. A browser opens connections as it likes, and must neither fail nor take
+// the slots of its user's programs. So its connections are not counted, but end with their request.
+func (a *Admin) limitConnection(w http.ResponseWriter, req *http.Request, v *visitor) error {
+	if v.byBearer && !a.isPublic(req.URL.Path) {
+		return a.Gate.CountAtPages(req.Context(), v.user.From, &v.user.Principal)
+	}
+	sentToLogin := !v.admitted && (!a.isPublic(req.URL.Path) || req.URL.Path == a.BasePath+"/login")
+	if sentToLogin || v.refused != nil || v.user.HasConnectionLimit() {
+		w.Header().Set("Connection", "close")
+	}
+	return nil
 }
 
 // isPublic reports whether path is served without a login.
@@ -275,7 +293,7 @@ func (a *Admin) login(w http.ResponseWriter, req *http.Request) {
 	name := req.PostFormValue("user")
 	password := req.PostFormValue("password")
 	next := a.LocalPath(req.PostFormValue("next"))
-	name = name[:min(len(name), access.MaxNameLength)]
+	name = strings.Clone(name[:min(len(name), access.MaxNameLength)]) // a failure must not keep the form in memory
 	from := a.Proxy.client(req)
 	a.logins.busy <- struct{}{} // this comes first, so that concurrent attempts see each other's failures
 	defer func() { <-a.logins.busy }()

@@ -62,7 +62,12 @@ func (a *Admin) addAPI(mux *router, entry nodehttp.Entry) {
 		w.Header().Set("Content-Type", "application/json; charset=utf-8")
 		_, _ = w.Write(openAPIDocument)
 	})
-	mux.otherwise("/api/", func(w http.ResponseWriter, _ *http.Request) { writeError(w, errUnknownPath) })
+	mux.otherwise("/api/", func(w http.ResponseWriter, _ *http.Request) {
+		if !a.Gate.Open() { // the connection may count for no user
+			w.Header().Set("Connection", "close")
+		}
+		writeError(w, errUnknownPath)
+	})
 	if a.Doors == nil {
 		return
 	}

@@ -74,10 +74,22 @@ func newRouter(gate *access.Gate, log *slog.Logger) *router {
 		gate = access.NewGate(access.Options{})
 	}
 	r := &router{mux: httprouter.New(), gate: gate, log: log, needs: map[string]need{}, onDenied: func(*http.Request) {}}
-	r.mux.NotFound = r.logged(r.respond(failWith(errNotFound), false))
-	r.mux.MethodNotAllowed = r.logged(r.respond(failWith(errMethodNotAllowed), false))
+	r.mux.NotFound = r.noRoute(errNotFound)
+	r.mux.MethodNotAllowed = r.noRoute(errMethodNotAllowed)
 	r.mux.PanicHandler = r.panicked
 	return r
+}
+
+// noRoute answers a request that no route takes. Nobody checks its sender, so its connection would
+// escape her max-connections if it stayed open.
+func (r *router) noRoute(err error) answerer {
+	answer := r.logged(r.respond(failWith(err), false))
+	return func(w http.ResponseWriter, req *http.Request) int {
+		if !r.gate.Open() {
+			w.Header().Set("Connection", "close")
+		}
+		return answer(w, req)
+	}
 }
 
 // api adds an ordinary route: it answers in NSQ's usual format, with errors as JSON, and writes an access log line.

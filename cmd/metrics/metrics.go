@@ -57,6 +57,7 @@ type Build struct{ Version, Nsqd, Name, Cluster, Zone, Region string }
 type Node struct {
 	Healthy, Ready, Draining bool
 	Connections              int
+	RefusedConnections       int64
 	DiskFree, DiskTotal      int64 // bytes; -1 if not known
 	DiskReserve              int64
 	DiskRefusals             int64

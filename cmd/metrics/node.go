@@ -27,6 +27,7 @@ func (s *scrape) node(n Node) {
 	gauge(s, "ready", "1 if the node serves clients, as /health/ready reports.", oneIf(n.Ready))
 	gauge(s, "draining", "1 if the node is draining, and forwards publishes to other nodes.", oneIf(n.Draining))
 	gauge(s, "connections", "Open TCP connections of publishers and consumers.", n.Connections)
+	counter(s, "connections_refused_total", "Connections turned away because file descriptors were short.", n.RefusedConnections)
 	uncounted := map[string]int{}
 	for _, store := range n.Uncounted {
 		uncounted[store.Cause]++

@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -41,6 +43,12 @@ type connections struct {
 	// slots maps each HTTP connection to the *access.Seat that counts it against its user's limit.
 	slots sync.Map
 
+	// refused counts the connections that were turned away because file descriptors were short.
+	refused atomic.Int64
+
+	// refusedAt is the time of the last one, or nil.
+	refusedAt atomic.Pointer[time.Time]
+
 	mu sync.Mutex
 
 	// reserve holds the HTTP connections that were accepted beyond forClients, the oldest first. mu
@@ -66,6 +74,17 @@ func (cs *connections) beyondLimit(c net.Conn) bool {
 	return true
 }
 
+func (cs *connections) countRefusal() {
+	cs.refused.Add(1)
+	cs.refusedAt.Store(new(time.Now()))
+}
+
+// hasRefusedLately reports whether a client was turned away within the last minute.
+func (cs *connections) hasRefusedLately() bool {
+	last := cs.refusedAt.Load()
+	return last != nil && time.Since(*last) < time.Minute
+}
+
 // limit makes a TCP listener send rejection to new clients and hang up while file descriptors are short. l may be nil.
 func (cs *connections) limit(l net.Listener, rejection string) net.Listener {
 	if l == nil {
@@ -88,6 +107,7 @@ func (l limitedListener) Accept() (net.Conn, error) {
 		if err != nil || !l.connections.beyondLimit(c) {
 			return c, err
 		}
+		l.connections.countRefusal()
 		_, _ = io.WriteString(c, l.rejection) // fits into the socket buffer, so it does not block
 		_ = c.Close()
 	}
@@ -99,7 +119,7 @@ type inReserveKey struct{}
 // limitHTTP makes a server track its connections, to enforce each user's connection limit and to serve only probes and
 // operators when file descriptors are short.
 func (cs *connections) limitHTTP(server *http.Server) {
-	server.Handler = restrictReserve(server.Handler)
+	server.Handler = cs.restrictReserve(closeRefused(server.Handler))
 	server.ConnContext = func(ctx context.Context, c net.Conn) context.Context { return cs.opened(ctx, socketOf(c)) }
 	server.ConnState = func(c net.Conn, state http.ConnState) {
 		if state == http.StateClosed || state == http.StateHijacked {
@@ -128,6 +148,7 @@ func (cs *connections) opened(ctx context.Context, c net.Conn) context.Context {
 	cs.mu.Lock()
 	defer cs.mu.Unlock()
 	if len(cs.reserve) == cs.maxReserve {
+		cs.countRefusal()
 		_ = cs.reserve[0].Close()
 		cs.reserve = slices.Delete(cs.reserve, 0, 1)
 	}
@@ -149,13 +170,14 @@ var pathsOfClients = []string{"/pub", "/mpub", "/cancel", "/watch", "/receive"}
 
 // restrictReserve limits the connections that were accepted although file descriptors are short. Each gets one request,
 // and only of a kind that probes or operators make.
-func restrictReserve(next http.Handler) http.Handler {
+func (cs *connections) restrictReserve(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		inReserve := req.Context().Value(inReserveKey{}) != nil
 		if inReserve {
 			w.Header().Set("Connection", "close")
 		}
 		if inReserve && (slices.Contains(pathsOfClients, req.URL.Path) || strings.HasSuffix(req.URL.Path, nodehttp.TCPPath)) {
+			cs.countRefusal()
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusServiceUnavailable)
 			_, _ = io.WriteString(w, fullHTTP)

@@ -53,6 +53,9 @@ func TestClientsAreRejectedNearFileLimit(t *testing.T) {
 	}
 	_ = socket.Close()
 	<-ended
+	if got := all.refused.Load(); got != 2 {
+		t.Errorf("counted %d refusals, want 2", got)
+	}
 	if strings.Count(logged.String(), "rejecting clients") != 1 {
 		t.Errorf("got log %q, want one warning", logged.String())
 	}
@@ -83,8 +86,34 @@ func TestNobodyHoldsTheReserve(t *testing.T) {
 			t.Errorf("%s: got %s, closing %v, want %d and the end of the connection", path, answer.Status, answer.Close, want)
 		}
 	}
+	if got := all.refused.Load(); got < 3 {
+		t.Errorf("counted %d refusals, want two requests and an evicted connection", got)
+	}
 	_ = silent[0].SetDeadline(time.Now().Add(testkit.Patience))
 	if _, err := io.ReadAll(silent[0]); err != nil {
 		t.Errorf("the oldest connection has not made room: %v", err)
+	}
+}
+
+func TestNodeWarnsThatItTurnsClientsAway(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, nil)
+	at, connections := n.Addresses(), n.listeners.connections
+	connections.countRefusal()
+	const warning = "turns new connections away"
+	for url, want := range map[string]string{
+		at.HTTP + "/api/v1/overview":        warning,
+		at.AdminHTTP + "/nodes/" + n.name(): warning,
+		at.HTTP + "/metrics":                "nsqmesh_connections_refused_total 1\n",
+		at.HTTP + "/health/ready":           `"ready"`,
+	} {
+		testkit.Wait(t, url+" to say "+want, func() bool {
+			_, text := call(t, "", "GET", url, "")
+			return strings.Contains(text, want)
+		})
+	}
+	connections.refusedAt.Store(new(time.Now().Add(-time.Minute)))
+	if n.vitals().RefusesClients {
+		t.Error("the warning does not end")
 	}
 }

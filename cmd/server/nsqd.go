@@ -118,6 +118,7 @@ func (s *Server) vitals() api.Vitals {
 	v.StuckJournals, v.MissingCopies = s.node.Replication.Troubles()
 	v.MemoryBudget = s.broker.Memory()
 	v.SlowDisk = s.diskMonitor.Trouble()
+	v.RefusesClients = s.listeners.connections.hasRefusedLately()
 	v.ReloadFails = s.policyReloads.failing.Load()
 	if s.mesh != nil {
 		v.Links = s.linkVitals()
@@ -161,7 +162,7 @@ func (s *Server) nodeMetrics() metrics.Node {
 	ready := !s.ready.probe.hangs() && len(s.notReady()) == 0 // a scrape must get through, to report such a disk
 	return metrics.Node{
 		Healthy: s.broker.Health() == nil, Ready: ready,
-		Draining:    s.drainer.Draining(),
+		Draining: s.drainer.Draining(), RefusedConnections: s.listeners.connections.refused.Load(),
 		Uploads:     s.uploadMetrics(),
 		Connections: s.tcp.Connections(), DiskFree: free, DiskTotal: total, DiskSlow: s.diskMonitor.Trouble() != nil,
 		DiskReserve: reserve, DiskRefusals: s.disk.Refusals(), RemovedEarly: s.disk.Removed(), Budgets: s.disk.Budgets(),

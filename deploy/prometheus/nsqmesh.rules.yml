@@ -195,6 +195,13 @@ groups:
           summary: "{{ $labels.instance }} cannot read some messages, and no depth shows them"
           description: "nsqmesh status names the queue or replica, and the error."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-store-cannot-be-read
+      - alert: NsqmeshConnectionsRefused
+        expr: increase(nsqmesh_connections_refused_total[5m]) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} turns clients away, because it is short of file descriptors"
+          description: "Find the program that leaks connections, or raise ulimit -n."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-turns-clients-away
       - alert: NsqmeshDiskSlow
         expr: nsqmesh_disk_slow == 1
         for: 3m # longer than a single stall is remembered

@@ -451,6 +451,15 @@ tests:
       - {expr: *firing, eval_time: 2m, exp_samples: []}
       - {expr: *firing, eval_time: 5m, exp_samples: [{labels: '{alertname="NsqmeshStoreUnreadable"}', value: 1}]}
 
+  - name: a node turns clients away for two minutes
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_connections_refused_total{job="mq",instance="a"}', values: 0 0 0 40 90x8}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 2m, exp_samples: []}
+      - {expr: *firing, eval_time: 4m, exp_samples: [{labels: '{alertname="NsqmeshConnectionsRefused"}', value: 1}]}
+      - {expr: *firing, eval_time: 11m, exp_samples: []}
+
   - name: a disk stalls once, and later stays slow
     interval: 1m
     input_series:

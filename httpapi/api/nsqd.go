@@ -502,6 +502,10 @@ type Vitals struct {
 	// ReloadFails is set if the node reloads its config file, and cannot read it now.
 	ReloadFails bool `json:"reload_fails,omitempty"`
 
+	// RefusesClients is set if the node has turned a client away within the last minute, because it
+	// was short of file descriptors.
+	RefusesClients bool `json:"refuses_clients,omitempty"`
+
 	// SlowDisk is absent unless the disk has been slow or has hung within the last two minutes.
 	SlowDisk *SlowDisk `json:"slow_disk,omitempty"`
 

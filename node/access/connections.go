@@ -34,6 +34,15 @@ func (s *Seat) Leave() {
 	}
 }
 
+// CountAtPages counts the connection in ctx, which leads to the web UI's port, against a user's limit.
+// The only error is ErrTooManyConnections.
+func (g *Gate) CountAtPages(ctx context.Context, from string, p *Principal) error {
+	return g.countConnection(ctx, Pages, from, p)
+}
+
+// HasConnectionLimit reports whether the user has max-connections.
+func (p *Principal) HasConnectionLimit() bool { return p.maxConnections > 0 }
+
 // countConnection counts the connection in ctx against a built-in user's limit. A connection that is already counted
 // stays, even if the limit was lowered.
 func (g *Gate) countConnection(ctx context.Context, entry Door, from string, p *Principal) error {
