@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // forbiddingDisk refuses to open the files that match a pattern, until it is mended.
@@ -55,9 +56,15 @@ func withEachQueueUnreadable(t *testing.T, test func(t *testing.T, b *Broker, di
 func TestAQueueThatBecomesReadableReachesItsWaitingConsumer(t *testing.T) {
 	withEachQueueUnreadable(t, func(t *testing.T, b *Broker, disk *forbiddingDisk) {
 		s, w := subscribe(t, b.FindTopic("t").FindChannel("c"), 9, Terms{})
-		time.AfterFunc(time.Second, func() { disk.mended.Store(true) })
-		takeBodies(t, s, w, 3)
-		if synctest.Wait(); len(b.Uncounted("", "")) > 0 {
+		s.Finish(message.IDs(takeBodies(t, s, w, 2)), noFailure(t))
+		wantIDs(t, take(s))
+		time.Sleep(5 * time.Minute) // until the channel has no timer that could wake it
+		disk.mended.Store(true)
+		time.Sleep(2 * copyRetry)
+		if synctest.Wait(); len(take(s)) != 1 {
+			t.Error("the third message is not ready for the consumer")
+		}
+		if len(b.Uncounted("", "")) > 0 {
 			t.Errorf("the count is still incomplete: %v", b.Uncounted("", ""))
 		}
 	})
