@@ -192,6 +192,10 @@ sim-replay: ## run the simulation's script in the file SCRIPT, RUNS (20) times b
 sim-sweeps: ## cut the power at every moment of a replicated move and handover; make sim-fixed takes every third
 	go test $(TEST_TAGS) -count=1 -timeout 100m -v -run 'ACrashAtEachWrite/(raise|replicas)' ./cmd/internal/testing/sim -runs=3
 
+.PHONY: sim-errors
+sim-errors: ## fail every file operation of a start, a drain, a raise and a backup; make sim-fixed takes a sample
+	go test $(TEST_TAGS) -count=1 -timeout 100m -run AnErrorAtEachOperation ./cmd/internal/testing/sim -stride=1
+
 .PHONY: sim-gossip
 sim-gossip: ## simulate gossip on networks that break in SEEDS (1000) ways each (half an hour)
 	go test -count=1 -timeout 8h -run '$(SIMULATIONS)' ./gossip -seeds $(SEEDS)

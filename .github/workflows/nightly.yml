@@ -9,7 +9,7 @@ jobs:
   simulation:
     strategy:
       fail-fast: false
-      matrix: {target: [sim, sim-sweeps, workloads]} # new seeds, a crash at every moment, and plain NSQ
+      matrix: {target: [sim, sim-sweeps, sim-errors, workloads]} # new seeds, a crash or error at every moment, and plain NSQ
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:

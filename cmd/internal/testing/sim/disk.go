@@ -34,6 +34,8 @@ type disk struct {
 
 	throttledSync atomic.Int64 // nanoseconds, while it is throttled
 
+	erring atomic.Pointer[diskError] // nil except in a sweep of errors
+
 	mu      sync.Mutex
 	rng     *rand.Rand
 	fault   string   // see the step "disk"

@@ -45,6 +45,9 @@ func (d *disk) changeName(path, from string, do func() error) error {
 
 // Open implements files.System.
 func (d *disk) Open(path string, flags int) (files.Handle, error) {
+	if err := d.errorOf("open", path); err != nil {
+		return nil, err
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.forbidden != "" && strings.HasPrefix(path, d.dir+d.forbidden) {
@@ -77,6 +80,9 @@ func exists(path string) bool {
 
 // Rename implements files.System.
 func (d *disk) Rename(from, to string) error {
+	if err := d.errorOf("rename", to); err != nil {
+		return err
+	}
 	d.springAtName(to)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -85,6 +91,9 @@ func (d *disk) Rename(from, to string) error {
 
 // Remove implements files.System.
 func (d *disk) Remove(path string) error {
+	if err := d.errorOf("remove", path); err != nil {
+		return err
+	}
 	d.springAtName(path)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -96,6 +105,9 @@ func (d *disk) Remove(path string) error {
 
 // SyncDir implements files.System.
 func (d *disk) SyncDir(dir string) error {
+	if err := d.errorOf("sync", dir); err != nil {
+		return err
+	}
 	d.springAtName(dir)
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -111,6 +123,9 @@ func (d *disk) springAtName(path string) {
 
 // MakeDir implements files.System.
 func (d *disk) MakeDir(dir string) error {
+	if err := d.errorOf("mkdir", dir); err != nil {
+		return err
+	}
 	d.mu.Lock()
 	clear(d.listed)
 	err := os.MkdirAll(dir, 0o700)
@@ -121,6 +136,9 @@ func (d *disk) MakeDir(dir string) error {
 // List implements files.System. Journals list their files several times a second, which took an eighth of a search, so it keeps its answers to
 // them until anything changes.
 func (d *disk) List(dir string) (all []files.Entry, err error) {
+	if err := d.errorOf("list", dir); err != nil {
+		return nil, err
+	}
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	all, known := d.listed[dir]

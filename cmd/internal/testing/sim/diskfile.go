@@ -32,6 +32,9 @@ func sectorsOf(at int64, n int) (all []int64) {
 }
 
 func (f *diskFile) ReadAt(b []byte, at int64) (int, error) {
+	if err := f.disk.errorOf("read", f.path); err != nil {
+		return 0, err
+	}
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	if f.disk.fault == "reads" {
@@ -48,6 +51,9 @@ func (f *diskFile) ReadAt(b []byte, at int64) (int, error) {
 }
 
 func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
+	if err := f.disk.errorOf("write", f.path); err != nil {
+		return 0, err
+	}
 	d := f.disk
 	if d.spring(atWrite, f.path) {
 		invariants.Sometimes("fault: a crash at a write")
@@ -84,6 +90,9 @@ func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 }
 
 func (f *diskFile) Reserve(offset, length int64) error {
+	if err := f.disk.errorOf("reserve", f.path); err != nil {
+		return err
+	}
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	clear(f.disk.listed)
@@ -95,6 +104,9 @@ func (f *diskFile) Reserve(offset, length int64) error {
 }
 
 func (f *diskFile) Truncate(size int64) error {
+	if err := f.disk.errorOf("truncate", f.path); err != nil {
+		return err
+	}
 	f.disk.mu.Lock()
 	defer f.disk.mu.Unlock()
 	clear(f.disk.listed)
@@ -132,6 +144,9 @@ func (f *diskFile) hasMessages() bool {
 }
 
 func (f *diskFile) Sync() error {
+	if err := f.disk.errorOf("sync", f.path); err != nil {
+		return err
+	}
 	d := f.disk
 	if d.spring(atSync, f.path) {
 		invariants.Sometimes("fault: a crash at a sync")

@@ -168,15 +168,20 @@ func (w *world) checkStrictly(at *node, expect int) error {
 	if err := report.CheckStrictly(expect); err != nil {
 		return err
 	}
-	a := admin.New(admin.Options{
-		Name: at.name, Address: ip(at.number) + nsqdPort, Outside: &admin.Outside{Lookupd: lookupd, Nsqd: w.caller}, Log: slog.New(slog.DiscardHandler),
-	})
-	defer a.Close()
-	state, err := a.State(w.lasting)
+	state, err := w.meshState(at)
 	if err != nil {
 		return err
 	}
 	return state.Overview().CheckStrictly()
+}
+
+// meshState returns what a command would see through a node. That node's own admin API must not be
+// asked for it, because it calls the other nodes over the real network.
+func (w *world) meshState(at *node) (*admin.MeshState, error) {
+	outside := &admin.Outside{Lookupd: w.caller(ip(at.number) + lookupPort), Nsqd: w.caller}
+	a := admin.New(admin.Options{Name: at.name, Address: ip(at.number) + nsqdPort, Outside: outside, Log: slog.New(slog.DiscardHandler)})
+	defer a.Close()
+	return a.State(w.lasting)
 }
 
 // caller returns a client of an HTTP port on the simulated network.
