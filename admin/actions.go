@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -50,6 +49,7 @@ func (a *Admin) do(ctx context.Context, act Action, rollout string, members *mem
 	if err != nil {
 		return nil, err
 	}
+	reachesAll := a.reachesAllMessages(ctx, mesh, act)
 	p := a.newPlanner(act, mesh)
 	p.countBeforehand(ctx)
 	// The action continues if the user closes the page, so that it is not left half done.
@@ -72,7 +72,7 @@ func (a *Admin) do(ctx context.Context, act Action, rollout string, members *mem
 	now, u := time.Now(), UserOf(ctx)
 	r := &Result{Action: act, Nodes: nodes, Plan: p.actualPlan(context.WithoutCancel(ctx), nodes...), Key: strconv.FormatInt(now.UnixNano(), 36)}
 	r.Job = job
-	r.summarize()
+	r.summarize(reachesAll)
 	a.Log.Info("admin action", "who", u.Name, "from", u.From, "action", act.Kind, "topic", act.Topic, "channel", act.Channel,
 		"ok", r.OK, "result", clip(r.Account(), maxEntryBytes))
 	e := AuditEntry{When: now, Who: u.Name, From: u.From, Via: a.Name, Action: r.Action, Result: *r, Rollout: rollout}
@@ -423,51 +423,6 @@ func (n *NodeResult) Answer(into any) error {
 		return n.err
 	}
 	return json.Unmarshal([]byte(n.answer), into)
-}
-
-// summarize sets the text of each node's result and the overall summary.
-func (r *Result) summarize() {
-	spec, all, failed := actions[r.Action.Kind], len(r.Nodes), 0
-	var messages, skipped int64
-	for i := range r.Nodes {
-		n := &r.Nodes[i]
-		messages, skipped = messages+n.Messages, skipped+n.skipped
-		if n.err == nil {
-			n.Text = cmp.Or(n.Text, spec.done)
-			continue
-		}
-		failed++
-		n.Text = n.err.Error()
-		switch {
-		case spec.meshWide && n.Away && !n.stock:
-			n.Text += "; it will apply this when it returns"
-		case errors.Is(n.err, errTimeout):
-			n.Text += "; it may still apply this"
-		}
-	}
-	r.OK = failed == 0
-	if r.Action.Kind == Replay {
-		spec.done, messages = replayText(messages, skipped), 0 // this text has the count, so none is appended below
-	}
-	switch {
-	case r.OK && all == 1 && spec.about == ofPattern:
-		r.Summary, r.Policy = r.Nodes[0].Text, r.Nodes[0].policy
-	case r.OK && all == 1:
-		r.Summary = r.Nodes[0].Text + " on " + r.Nodes[0].Node
-	case r.OK && (messages > 0 || r.Action.Kind == Retry):
-		r.Summary = spec.done + " " + Plural(messages, "message")
-	case r.OK:
-		r.Summary = fmt.Sprintf("%s on %d nodes", spec.done, all)
-	case all == 1:
-		r.Summary = "failed on 1 node"
-	case failed == all:
-		r.Summary = fmt.Sprintf("failed on all %d nodes", all)
-	default:
-		r.Summary = fmt.Sprintf("%s on %d of %d nodes, failed on %d", spec.done, all-failed, all, failed)
-	}
-	if i := slices.IndexFunc(r.Nodes, func(n NodeResult) bool { return !n.OK }); i >= 0 {
-		r.Summary += fmt.Sprintf(" (%s: %s)", r.Nodes[i].Node, r.Nodes[i].Text)
-	}
 }
 
 // ErrNotRetained is returned for a replay of a topic that retains no finished messages.

@@ -54,6 +54,10 @@ type actionSpec struct {
 	// meshWide is set if members propagate the change, so that absent nodes apply it when they return.
 	meshWide bool
 
+	// onMessages is set if the action takes a queue's messages on each node, so that it does not need
+	// a node without any.
+	onMessages bool
+
 	// registers is set if the action changes what lookups list, which a stock nsqlookupd allows to
 	// anybody.
 	registers bool
@@ -97,9 +101,9 @@ func init() {
 		UnpauseChannel: {path: "/channel/unpause", done: "unpaused", about: ofChannel, rights: access.Pause, meshWide: true,
 			run: (*Admin).pause},
 		EmptyTopic: {path: "/topic/empty", done: "emptied",
-			run: (*Admin).empty, planDrops: (*planner).planEmpty},
+			run: (*Admin).empty, onMessages: true, planDrops: (*planner).planEmpty},
 		EmptyChannel: {path: "/channel/empty", done: "emptied", about: ofChannel,
-			run: (*Admin).empty, planDrops: (*planner).planEmpty},
+			run: (*Admin).empty, onMessages: true, planDrops: (*planner).planEmpty},
 		Replay: {path: "/channel/replay", done: "redelivering", about: ofChannel, rights: access.Move | access.Consume,
 			run: (*Admin).replay, plan: (*planner).planReplay},
 		Tombstone: {path: "/topic/tombstone", done: "tombstoned",
@@ -109,23 +113,23 @@ func init() {
 		Publish: {path: "/pub", done: "published", rights: access.Publish,
 			run: (*Admin).onOneNode},
 		Requeue: {path: "/channel/requeue", done: "released", about: ofChannel, rights: access.Requeue,
-			run: (*Admin).takeMessages},
+			run: (*Admin).takeMessages, onMessages: true},
 		ReleaseMessage: {path: "/channel/release", done: "released", about: ofChannel, rights: access.Requeue,
-			run: (*Admin).takeMessages},
+			run: (*Admin).takeMessages, onMessages: true},
 		Retry: {path: "/channel/retry", done: "retried", about: ofChannel, rights: access.Requeue,
-			run: (*Admin).retry, plan: (*planner).planRetry},
+			run: (*Admin).retry, onMessages: true, plan: (*planner).planRetry},
 		CancelJob: {path: "/cancel", done: "cancelled", rights: access.Publish | access.Consume,
 			run: (*Admin).cancelJob, plan: (*planner).planJob},
 		RescheduleJob: {path: "/reschedule", done: "rescheduled", rights: access.Publish | access.Consume,
 			run: (*Admin).rescheduleJob, plan: (*planner).planJob},
 		Move: {path: "/channel/move", done: "moved", about: ofChannel, rights: access.Move | access.Consume,
-			run: (*Admin).takeMessages, plan: (*planner).planMove, unreported: true},
+			run: (*Admin).takeMessages, onMessages: true, plan: (*planner).planMove, unreported: true},
 		MoveWaiting: {path: "/waiting/move", done: "moved", about: ofQueue, rights: access.Move | access.Consume,
-			run: (*Admin).takeMessages, plan: (*planner).planMove, unreported: true},
+			run: (*Admin).takeMessages, onMessages: true, plan: (*planner).planMove, unreported: true},
 		DropWaiting: {path: "/waiting/drop", done: "deleted", about: ofQueue, rights: access.Move,
-			run: (*Admin).takeMessages, plan: (*planner).planDropWaiting},
+			run: (*Admin).takeMessages, onMessages: true, plan: (*planner).planDropWaiting},
 		SendBack: {path: "/waiting/return", done: "sent back", about: ofQueue, rights: access.Requeue,
-			run: (*Admin).takeMessages, plan: (*planner).planSendBack},
+			run: (*Admin).takeMessages, onMessages: true, plan: (*planner).planSendBack},
 		SetPolicy: {path: "/policy/set", done: "set for the whole mesh", about: ofPattern,
 			run: (*Admin).changePolicy, plan: (*planner).planPolicy},
 		ChangePolicy: {path: "/policy/change", done: "changed for the whole mesh", about: ofPattern,

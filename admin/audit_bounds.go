@@ -48,7 +48,10 @@ func (e AuditEntry) abridged() AuditEntry {
 	for _, d := range e.Result.Plan.Drops {
 		sum.Messages += d.Messages
 	}
-	e.Result = Result{OK: e.Result.OK, Summary: clip(e.Result.Account(), longestText), Nodes: e.Result.Nodes, Key: e.Result.Key}
+	e.Result = Result{
+		OK: e.Result.OK, Complete: e.Result.Complete, Partial: e.Result.Partial,
+		Summary: clip(e.Result.Account(), longestText), Nodes: e.Result.Nodes, Key: e.Result.Key,
+	}
 	e.Result.Plan.AddDrop(sum)
 	act := e.Action
 	e.Action = Action{Kind: act.Kind, Topic: act.Topic, Channel: act.Channel, To: act.To, Pattern: act.Pattern, Name: act.Name}

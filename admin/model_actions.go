@@ -184,6 +184,13 @@ type Result struct {
 	// OK is set if the action succeeded on all nodes.
 	OK bool `json:"ok"`
 
+	// Complete is set instead of OK if all that was asked is done without the other nodes: they have
+	// none of the messages, or apply the change when they return.
+	Complete bool `json:"complete,omitempty"`
+
+	// Partial is set instead if only nodes that are down were left out, and may have further messages.
+	Partial bool `json:"partial,omitempty"`
+
 	// Summary describes the result in words.
 	Summary string `json:"summary"`
 

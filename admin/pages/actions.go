@@ -277,6 +277,9 @@ type outcome struct {
 	Text string
 }
 
+// succeeded reports whether an action has done all that was asked.
+func succeeded(r *admin.Result) bool { return r.OK || r.Complete }
+
 // do performs a confirmed action and redirects to the page that the user came from. If the action is rejected, it shows the form
 // again with the submitted values.
 func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
@@ -298,26 +301,35 @@ func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 		p.fail(w, v, err)
 		return
 	}
+	if _, gone := admin.NotFound(err); gone && (a.Kind == admin.DeleteTopic || a.Kind == admin.DeleteChannel) { // as after a double click
+		p.render(w, v, http.StatusOK, "error", "Nothing left to delete", subject(a)+" is already gone.")
+		return
+	}
 	if err != nil {
 		p.page("confirm", "", func(v *visit) error { return p.confirm(v, a, "Not done: "+err.Error()) })(w, req)
 		return
 	}
-	back, err := url.Parse(p.pageAfter(a, result.OK, pageOfJob(p.Admin.LocalPath(req.FormValue("back")), result)))
+	back, err := url.Parse(p.pageAfter(a, succeeded(result), pageOfJob(p.Admin.LocalPath(req.FormValue("back")), result)))
 	if err != nil {
 		back = &url.URL{Path: p.BasePath + "/"}
 	}
 	http.Redirect(w, req, withParams(back, "done", result.Key), http.StatusSeeOther)
 }
 
-// pageAfter returns the page to redirect to: back, unless the action created something or deleted the subject of that page.
-func (p *Pages) pageAfter(a admin.Action, succeeded bool, back string) string {
+// pageAfter returns the page to redirect to: back, unless the action created something or may have removed the subject
+// of that page. Even a delete that fails on some nodes does that, and an ephemeral queue goes with its last user.
+func (p *Pages) pageAfter(a admin.Action, done bool, back string) string {
 	path, _, _ := strings.Cut(back, "?")
 	below := func(link string) bool { return path == link || strings.HasPrefix(path, link+"/") }
+	mayEndChannel := a.Kind == admin.DeleteChannel || (a.Kind == admin.Disconnect && isEphemeral(a.Channel))
+	mayEndTopic := a.Kind == admin.DeleteTopic || (isEphemeral(a.Topic) && (mayEndChannel || a.Delete))
 	switch {
-	case !succeeded:
-	case a.Kind == admin.DeleteTopic && below(p.topicLink(a.Topic)):
+	case mayEndTopic && below(p.topicLink(a.Topic)):
 		return p.BasePath + "/topics"
-	case a.Kind == admin.DeleteChannel && below(p.channelLink(a.Topic, a.Channel)), a.Kind == admin.CreateTopic:
+	case mayEndChannel && below(p.channelLink(a.Topic, a.Channel)):
+		return p.topicLink(a.Topic)
+	case !done:
+	case a.Kind == admin.CreateTopic:
 		return p.topicLink(a.Topic)
 	case a.Kind == admin.CreateChannel:
 		return p.channelLink(a.Topic, a.Channel)
@@ -326,6 +338,8 @@ func (p *Pages) pageAfter(a admin.Action, succeeded bool, back string) string {
 	}
 	return back
 }
+
+func isEphemeral(name string) bool { return strings.HasSuffix(name, "#ephemeral") }
 
 // actionBar returns the action links for a topic or, if channel is set, for a channel.
 func (p *Pages) actionBar(v *visit, topic, channel string, q *admin.Queue) (bar []link) {

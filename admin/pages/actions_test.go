@@ -27,3 +27,25 @@ func TestDialogShowsThePlanBeforeAnyLoss(t *testing.T) {
 		t.Errorf("not deleted after the consent: %s", text)
 	}
 }
+
+func TestNoActionReturnsToAPageThatItMayHaveRemoved(t *testing.T) {
+	p := &Pages{}
+	for _, tc := range []struct {
+		kind                 admin.Kind
+		topic, channel, want string
+	}{
+		{admin.DeleteTopic, "t", "", "/topics"},
+		{admin.DeleteChannel, "t", "c", "/topics/t"},
+		{admin.DeleteChannel, "t#ephemeral", "c", "/topics"},
+		{admin.Disconnect, "t", "c#ephemeral", "/topics/t"},
+		{admin.Disconnect, "t", "c", "/topics/t/c"},
+	} {
+		act := admin.Action{Kind: tc.kind, Topic: tc.topic, Channel: tc.channel}
+		if got := p.pageAfter(act, false, p.channelLink(tc.topic, tc.channel)); got != tc.want {
+			t.Errorf("%v ends on %s", tc, got)
+		}
+	}
+	if text := send(t, site(t, singleNode(nil), admin.AdminRole), "/actions/delete-topic", "topic=old"); !strings.Contains(text, "old is already gone") {
+		t.Errorf("a repeated delete ends on: %s", text)
+	}
+}

@@ -24,7 +24,7 @@ type event struct {
 	// Class is the CSS class of Label.
 	Class string
 
-	// Label is a tag before Text: "failed", the kind of a node's event, or empty.
+	// Label is a tag before Text: "failed", "partly done", the kind of a node's event, or empty.
 	Label string
 
 	// Text describes the result.
@@ -69,11 +69,11 @@ func foldRollouts(latestFirst []admin.AuditEntry) (folded []admin.AuditEntry) {
 		whole := &folded[index[e.Rollout]]
 		whole.Action = admin.Action{Kind: "apply", Name: admin.Plural(steps[e.Rollout], "step")}
 		whole.Result.Plan.Add(e.Result.Plan)
-		if whole.Result.OK { // otherwise keep the reason of the latest failure
-			whole.Result.OK = e.Result.OK
+		if succeeded(&whole.Result) { // otherwise keep the reason of the latest failure
+			whole.Result.OK, whole.Result.Complete = e.Result.OK, e.Result.Complete
 			whole.Result.Summary = e.Result.Summary
 		}
-		if whole.Result.OK {
+		if succeeded(&whole.Result) {
 			whole.Result.Summary = "done"
 		}
 	}
@@ -105,8 +105,11 @@ func eventRow(e admin.AuditEntry) event {
 	if e.Who != "" {
 		row.Summary += " by " + e.Who
 	}
-	if !e.Result.OK {
+	if !succeeded(&e.Result) {
 		row.Class, row.Label = "bad", "failed"
+		if e.Result.Partial {
+			row.Class, row.Label = "warn", "partly done"
+		}
 		row.Summary += ": " + row.Text
 	}
 	return row

@@ -3,7 +3,6 @@ package pages
 import (
 	"cmp"
 	"slices"
-	"strings"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -111,7 +110,7 @@ func (p *Pages) replayableChannels(v *visit, topic, only string) (all []string) 
 		return nil
 	}
 	for _, c := range t.ChannelRows {
-		if c.Name == cmp.Or(only, c.Name) && !strings.HasSuffix(c.Name, "#ephemeral") && v.MayOn(admin.Replay, topic, c.Name) {
+		if c.Name == cmp.Or(only, c.Name) && !isEphemeral(c.Name) && v.MayOn(admin.Replay, topic, c.Name) {
 			all = append(all, c.Name)
 		}
 	}
