@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -258,14 +259,25 @@ func (p *tab) checkAccessibility() {
 	}
 }
 
-// checkWithAxe fails the test for everything that axe finds.
+// checkWithAxe fails the test for everything that axe finds. It repeats the rules for links and scrolling tables on a
+// dark phone, where they find more.
 func (p *tab) checkWithAxe(axe string) {
 	p.t.Helper()
 	p.evaluate(`document.getElementById("live-pause")?.click(); ''`) // updates would replace the elements that axe looks at
 	p.evaluate(axe + ";''")
+	p.runAxe("undefined")
+	p.resize(375, 700)
+	p.value(`document.documentElement.dataset.theme = "dark"`)
+	p.runAxe(`["link-in-text-block", "scrollable-region-focusable"]`)
+	p.resize(1280, 900)
+}
+
+// runAxe takes a list of rules in JavaScript, or "undefined" for the default ones.
+func (p *tab) runAxe(rules string) {
+	p.t.Helper()
 	ctx, cancel := context.WithTimeout(p.ctx, 10*patience) // axe computes for seconds, which a busy machine stretches
 	defer cancel()
-	found, err := chromedp.Run(ctx, chromedp.Evaluate[string](axeRun, chromedp.EvalAwaitPromise))
+	found, err := chromedp.Run(ctx, chromedp.Evaluate[string](fmt.Sprintf(axeRun, rules), chromedp.EvalAwaitPromise))
 	if err != nil {
 		p.t.Fatalf("axe at %s: %v", p.location(), err)
 	}
@@ -275,7 +287,7 @@ func (p *tab) checkWithAxe(axe string) {
 }
 
 // axeRun leaves out what is hidden from readers, of which a graph has hundreds.
-const axeRun = `axe.run({exclude: [[".readouts"]]}, {resultTypes: ["violations"]}).then(r => r.violations.map(v =>
+const axeRun = `axe.run({exclude: [[".readouts"]]}, {resultTypes: ["violations"], runOnly: %s}).then(r => r.violations.map(v =>
 	v.id + ": " + v.help + "\n  " + v.nodes.slice(0, 4).map(n => n.html.slice(0, 160) + " " + (n.any[0]?.message ?? "")).join("\n  ")).join("\n"))`
 
 // ownChecks finds the worst obstacles for users of a screen reader or a keyboard.

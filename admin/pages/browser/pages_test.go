@@ -94,6 +94,21 @@ func TestPagesInABrowser(t *testing.T) {
 	})
 }
 
+// TestPagesTellTheTruth runs short tests, each with nodes of its own. They share a browser, which is slow to start.
+func TestPagesTellTheTruth(t *testing.T) {
+	t.Parallel()
+	b := startBrowser(t)
+	run := func(name string, test func(*testing.T, *browser)) {
+		t.Run(name, func(t *testing.T) { test(t, &browser{t, b.ctx}) })
+	}
+	run("a page says when it is not live", testPageSaysWhenItIsNotLive)
+	run("updates keep the focus on its item", testUpdatesKeepTheFocusOnItsItem)
+	run("a reload keeps a new token", testReloadKeepsANewToken)
+	run("the publish form keeps line breaks", testPublishFormKeepsLineBreaks)
+	run("a hung worker is no reason for more", testHungWorkerIsNoReasonForMore)
+	run("actions succeed beside a dead node", testActionsSucceedBesideADeadNode)
+}
+
 // TestPagesAreAccessible runs axe on every page in the light theme, and on one in the dark.
 func TestPagesAreAccessible(t *testing.T) {
 	t.Parallel()
