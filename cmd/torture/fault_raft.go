@@ -23,13 +23,9 @@ func (t *torture) awaitCatalogGroup(ctx context.Context) error {
 // awaitVoters waits until voters that are gone for good have been replaced. Detecting a loss takes a moment, so all voters must be alive
 // for 3 s.
 func (t *torture) awaitVoters(ctx context.Context) {
-	whole := 0
-	until(ctx, patience, 100*time.Millisecond, func() bool {
-		whole++
-		if n, r := t.leader(ctx); n == nil || r.Voters != r.VotersAlive {
-			whole = 0
-		}
-		return whole == 30
+	untilSteady(ctx, patience, 30, func() bool {
+		n, r := t.leader(ctx)
+		return n != nil && r.Voters == r.VotersAlive
 	})
 }
 

@@ -26,6 +26,17 @@ func until(ctx context.Context, patience, pause time.Duration, done func() bool)
 	return false
 }
 
+// untilSteady is like until, for a condition that must hold several times in a row, 100 ms apart.
+func untilSteady(ctx context.Context, limit time.Duration, times int, holds func() bool) {
+	streak := 0
+	until(ctx, limit, 100*time.Millisecond, func() bool {
+		if streak++; !holds() {
+			streak = 0
+		}
+		return streak == times
+	})
+}
+
 // awaitEqual waits until all nodes report the same topics, channels and producers, and list every node. If they do not, it returns
 // the first difference.
 func (t *torture) awaitEqual(ctx context.Context, limit time.Duration) (equal bool, differ string) {
@@ -110,16 +121,12 @@ func producerNames(a api.Lookup) string {
 // drain makes the consumers behave and waits until no message is left. If that takes too long, it returns the remaining queues, in words.
 func (t *torture) drain(ctx context.Context) (left []string) {
 	t.calm.Store(true)
-	empty := 0
-	until(ctx, t.cfg.drain, 100*time.Millisecond, func() bool {
+	untilSteady(ctx, t.cfg.drain, 3, func() bool {
 		left = t.leaderless(ctx)
 		for _, n := range t.members() {
 			left = append(left, n.waiting(ctx)...)
 		}
-		if empty++; len(left) > 0 {
-			empty = 0
-		}
-		return empty == 3
+		return len(left) == 0
 	})
 	return left
 }
@@ -140,13 +147,7 @@ func (t *torture) journals(ctx context.Context) []api.Journal {
 // must hold for 3 s.
 func (t *torture) awaitReplicas(ctx context.Context) {
 	isAtRisk := func(j api.Journal) bool { return j.Role != "leader" || j.AtRisk }
-	whole := 0
-	until(ctx, patience, 100*time.Millisecond, func() bool {
-		if whole++; slices.ContainsFunc(t.journals(ctx), isAtRisk) {
-			whole = 0
-		}
-		return whole == 30
-	})
+	untilSteady(ctx, patience, 30, func() bool { return !slices.ContainsFunc(t.journals(ctx), isAtRisk) })
 }
 
 // leaderless names the replicated journals that no node leads. Their messages are in nobody's depth.
