@@ -97,6 +97,16 @@ func (w *world) call(node int, port, route, body string, args ...string) (a answ
 	return a
 }
 
+// withoutAdminAPI keeps requests from a node's admin API, which would call the other nodes over the real network.
+type withoutAdminAPI struct{ http.RoundTripper }
+
+func (t withoutAdminAPI) RoundTrip(req *http.Request) (*http.Response, error) {
+	if strings.HasPrefix(req.URL.Path, "/api/") {
+		panic("use world.meshState instead of " + req.URL.Path)
+	}
+	return t.RoundTripper.RoundTrip(req)
+}
+
 // wire is a connection that speaks NSQ's protocol V2.
 type wire struct {
 	net.Conn

@@ -152,9 +152,9 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 	w.witness = &witness{w: w, synced: map[string][]int{}}
 	w.lasting, w.end = context.WithCancel(context.Background())
 	w.client = w.net.Host(ip(100))
-	w.http = &http.Client{Timeout: patience, Transport: &http.Transport{
+	w.http = &http.Client{Timeout: patience, Transport: withoutAdminAPI{&http.Transport{
 		DisableKeepAlives: true, DialContext: func(ctx context.Context, _, address string) (net.Conn, error) { return w.dial(ctx, address) },
-	}}
+	}}}
 	if script[0].text("users", "") != "" {
 		w.users = newUsers(dir)
 		w.http.Transport = bearer{w.users.admin, w.http.Transport}
