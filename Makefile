@@ -189,7 +189,7 @@ sim-replay: ## run the simulation's script in the file SCRIPT, RUNS (20) times b
 	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestScripts ./cmd/internal/testing/sim -args -scripts='$(abspath $(SCRIPT))' -runs=$(RUNS) $(FLAGS)
 
 .PHONY: sim-sweeps
-sim-sweeps: ## cut the power at every moment of a replicated move and handover; make sim-fixed takes every third
+sim-sweeps: ## cut the power at every moment of a replicated move, handover and journal's end; make sim-fixed takes every third
 	go test $(TEST_TAGS) -count=1 -timeout 100m -v -run 'ACrashAtEachWrite/(raise|replicas)' ./cmd/internal/testing/sim -runs=3
 
 .PHONY: sim-errors

@@ -8,6 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // A message that was delivered max-attempts times becomes a dead letter. It stays in flight, to no
@@ -83,7 +84,8 @@ func (d *deadLetters) publish(limit int, refused []Letter) {
 			continue
 		}
 		refused = slices.Concat(batch.Letters, refused)
-		if errors.Is(err, ErrFull) && len(ids) > 1 { // max-depth refuses a batch whole, and this one may never fit
+		canSplit := len(ids) > 1 && !seeded.Sometimes(seeded.KeepBatchWhole, 1)
+		if errors.Is(err, ErrFull) && canSplit { // max-depth refuses a batch whole, and this one may never fit
 			limit = len(ids) / 2
 			continue
 		}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
@@ -92,7 +93,9 @@ func (g *group) askWitnesses(ctx context.Context) logs {
 func (g *group) followEnd(others logs) {
 	s, own := g.currentState(), g.answer("")
 	isBeingOpened := s.member == nil && s.isUsable()
-	if own.Ended || own.Leads || isBeingOpened || others.hasLeader() {
+	obeys := seeded.Sometimes(seeded.ObeyAnyEnd, 1)
+	isLed := own.Leads || others.hasLeader()
+	if own.Ended || isBeingOpened || (isLed && !obeys) {
 		return
 	}
 	c := g.countEnds(own.Voters, others)
@@ -101,7 +104,7 @@ func (g *group) followEnd(others logs) {
 	votersAreGone := 2*(c.voters+c.lostVoters) >= len(own.Voters)
 	switch {
 	case c.replicas == 0:
-	case c.voters > 0 && 2*c.voters >= len(own.Voters), votersAreGone && 2*c.replicas > s.Replicas:
+	case c.voters > 0 && 2*c.voters >= len(own.Voters), votersAreGone && 2*c.replicas > s.Replicas, obeys:
 		if err := g.recordEnd(); err != nil && !errors.Is(err, errRemoved) {
 			g.log.Error("failed to drop a journal", "err", err)
 		} else if end := g.currentState().end; end != nil {

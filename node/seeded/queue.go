@@ -14,7 +14,9 @@ const (
 	FilterFieldless Fault = "filter-fieldless" // a filter drops bodies that lack its field
 	SkipGrace       Fault = "skip-grace"       // a stopping node waits for no job
 	DisclaimAtStop  Fault = "disclaim-at-stop" // a stopping node tells the next leader that its consumers hold nothing
+	DropReleased    Fault = "drop-released"    // a release in the last attempt drops the message
+	KeepBatchWhole  Fault = "keep-batch-whole" // dead letters wait until their whole batch fits into their topic
 )
 
 var ofQueues = []Fault{SkipChannel, MissChannel, KeepEphemeral, DropTimedOut, ChangeID, ReverseBatch, RequeueToFront, KeepExpired, DeleteUnasked,
-	FilterFieldless, SkipGrace, DisclaimAtStop}
+	FilterFieldless, SkipGrace, DisclaimAtStop, DropReleased, KeepBatchWhole}

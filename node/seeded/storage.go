@@ -8,6 +8,7 @@ const (
 	AckRepeatEarly   Fault = "ack-repeat-early"   // a repeated id gets OK while its original is still being written
 	ReadyWhenEmpty   Fault = "ready-when-empty"   // a node that has lost its disk is ready without its replicas
 	DrainCountsNodes Fault = "drain-counts-nodes" // a drain counts on each replica whose node is up
+	ObeyAnyEnd       Fault = "obey-any-end"       // a replica ends when another has, even if it has messages
 )
 
-var ofStorage = []Fault{CommitUncompared, RepairAtRest, ShedHistory, AckRepeatEarly, ReadyWhenEmpty, DrainCountsNodes}
+var ofStorage = []Fault{CommitUncompared, RepairAtRest, ShedHistory, AckRepeatEarly, ReadyWhenEmpty, DrainCountsNodes, ObeyAnyEnd}

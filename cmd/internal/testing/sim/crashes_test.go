@@ -11,9 +11,10 @@ import (
 // sweep is an operation that is run again and again, with a power cut at each write, sync and change of a directory in turn.
 type sweep struct {
 	before    string // the steps that prepare it
-	operation string // a step that takes crashArgs
+	operation string // a step that takes crash, how and skip
 	after     string
 	logs      string // what a node logs when the operation has succeeded
+	repeats   int    // how often it logs that again
 	check     func(*world)
 }
 
@@ -23,7 +24,7 @@ func (s sweep) stride() int {
 	if testing.Short() {
 		return 11
 	}
-	if strings.Contains(s.operation, "replicas=") {
+	if strings.Contains(s.before, "replicas=") {
 		return 3
 	}
 	return 1
@@ -33,15 +34,20 @@ func (s sweep) stride() int {
 // has succeeded, and the node begins a snapshot or has nothing left to write. Snapshots would double the runs.
 func (s sweep) run(t *testing.T) {
 	for victim := 1; victim <= 2; victim++ {
-		t.Run(nodeName(victim), func(t *testing.T) {
-			for run := range *runs {
-				s.crashInTurn(t, victim, run%s.stride())
-			}
-		})
+		t.Run(nodeName(victim), func(t *testing.T) { s.runOn(t, victim) })
 	}
 }
 
-func (s sweep) crashInTurn(t *testing.T, victim, first int) {
+func (s sweep) runOn(t *testing.T, victim int) {
+	for run := range *runs {
+		if r := s.crashInTurn(t, victim, run%s.stride()); r.promise != "" {
+			t.Fatalf("%s; the trace is in %s\n%v", r.how, r.save(t), r.script)
+		}
+	}
+}
+
+// crashInTurn returns the first run that breaks a promise, or else the last one.
+func (s sweep) crashInTurn(t *testing.T, victim, first int) result {
 	const most = 400 // a node that never stops writing must not keep the test going
 	for skip := first; skip < most; skip += s.stride() {
 		script, err := Parse(fmt.Sprintf("%s\n%s crash=%d how=power-cut skip=%d\n%s", s.before, s.operation, victim, skip, s.after))
@@ -50,22 +56,23 @@ func (s sweep) crashInTurn(t *testing.T, victim, first int) {
 		}
 		r := tryAndCheck(t, script, s.check)
 		if r.promise != "" {
-			t.Fatalf("%s; the trace is in %s\n%v", r.how, r.save(t), script)
+			return r
 		}
 		_, trace, _ := strings.Cut(r.trace.String(), "> "+s.operation)
 		untilCrash, rest, _ := strings.Cut(trace, nodeName(victim)+" crashes ")
 		moment, _, _ := strings.Cut(rest, "\n")
-		succeeded := strings.Contains(untilCrash, s.logs)
+		succeeded := strings.Count(untilCrash, s.logs) > s.repeats
 		tidiesUp := succeeded && strings.Contains(moment, "/snapshots/")
 		if moment == untrapped || tidiesUp {
 			if skip == first || !succeeded {
 				t.Fatalf("%d moments have not covered the operation, which logs %q; the last trace is in %s", skip, s.logs, r.save(t))
 			}
 			t.Logf("the operation has at most %d moments", skip)
-			return
+			return r
 		}
 	}
 	t.Fatalf("node %d still writes after %d moments", victim, most)
+	return result{}
 }
 
 // A crash at any moment of a move leaves each message once: in each channel, and in the history.
@@ -147,4 +154,32 @@ traffic node=2 topic=orders count=3 every=50ms`, nodes, policy),
 		long(t)
 		handover(3, "replicas=3").run(t)
 	})
+}
+
+// endSweep lets three empty journals end, of which node 1 leads one and follows two. While it is down, the policy
+// returns. The first publishes then go to any journal that has outlived the crash, and the later ones to new journals.
+var endSweep = sweep{
+	before: `mesh nodes=3 delay=2ms sync=5ms
+policy replicas=3
+create
+wait for=6s
+probe
+consume
+wait for=2s
+close
+no-policy
+wait for=8s`,
+	operation: "await-crash within=20s",
+	after: `wait for=4s
+policy node=3 replicas=3
+probe
+wait
+probe
+start node=1`,
+	logs: `node1: level=INFO msg="replica of a journal removed"`, repeats: 2, check: func(*world) {},
+}
+
+func TestEndOfAJournalSurvivesACrashAtEachWrite(t *testing.T) {
+	long(t)
+	t.Run("replicas", func(t *testing.T) { endSweep.runOn(t, 1) })
 }

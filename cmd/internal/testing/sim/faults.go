@@ -62,10 +62,16 @@ func (w *world) withCrash(s Step, call func()) {
 	invariants.Sometimes("fault: a crash during a drain or a change of policy")
 	var calling sync.WaitGroup
 	calling.Go(call) // it takes time to reach a node, so the trap is set before
-	w.stop(stepf("stop node=%d how=%s at=any skip=%d within=3s", victim, s.text("how", "kill"), s.number("skip", 0)))
+	w.awaitCrash(s)
 	time.Sleep(s.duration("down", 0))
 	w.start(stepf("start node=%d", victim))
 	calling.Wait()
+}
+
+// awaitCrash is the crash of withCrash alone, for the work that nodes begin by themselves. The node stays down.
+func (w *world) awaitCrash(s Step) {
+	w.stop(stepf("stop node=%d how=%s at=any skip=%d within=%s",
+		s.number("crash", 1), s.text("how", "kill"), s.number("skip", 0), s.text("within", "3s")))
 }
 
 // stopWithin stops a node cleanly. With a limit, it kills one that still waits for its consumers then, as an orchestrator does. That

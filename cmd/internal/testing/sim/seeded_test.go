@@ -202,6 +202,16 @@ func TestSeededFaultsAreFound(t *testing.T) {
 	}
 }
 
+func TestSeededFaultsAreFoundByTheSweepOfCrashes(t *testing.T) {
+	long(t)
+	seeded.Choose(seeded.ObeyAnyEnd)
+	defer seeded.Choose("")
+	r := endSweep.crashInTurn(t, 1, 0)
+	if t.Log(r.how); !regexp.MustCompile(missing).MatchString(r.promise) {
+		t.Errorf("no crash at the end of a journal has lost a message; the last trace is in %s", r.save(t))
+	}
+}
+
 func (c control) test(t *testing.T) {
 	script, err := Parse(strings.ReplaceAll(c.script, ";", "\n"))
 	switch {

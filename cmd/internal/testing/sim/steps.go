@@ -99,6 +99,7 @@ var verbs = map[string]verb{
 	"restore":      {(*world).restore, ""},
 	"recover":      {(*world).recover, ""},
 	"await-whole":  {(*world).awaitWhole, ""},
+	"await-crash":  {(*world).awaitCrash, "crash=N how=kill|power-cut skip=N within=D"},
 	"await-drain":  {(*world).awaitDrain, ""},
 	"await-due":    {(*world).awaitDue, "topic=S channel=S"},
 	"await-empty":  {(*world).awaitEmpty, "topic=S channel=S"},
