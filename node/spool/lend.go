@@ -1,13 +1,30 @@
 package spool
 
-import "github.com/nsqmesh/nsqmesh/node/message"
+import (
+	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
 
 // loan counts the records that Lend has returned.
-type loan struct{ records, bytes uint32 }
+type loan struct {
+	records, bytes uint32
+
+	// traced holds the messages while a simulation listens, and is otherwise nil.
+	traced []message.Message
+}
 
 func (l *loan) add(m *message.Message) {
 	l.records++
 	l.bytes += recordHead + uint32(len(m.Body))
+	if invariants.Listening() {
+		l.traced = append(l.traced, *m)
+	}
+}
+
+// endLoan lets the files forget the lent messages. q.mu is held.
+func (q *Queue) endLoan() {
+	q.report(invariants.Unspooled, q.lent.traced)
+	q.lent = loan{}
 }
 
 func (q *Queue) isLending() bool { return q.lent.records > 0 }
@@ -28,7 +45,7 @@ func (q *Queue) Release() {
 	defer q.mu.Unlock()
 	if q.isLending() && q.markUsed() == nil {
 		q.unsynced += int64(q.lent.records)
-		q.lent = loan{}
+		q.endLoan()
 		q.endRead()
 	}
 }

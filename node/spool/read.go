@@ -145,7 +145,7 @@ func (q *Queue) readBatch(into []message.Message, n int, lends bool) (batch []me
 	if err != nil {
 		return into, 0, err
 	}
-	q.lent = loan{}
+	q.endLoan()
 	before := len(into)
 	for size := 0; len(into)-before < n && size < pullBytes; {
 		m, ok, err := q.next()
@@ -161,13 +161,14 @@ func (q *Queue) readBatch(into []message.Message, n int, lends bool) (batch []me
 		}
 		m.Due = q.due.take(m.ID, now)
 		into = append(into, m)
-		q.report(invariants.Unspooled, into[len(into)-1:])
 		size += message.HeaderSize + len(m.Body)
-		if lends {
-			q.lent.add(&m)
-			if q.engine.left == 0 {
-				break
-			}
+		if !lends {
+			q.report(invariants.Unspooled, into[len(into)-1:])
+			continue
+		}
+		q.lent.add(&m)
+		if q.engine.left == 0 {
+			break
 		}
 	}
 	read := int64(len(into) - before)
@@ -243,7 +244,8 @@ func (q *Queue) advance() (more bool, err error) {
 		if err := q.discard(p); err != nil {
 			return false, err
 		}
-		q.read, q.lent = q.read.after(p), loan{}
+		q.endLoan()
+		q.read = q.read.after(p)
 	}
 	if q.unread > 0 {
 		q.o.Log.Error("disk queue ended early, messages are lost", "queue", q.files.name, "count", q.unread)
