@@ -176,7 +176,7 @@ func (l *ledger) delivered(c model.Consumer, got *nsq.Message) {
 	l.tell(func(m *model.Model) {
 		if m.Published(body) || !l.mayAlter() {
 			m.Delivered(c, body, int(got.Attempts))
-			m.Numbered(body, string(got.ID[:]))
+			m.Numbered(c, body, string(got.ID[:]))
 		}
 	})
 }

@@ -60,7 +60,7 @@ func (m *Model) checkSavedRemoved(msg *message, p Saved, began time.Duration) {
 // savedFor reports whether a debt is paid by now, or could be from one of these places.
 func (m *Model) savedFor(msg *message, channel string, places []Saved) bool {
 	away := msg.debts[channel].mayBeInOtherTopic
-	if msg.finishedElsewhere > 0 && (away || channel == anyChannel) {
+	if msg.copyFINs > 0 && away {
 		return true
 	}
 	for _, p := range places {

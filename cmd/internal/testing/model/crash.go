@@ -41,14 +41,14 @@ func (m *Model) applyCrash(msg *message, node int, blow Blow) {
 // isSyncedFor reports whether a message has been on disk for long enough to survive one blow more than
 // its OK has promised.
 func (m *Model) isSyncedFor(msg *message, blow Blow) bool {
-	if !msg.synced || msg.mayHaveLeftTopic {
+	if !msg.synced {
 		return false
 	}
 	if blow == PowerCut {
 		return msg.survives == Kill
 	}
 	mayBeInMemory := msg.mayBeDuplicated || msg.mayBeInTopicQueue || msg.delay > 0 || msg.mayHaveBeenSent(anyChannel)
-	return blow == Kill && m.noMemory && !mayBeInMemory
+	return blow == Kill && m.noMemory && !mayBeInMemory && !msg.mayHaveLeftTopic
 }
 
 // isSafeInDiskQueue reports whether a node has said that a disk queue has a message, and a crash spares that.
@@ -123,7 +123,7 @@ func (m *Model) Redundancy() (check func(disksWith func(name string) int)) {
 
 // Logged says that a journal's log has synced the message of a name. Then no power cut may take it, however young it is.
 func (m *Model) Logged(name string) {
-	if msg := m.byName[name]; msg != nil && msg.acknowledged && m.lastFault < msg.began && m.hasKeptPolicy(msg) {
+	if msg := m.byName[name]; msg != nil && msg.acknowledged && m.lastFault < msg.began && m.hasKeptPolicy(msg) && !msg.mayHaveLeftTopic {
 		msg.synced = true
 	}
 }
@@ -138,7 +138,8 @@ func (m *Model) hadTimeToSync(msg *message) bool {
 			return false
 		}
 	}
-	return msg.acknowledged && m.now()-msg.ended >= lazySync && (m.hasKeptPolicy(msg) || (msg.era != nil && msg.era == msg.topic.era()))
+	isOldEnough := m.now()-max(msg.ended, msg.rewrittenAt) >= lazySync
+	return msg.acknowledged && isOldEnough && (m.hasKeptPolicy(msg) || (msg.era != nil && msg.era == msg.topic.era()))
 }
 
 // diskFault is a time in which a node may be unable to write.

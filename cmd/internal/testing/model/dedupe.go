@@ -44,12 +44,16 @@ func (t *topic) longestWindow() (window time.Duration) {
 	return window
 }
 
+// expiredBefore reports whether the dedupe-window of one twin was surely over when the other was published.
+func (m *Model) expiredBefore(first, second *message) bool {
+	return first.decidedBy > 0 && first.clockJumps == 0 && second.began > first.decidedBy+first.topic.longestWindow()+Settle+m.skew
+}
+
 // noteOutcome records the outcome of a message's publish.
 func (m *Model) noteOutcome(msg *message, o Outcome) {
 	window := msg.topic.longestWindow()
 	remembered := func(twin *message) bool {
-		expired := twin.decidedBy > 0 && twin.clockJumps == 0 && msg.began > twin.decidedBy+window+Settle+m.skew
-		return window > 0 && !expired && !(m.surelyDeleted(twin.deleted) && msg.began > twin.deleted.at+Settle)
+		return window > 0 && !m.expiredBefore(twin, msg) && !(m.surelyDeleted(twin.deleted) && msg.began > twin.deleted.at+Settle)
 	}
 	twins := msg.twins()
 	if msg.refused = o == Refused; o == OK {
@@ -97,8 +101,11 @@ func (m *Model) checkTwins(c Consumer, msg *message) {
 
 // Numbered says which message id a delivery has. Only a publish that a node has passed on can be stored twice, and not even that if its body
 // is de-duplicated.
-func (m *Model) Numbered(body, id string) {
+func (m *Model) Numbered(c Consumer, body, id string) {
 	msg := m.messages[body]
+	if msg != nil && msg.topic != m.topic(c.Topic) && !slices.Contains(msg.copyIDs, id) {
+		msg.copyIDs = append(msg.copyIDs, id)
+	}
 	if msg == nil || msg.mayHaveLeftTopic {
 		return
 	}
@@ -113,8 +120,11 @@ func (m *Model) Numbered(body, id string) {
 }
 
 // hasTwinInItsPlace reports whether a twin may be stored instead of a message, and is itself accounted for in a channel.
-func (msg *message) hasTwinInItsPlace(channel string) bool {
+func (m *Model) hasTwinInItsPlace(msg *message, channel string) bool {
 	return slices.ContainsFunc(msg.twins(), func(twin *message) bool {
+		if m.expiredBefore(twin, msg) || m.expiredBefore(msg, twin) {
+			return false
+		}
 		isJudgedItself := twin.knownStored || twin.mayHaveLeftTopic
 		return isJudgedItself || !twin.owes(channel) || twin.hasRemover(channel, map[*message]bool{msg: true})
 	})

@@ -35,6 +35,7 @@ func (m *Model) Connect(c Consumer) (ended func()) {
 		for _, msg := range t.messages {
 			if d := msg.debts[c.Channel]; d != nil && !m.unsent(msg, c.Channel) && (d.state != finished || m.now()-d.since < transit) {
 				d.exact = false // it, or its answer, may have been on the way
+				d.refund.mayBeLost = d.refund.mayBeLost || m.within(transit, d.refund.at)
 			}
 		}
 	}
@@ -185,12 +186,12 @@ func (m *Model) Finished(c Consumer, body string) {
 		msg.paid = msg.paid || d.isOwed() || msg.owes(anyChannel)
 		m.finish(d)
 		d.paid = true
-		if first := msg.debts[anyChannel]; first != nil {
+		if first := msg.debts[anyChannel]; first != nil && msg.isTakenBy(c.Channel) {
 			first.paid = true
 			delete(msg.trimmable, anyChannel)
 		}
 	} else if msg != nil {
-		msg.finishedElsewhere++
+		msg.copyFINs++
 		msg.paid = true
 	}
 }
@@ -268,8 +269,30 @@ func (m *Model) Returned(c Consumer, body string) {
 		m.answered(m.messages[body], d, false)
 	}
 	if d != nil && d.state == inFlight {
+		if d.exact {
+			d.refund = refund{send: m.messages[body].sends[c.Channel], at: m.now(), timesOut: d.notBefore}
+		}
 		d.state, d.since, d.notBefore, d.attempts = waiting, m.now(), m.now(), d.attempts-1
 	}
+}
+
+// refund is the last answer that has given an exact debt its attempt back.
+type refund struct {
+	// send is the number of the send that it answers.
+	send int
+
+	// at is the time of the answer, and timesOut the earliest time at which that delivery would have timed out.
+	at, timesOut time.Duration
+
+	// mayBeLost is set if a connection has ended so soon that the node may not have read the answer.
+	mayBeLost bool
+}
+
+// cameBackUntried reports whether the last delivery of a debt has surely cost no attempt so far.
+func (m *Model) cameBackUntried(p policy, msg *message, channel string) bool {
+	r := msg.debts[channel].refund
+	mayHaveFailed := r.mayBeLost && (p.requeues || m.now() >= r.timesOut)
+	return r.send == msg.sends[channel] && !mayHaveFailed && m.undisturbedSince(msg.topic, r.at) && m.hasKeptPolicy(msg)
 }
 
 // Touched says that a consumer sends TOUCH.

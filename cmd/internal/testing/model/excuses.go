@@ -55,7 +55,7 @@ var excuses = []*excuse{
 		"reference/http.md", "Drop a channel's waiting messages on this node. Deferred messages stay"},
 	{"a replay skipped it", replayed, loss.isOlderThanReplay,
 		"replay.md", "waiting messages that are older than `--from` are not delivered"},
-	{"it was removed from the topic that it had moved to", removedElsewhere, loss.hasMoved,
+	{"it was removed from the topic that it had moved to", removedElsewhere, loss.hasMovedAndIsGone,
 		"dead-letters.md", "collects later dead letters, so deleting it drops them"},
 
 	{"message-ttl dropped it", reported, isAllowed(invariants.Expired),
@@ -87,14 +87,13 @@ func (l loss) isUnacknowledged() bool { return !l.msg.stored && l.msg.okBefore =
 func (l loss) isEphemeral() bool { return ephemeral(l.owedTo) }
 
 func (l loss) waitsForAnyChannelInMemory() bool {
-	return l.owedTo == anyChannel && l.msg.survives == Stop
+	return l.owedTo == anyChannel && l.msg.survives == Stop && !l.isKeptFromChannels()
 }
 
 func (l loss) missedDelete() bool {
 	t := l.msg.topic
 	for name, c := range t.channels {
-		mayGetIt := name == l.owedTo || l.owedTo == anyChannel
-		if mayGetIt && l.m.deletingOn(l.msg.node, &c.name) {
+		if l.dependsOn(name) && l.m.deletingOn(l.msg.node, &c.name) {
 			return true
 		}
 	}
@@ -130,7 +129,8 @@ func (l loss) isExposedToCrash() bool {
 }
 
 // isInQueue reports whether the event is about the debt's channel, or about its whole topic.
-func (l loss) isInQueue() bool { return l.channel == "" || l.isInChannel() }
+// A channel that is deleted also loses its claim to the messages that it has not got yet.
+func (l loss) isInQueue() bool { return l.channel == "" || l.channel == l.owedTo || l.isInChannel() }
 
 func (l loss) isOnDeletingNode() bool {
 	return l.isInQueue() && l.m.mayStore(l.node, l.msg) && !l.seenElsewhere[l.msg.body]
@@ -138,15 +138,33 @@ func (l loss) isOnDeletingNode() bool {
 
 func (l loss) precedesLastLocalDelete() bool {
 	mayStore := func(node int) bool { return l.m.mayStore(node, l.msg) }
-	return l.isInChannel() && slices.ContainsFunc(l.deletedOnAll, mayStore)
+	return l.channel != "" && l.isInQueue() && slices.ContainsFunc(l.deletedOnAll, mayStore)
 }
 
 // isInChannel reports whether the event is about a channel that has the message, or may be the first to get it.
 func (l loss) isInChannel() bool {
-	return l.channel != "" && (l.owedTo == l.channel || l.owedTo == anyChannel)
+	return l.channel != "" && l.dependsOn(l.channel) && !l.isKeptFromChannels()
 }
 
-func (l loss) waitsInTopic() bool { return l.channel == "" && l.msg.mayWaitInTopic() }
+// dependsOn reports whether the debt is that of a channel, or that of the topic and the channel may be
+// the first to take the message.
+func (l loss) dependsOn(channel string) bool {
+	if l.owedTo != anyChannel {
+		return l.owedTo == channel
+	}
+	c := l.msg.topic.channels[channel]
+	mayExist := l.msg.debts[channel] != nil || (c != nil && l.m.mayExist(l.msg.topic, &c.name))
+	return mayExist && l.msg.isTakenBy(channel)
+}
+
+// isKeptFromChannels reports whether a pause holds the message in its topic during the event. After a
+// fault, a node may learn of the event only when the pause is over.
+func (l loss) isKeptFromChannels() bool { return l.m.isHeldByPause(l.msg) && l.m.isStable() }
+
+func (l loss) waitsInTopic() bool {
+	mayBeHeldUpByFault := l.msg.mayBeDuplicated && !l.m.isStable()
+	return l.channel == "" && (l.msg.mayBeOnlyInTopic() || mayBeHeldUpByFault)
+}
 
 func (l loss) waitsInChannel() bool {
 	d := l.msg.debts[l.channel]
@@ -159,16 +177,23 @@ func (l loss) isOlderThanReplay() bool {
 	return l.isInChannel() && mayBeOlder && !l.m.surelyDeferred(l.msg)
 }
 
-func (l loss) hasMoved() bool { return l.msg.debts[l.owedTo].mayBeInOtherTopic }
+func (l loss) hasMovedAndIsGone() bool {
+	for _, c := range l.movedTo.channels {
+		if l.m.keepsCopiesOf(c, l.msg) {
+			return false
+		}
+	}
+	return l.msg.debts[l.owedTo].mayBeInOtherTopic
+}
 
 // isAllowed returns the condition that a node has reported a deed, and a policy allows it for this message.
 func isAllowed(deed invariants.Deed) func(loss) bool {
 	return func(l loss) bool {
 		allows := func(p policy) bool { return l.m.allows(p, l.node, l.msg, l.channel, deed) }
-		return l.deed == deed && l.isInQueue() && l.m.anyPolicy(l.msg.topic, allows)
+		return l.deed == deed && (l.channel == "" || l.dependsOn(l.channel)) && l.m.anyPolicy(l.msg.topic, allows)
 	}
 }
 
-func (l loss) isRepeat() bool { return !l.msg.stored && l.msg.hasTwinInItsPlace(l.owedTo) }
+func (l loss) isRepeat() bool { return !l.msg.stored && l.m.hasTwinInItsPlace(l.msg, l.owedTo) }
 
 func (l loss) isReplaced() bool { return l.msg.hasRemover(l.owedTo, map[*message]bool{}) }

@@ -270,8 +270,8 @@ func TestTheModelObjectsToRepeatsThatCountTwiceOrNever(t *testing.T) {
 		}},
 		{"a body has one message id", "duplicate", once, func(s *story, wrong bool) {
 			body := s.send("a", "1", OK)
-			s.Numbered(body, "x")
-			s.Numbered(body, either(wrong, "y", "x"))
+			s.Numbered(billing, body, "x")
+			s.Numbered(billing, body, either(wrong, "y", "x"))
 		}},
 	})
 }

@@ -35,6 +35,9 @@ type event struct {
 	// channel is the channel that the event is about, or "" for the topic.
 	channel string
 
+	// movedTo is the other topic in which messages are removed.
+	movedTo *topic
+
 	blow Blow
 	deed invariants.Deed
 
@@ -104,12 +107,18 @@ func (m *Model) removeFrom(t *topic, e event) {
 	for _, msg := range t.messages {
 		m.remove(msg, e)
 	}
-	m.forgiveMovedIn(t)
+	m.forgiveMovedIn(t, e.channel)
 }
 
-func (m *Model) forgiveMovedIn(t *topic) {
+// forgiveMovedIn records that a channel, or the whole topic, may lose the messages of other topics.
+func (m *Model) forgiveMovedIn(t *topic, channel string) {
+	for name, c := range t.channels {
+		if channel == "" || channel == name {
+			c.lastRemoval = m.now()
+		}
+	}
 	for _, msg := range t.movedIn {
-		m.forgive(msg, event{kind: removedElsewhere})
+		m.forgive(msg, event{kind: removedElsewhere, movedTo: t})
 	}
 }
 
@@ -120,7 +129,7 @@ func (m *Model) unpaid(msg *message) iter.Seq2[string, *excuse] {
 		var owed, excused []string
 		rows := map[string]*excuse{}
 		for channel, d := range msg.debts {
-			if !d.promised || d.paid || (channel == anyChannel && msg.finishedElsewhere > 0) {
+			if !d.promised || d.paid || (channel == anyChannel && d.mayBeInOtherTopic && msg.copyFINs > 0) {
 				continue
 			}
 			if rows[channel] = d.excuse; d.excuse == nil {
@@ -132,7 +141,7 @@ func (m *Model) unpaid(msg *message) iter.Seq2[string, *excuse] {
 				excused = append(excused, channel)
 			}
 		}
-		spareFINs := msg.finishedElsewhere
+		spareFINs := msg.paidElsewhere()
 		for _, channel := range append(owed, excused...) {
 			if msg.debts[channel].mayBeInOtherTopic && spareFINs > 0 {
 				spareFINs--

@@ -45,6 +45,7 @@ type message struct {
 	place
 	identity
 	replaceable
+	moved
 	body   string
 	fields Fields
 
@@ -86,9 +87,6 @@ type message struct {
 
 	// mayHaveLeftTopic is set if it may have gone to another topic, as a dead letter or by a move, and back.
 	mayHaveLeftTopic bool
-
-	// finishedElsewhere counts its FINs in such topics.
-	finishedElsewhere int
 
 	// paid is set once a consumer has finished it while it was owed.
 	paid bool
@@ -162,6 +160,7 @@ type debt struct {
 	postponed, displaced bool
 
 	delivery delivery
+	refund   refund
 
 	// exact is set while nothing has disturbed the debt, so that the next three fields are true of its node.
 	exact bool
@@ -206,20 +205,32 @@ func (msg *message) isOwed() bool {
 
 func (msg *message) mayBeOn(node int) bool { return msg.node == node || msg.mayBeElsewhere }
 
-// mayStore is like mayBeOn, and also uses the nodes' reports, which are complete for memory topics.
+// mayStore is like mayBeOn, and also uses the nodes' reports, which are complete unless a log has moved.
 func (m *Model) mayStore(node int, msg *message) bool {
 	isTracked := msg.acknowledged && len(msg.storedOn) > 0 && !msg.mayHaveLeftTopic && !msg.topic.everHadPolicy(policy.isDurable)
 	if msg.mayBeElsewhere && isTracked {
 		return slices.Contains(msg.storedOn, node)
 	}
+	if m.hasReports && msg.acknowledged && msg.mayHaveLeftTopic && !m.mayHaveMovedLogs() {
+		return node == msg.node || slices.Contains(msg.storedOn, node)
+	}
 	return msg.mayBeOn(node)
 }
 
 // mayWaitInTopic reports whether a message may not have reached its channels.
-func (msg *message) mayWaitInTopic() bool {
+func (msg *message) mayWaitInTopic() bool { return msg.mayBeDuplicated || msg.mayBeOnlyInTopic() }
+
+// mayBeOnlyInTopic is like mayWaitInTopic, but leaves out a second copy of what the channels have.
+func (msg *message) mayBeOnlyInTopic() bool {
 	_, isInTopicsDiskQueue := msg.spooled[""]
-	mayArriveAgain := msg.mayBeDuplicated || msg.mayHaveLeftTopic || !msg.answered
+	mayArriveAgain := msg.mayHaveLeftTopic || !msg.answered
 	return msg.mayBeInTopicQueue || isInTopicsDiskQueue || mayArriveAgain
+}
+
+// isTakenBy reports whether a message may leave its topic when a channel gets it. An ephemeral channel
+// of a durable topic gets only a copy.
+func (msg *message) isTakenBy(channel string) bool {
+	return !ephemeral(channel) || msg.survives == Stop
 }
 
 // isStoredOnce reports whether nothing can have made a second copy of a message, or moved it to another store.

@@ -32,6 +32,7 @@
 //	ticks.go     the ticks of a schedule
 //	fields.go    required fields, the limit of ids, and what publishers are told of repeats
 //	operate.go   empty, move, replay
+//	moved.go     dead letters and moved messages in their new topics
 //	backup.go    what a backup has to hold
 //	observe.go   depth and history
 //	room.go      how many bytes journals may hold, and when history has to make room
@@ -138,6 +139,12 @@ type Model struct {
 	operatorCalls    []*func()
 	lastOperatorCall time.Duration
 
+	// pendingEffect is the effect of a call whose beginning is the last thing that the model was told, or nil.
+	pendingEffect *func()
+
+	// hasDrained is set once any node has begun a drain.
+	hasDrained bool
+
 	topics map[string]*topic
 
 	// messages holds all messages by their bodies, and byName by the Name of those.
@@ -198,6 +205,10 @@ func (m *Model) advance() {
 
 // passTime is advance for calls about single messages. They change nothing for other publishes, so it need not look at those again.
 func (m *Model) passTime() {
+	if effect := m.pendingEffect; effect != nil {
+		m.pendingEffect = nil
+		(*effect)()
+	}
 	if m.recheckUnanswered {
 		m.recheckUnanswered = false
 		for _, msg := range m.unanswered {

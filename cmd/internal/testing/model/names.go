@@ -97,6 +97,9 @@ type channel struct {
 	lastConsumerLeft time.Duration
 	consumerLeft     map[int]time.Duration
 
+	// lastRemoval is when an operator may last have removed its messages.
+	lastRemoval time.Duration
+
 	policy   setting[channelPolicy]
 	usage    usage
 	keyUsage keyUsage
@@ -202,7 +205,23 @@ func (m *Model) Pause(node int, topic, channel string, paused bool) func(Outcome
 	c.mayHaveNoEffect = m.deleting(&t.name) || m.deleting(n)
 	n.paused.add(m, node, c, paused)
 	m.noteTopicChange(t)
+	if channel == "" && !paused {
+		m.releaseToEphemeral(t)
+	}
 	return m.endOnAllNodes(c, end)
+}
+
+// releaseToEphemeral records that the backlog of a topic that is resumed may go to an ephemeral channel.
+// One can outlast its consumers for a while.
+func (m *Model) releaseToEphemeral(t *topic) {
+	for name, c := range t.channels {
+		mayLinger := m.within(Recovery, c.used) || !m.faultFreeFor(Recovery)
+		for _, msg := range t.messages {
+			if ephemeral(name) && (len(c.consumers) > 0 || (mayLinger && c.used >= msg.began)) {
+				m.forgive(msg, event{kind: ephemeralOpened})
+			}
+		}
+	}
 }
 
 // endOnAllNodes returns end for a call that waits until the other nodes have its change.
@@ -263,6 +282,13 @@ func (m *Model) pausedBefore(msg *message, t *topic, n *name) bool {
 	return pause != nil && pause.confirmedByAll && m.lastDisruption < pause.at && msg.began > pause.at
 }
 
+// isHeldByPause reports whether a message's topic has been paused since before its publish.
+func (m *Model) isHeldByPause(msg *message) bool {
+	t := msg.topic
+	isPaused := (msg.pausedBy != nil && msg.pausedBy == t.lastPause(&t.name)) || m.pausedBefore(msg, t, &t.name)
+	return isPaused && !msg.mayHaveLeftTopic
+}
+
 // checkPauses checks a delivery. A paused channel delivers nothing, and a paused topic nothing that was published since.
 func (m *Model) checkPauses(c Consumer, msg *message) {
 	t := m.topic(c.Topic)
@@ -270,8 +296,7 @@ func (m *Model) checkPauses(c Consumer, msg *message) {
 	if pause := m.surePause(t, channel); (pause != nil && m.now()-pause.at >= Settle) || m.pausedBefore(msg, t, channel) {
 		m.Broken("paused", "%s/%s delivered %s although it is paused", c.Topic, c.Channel, msg)
 	}
-	held := (msg.pausedBy != nil && msg.pausedBy == t.lastPause(&t.name)) || m.pausedBefore(msg, t, &t.name)
-	if held && msg.topic == t && !msg.mayHaveLeftTopic {
+	if m.isHeldByPause(msg) {
 		m.Broken("paused", "%s/%s delivered %s, which was published while the topic was paused", c.Topic, c.Channel, msg)
 	}
 }

@@ -10,14 +10,22 @@ import (
 // The functions of this file say that an operator's calls begin, and return the function to call with their outcome. Where one takes a
 // channel, an empty one means the topic.
 
-// during applies an effect that may come at any time between the beginning and the end of a call.
+// during applies an effect that may come at any time between the beginning and the end of a call. The effect
+// precedes whatever the model is told next, unless that is the call's refusal.
 func (m *Model) during(effect func()) func(Outcome) {
 	end := m.unlessRefused(effect)
-	effect()
-	return func(Outcome) { end(Unknown) }
+	m.pendingEffect = &effect
+	return func(o Outcome) {
+		if o == Refused && m.pendingEffect == &effect {
+			m.pendingEffect = nil
+			end(Refused)
+			return
+		}
+		end(Unknown)
+	}
 }
 
-// unlessRefused is like during for a call that excuses nothing if it is refused. Until its end, only a check that needs the effect applies it.
+// unlessRefused is like during for a call that never excuses anything if it is refused. Until its end, only a check that needs the effect applies it.
 func (m *Model) unlessRefused(effect func()) func(Outcome) {
 	m.advance()
 	m.operatorCalls = append(m.operatorCalls, &effect)
@@ -97,13 +105,13 @@ func (m *Model) move(from *topic, channel string, target *topic) {
 			if name != channel && name != anyChannel && (channel != "" || !msg.mayBeInTopicQueue) {
 				continue
 			}
-			target.mayGet(msg, d)
+			m.noteLeaving(msg, d, target)
 			for _, p := range m.policies(target) {
 				msg.survives = min(msg.survives, p.survives)
 			}
 		}
 		if channel == "" && msg.mayBeInTopicQueue {
-			msg.retained, msg.finishedElsewhere = 0, msg.finishedElsewhere+len(msg.debts) // one copy moves for all channels
+			msg.retained, msg.mayBeMovedForAll = 0, true
 		}
 	}
 }
@@ -111,21 +119,12 @@ func (m *Model) move(from *topic, channel string, target *topic) {
 // SendBack returns the dead letters of a topic to their channels, which it creates again if they were deleted.
 func (m *Model) SendBack(topic string) {
 	for _, msg := range m.topic(topic).movedIn {
+		m.noteRewrite(msg)
 		for channel, d := range msg.debts {
 			if d.mayBeInOtherTopic && channel != anyChannel {
 				m.noteUse(msg.topic, channel)
 			}
 		}
-	}
-}
-
-// mayGet records that a debt may be paid in this topic instead of its own. A message that is away may be finished in
-// either place, because it can be sent back.
-func (t *topic) mayGet(msg *message, d *debt) {
-	d.mayBeInOtherTopic, d.exact, msg.mayHaveLeftTopic, msg.mayBeElsewhere, msg.topic.hasMovedOut = true, false, true, true, true
-	msg.raisedTo = Stop
-	if !slices.Contains(t.movedIn, msg) {
-		t.movedIn = append(t.movedIn, msg)
 	}
 }
 
@@ -141,6 +140,7 @@ func (m *Model) Drain(node int) (over func()) {
 
 // mayTransfer records that the messages of a node may go to another one, which stores them by the policy that is in force there.
 func (m *Model) mayTransfer(node int) {
+	m.hasDrained = true
 	for _, t := range m.topics {
 		policies := m.policies(t)
 		for _, msg := range t.messages {

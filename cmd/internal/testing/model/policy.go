@@ -240,16 +240,19 @@ func (m *Model) applyPolicies(t *topic) {
 		}
 		if p.idleDelete {
 			for _, c := range t.channels {
-				c.forgetNodes()
+				if clear(c.usedOn); !c.declared { // a declared channel comes back with its topic
+					c.forgetNodes()
+				}
 			}
 		}
 	}
-	isBeingDeleted := m.deleting(&t.name)
-	for _, c := range t.channels {
-		isBeingDeleted = isBeingDeleted || m.deleting(&c.name)
+	if m.deleting(&t.name) {
+		m.forgiveMovedIn(t, "")
 	}
-	if isBeingDeleted {
-		m.forgiveMovedIn(t)
+	for name, c := range t.channels {
+		if m.deleting(&c.name) {
+			m.forgiveMovedIn(t, name)
+		}
 	}
 }
 

@@ -62,7 +62,7 @@ func (m *Model) beginRemoval(t *topic, node int, job string, by *message) *remov
 	if e := t.era(); e.holdsOn(node) && e.replaces {
 		r.era, r.gathered = e, m.Settled() && m.faultFreeFor(2*Settle) && t.policy.age(m) >= 2*Settle
 	}
-	if !t.everHadPolicy(func(p policy) bool { return p.replaces }) {
+	if !m.mayReplace(t) {
 		return r
 	}
 	for _, msg := range t.jobs[job] {
@@ -74,6 +74,15 @@ func (m *Model) beginRemoval(t *topic, node int, job string, by *message) *remov
 	}
 	t.removals[job] = append(t.removals[job], r)
 	return r
+}
+
+// mayReplace reports whether a topic has replace, or its home may not have given that up yet.
+func (m *Model) mayReplace(t *topic) bool {
+	replaces := func(p policy) bool { return p.replaces }
+	if !t.everHadPolicy(replaces) {
+		return false
+	}
+	return m.anyPolicy(t, replaces) || t.policy.age(m) < Recovery || !m.Settled()
 }
 
 // publishJob records a new message that names a job. Calls that are under way may come after it.

@@ -30,9 +30,11 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 		m.expiredUnread(node, t, q.Channel)
 	case deed == invariants.Unused:
 		m.deletesUnused(node, q.Topic, q.Channel)
+	case msg != nil && deed == invariants.Stored:
+		if msg.storedOn = append(msg.storedOn, node); msg.mayHaveLeftTopic {
+			m.noteRewrite(msg)
+		}
 	case msg == nil || msg.topic != t: // it excuses nothing, and its delivery is judged
-	case deed == invariants.Stored:
-		msg.storedOn = append(msg.storedOn, node)
 	case deed == invariants.Sent:
 		m.sent(node, msg, q.Channel)
 	case deed == invariants.Spooled:
@@ -160,8 +162,10 @@ func (m *Model) dropped(node int, msg *message, channel string, deed invariants.
 		m.Broken("dropped", "node %d gives up %s in channel %q as %s, which no policy allows", node, msg, channel, deed)
 	case deed == invariants.Dead: // a dead letter is as safe as its message was
 		for _, p := range allowing {
-			m.topic(p.deadLetter).mayGet(msg, msg.debt(channel))
-			m.topic(p.deadLetter).mayGet(msg, msg.debt(anyChannel))
+			m.noteLeaving(msg, msg.debt(channel), m.topic(p.deadLetter))
+			if msg.isTakenBy(channel) {
+				m.noteLeaving(msg, msg.debt(anyChannel), m.topic(p.deadLetter))
+			}
 		}
 	default:
 		m.dropByPolicy(node, msg, channel, deed)
@@ -181,7 +185,7 @@ func (m *Model) dropByPolicy(node int, msg *message, channel string, deed invari
 // allows reports whether a policy lets a node give a message up for that reason.
 func (m *Model) allows(p policy, node int, msg *message, channel string, deed invariants.Deed) bool {
 	usedUp := p.maxAttempts > 0 && msg.sends[channel] >= p.maxAttempts && !m.keepsLastAttempt(msg, channel)
-	if d := msg.debts[channel]; d != nil && d.exact {
+	if d := msg.debts[channel]; d != nil && (d.exact || m.cameBackUntried(p, msg, channel)) {
 		usedUp = usedUp && d.attempts >= p.maxAttempts
 	}
 	if d := msg.debts[channel]; d != nil && d.rejected {

@@ -175,7 +175,7 @@ func (c *consumer) delivered(id, body string, attempts int, published time.Time)
 	c.w.say("  %v gets %s, id %s, attempt %d", c, model.Name(body), id, attempts)
 	c.w.tell(func(m *model.Model) {
 		m.Delivered(c.Consumer, body, attempts)
-		m.Numbered(body, id)
+		m.Numbered(c.Consumer, body, id)
 		m.Stamped(body, published.Sub(c.w.began))
 	})
 }

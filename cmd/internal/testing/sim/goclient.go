@@ -218,7 +218,7 @@ func (t *tap) frame(m *model.Model, kind uint32, data []byte) {
 		t.w.say("  client gets %s from %s, id %s, attempt %d", model.Name(body), nodeName(t.who.Node), id, attempts)
 		t.bodies[id] = body
 		m.Delivered(t.who, body, attempts)
-		m.Numbered(body, id)
+		m.Numbered(t.who, body, id)
 	case t.created != nil && string(data) == "OK":
 		t.created(model.OK)
 		t.created = nil
