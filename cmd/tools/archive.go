@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -304,21 +303,32 @@ func (a *archiveFile) prepareAppend() error {
 
 // write appends a message and a newline. They are on disk after the next sync.
 func (a *archiveFile) write(body []byte) error {
-	var w io.Writer = a.out
+	a.size += int64(len(body)) + 1
 	if a.gz != nil {
-		if !a.gzipOpen {
-			a.gz.Reset(a.out)
-			a.gzipOpen = true
-		}
-		w = a.gz
+		return a.compress(body)
 	}
-	for _, part := range [][]byte{body, {'\n'}} {
-		if _, err := w.Write(part); err != nil {
+	// Another archive may append to the same file, so each write has only whole lines. An empty buffer
+	// passes a longer line on in one piece.
+	if len(body) >= a.out.Available() {
+		if err := a.out.Flush(); err != nil {
 			return err
 		}
 	}
-	a.size += int64(len(body)) + 1
-	return nil
+	_, err := a.out.Write(append(append(a.out.AvailableBuffer(), body...), '\n'))
+	return err
+}
+
+// compress is write for a compressed file, which no other archive shares.
+func (a *archiveFile) compress(body []byte) error {
+	if !a.gzipOpen {
+		a.gz.Reset(a.out)
+		a.gzipOpen = true
+	}
+	if _, err := a.gz.Write(body); err != nil {
+		return err
+	}
+	_, err := a.gz.Write([]byte{'\n'})
+	return err
 }
 
 // sync returns when everything written is on disk, and complete for gzip if it is compressed.

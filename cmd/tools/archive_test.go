@@ -100,6 +100,30 @@ func TestArchiveAppendsToExistingFile(t *testing.T) {
 	checkContent(t, path, "one\ncut o\ntwo\n")
 }
 
+func TestArchiveWritesWholeLines(t *testing.T) {
+	dir := t.TempDir()
+	a, err := (&archiveLayout{work: dir, output: dir}).open("shared.log", 0, testTime)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var want strings.Builder
+	for _, size := range []int{archiveBuffer, 9, archiveBuffer - 10, archiveBuffer / 2, archiveBuffer - 1, 1, 3 * archiveBuffer, 1} {
+		body := strings.Repeat("x", size)
+		want.WriteString(body + "\n")
+		if err := a.write([]byte(body)); err != nil {
+			t.Fatal(err)
+		}
+		if text, _ := os.ReadFile(a.file.Name()); len(text) > 0 && text[len(text)-1] != '\n' {
+			t.Errorf("after a message of %d bytes, another archive would append inside a line", size)
+		}
+	}
+	path, err := a.finish()
+	if err != nil {
+		t.Fatal(err)
+	}
+	checkContent(t, path, want.String())
+}
+
 func TestArchiveStartsNewRevision(t *testing.T) {
 	for name, p := range map[string]*archiveLayout{
 		"with an interval":     {rotateInterval: time.Hour},

@@ -13,7 +13,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -97,9 +96,7 @@ func (ch *letterChoice) add(m *api.FoundMessage) error {
 // a send-back.
 func (ch *letterChoice) revivesJobs(ctx context.Context, c *cluster.Cluster) bool {
 	for topic := range ch.origins {
-		var answer struct{ Rules policy.Rules }
-		_ = c.Get(ctx, "/policy", admin.Params("topic", topic), &answer)
-		if !policy.NewRules(answer.Rules).For(topic).Replace.IsZero() {
+		if !readableRules(ctx, c, topic).For(topic).Replace.IsZero() {
 			return true
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 
@@ -48,8 +49,11 @@ may be duplicated and out of order. If a topic keeps its name,
 would relay to it.
 
 A topic with dedupe leaves out the copies whose ids it has seen, unless they
-come from one of its mesh's dead-letter topics. In a topic with replace, an
-older copy may replace a newer one. Cancels are not copied.
+come from one of its mesh's dead-letter topics.
+
+On a topic with key or replace, run one mirror with --max-in-flight=1. Otherwise
+copies can overtake each other, and an older version of a job can replace the
+newer one. Cancels are not copied.
 `
 
 func Mirror() cli.Command {
@@ -127,6 +131,7 @@ func (t *mirrorTool) run(ctx context.Context, words []string, std cli.Stdio) err
 	if t.readsItsDestination() && t.includesSourceNode(ctx, nodes) { // within one mesh that would never end
 		return cli.WrongUsage("topic %s would be copied into itself: give another --destination-topic", t.destinationOf(t.source.topics[0]))
 	}
+	t.warnOfOrder(ctx)
 	defer t.reportDuplicates(pools)
 	return t.delivery.run(ctx, std, t.source, min(mirrorHandlers, t.source.maxInFlight), func(topic string, m *nsq.Message) {
 		body, pass := t.filter.apply(m.Body)
@@ -142,6 +147,31 @@ func (t *mirrorTool) run(ctx context.Context, words []string, std cli.Stdio) err
 			return err
 		})
 	})
+}
+
+// policyTimeout limits how long the policies of a mesh delay the start.
+const policyTimeout = 2 * time.Second
+
+// warnOfOrder warns of each topic that depends on an order which concurrent copies do not keep.
+func (t *mirrorTool) warnOfOrder(ctx context.Context) {
+	if t.source.maxInFlight == 1 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, policyTimeout)
+	defer cancel()
+	needsOrder := func(c *cluster.Cluster, topic string) bool {
+		if c == nil || len(c.Named) > 0 { // a TCP port tells no policy
+			return false
+		}
+		limits := readableRules(ctx, c, topic).For(topic)
+		return !limits.Key.IsZero() || !limits.Replace.IsZero()
+	}
+	for _, topic := range t.source.topics {
+		if needsOrder(t.destinationMesh, t.destinationOf(topic)) || needsOrder(t.source.mesh, topic) {
+			t.source.console.Say("warning: %s or its destination has key or replace, but an older message may be copied after a newer one: "+
+				"add --max-in-flight=1", topic)
+		}
+	}
 }
 
 func (t *mirrorTool) destinationOf(topic string) string { return cmp.Or(t.topic, topic) }

@@ -145,9 +145,7 @@ func (t *policyTool) isStored(ctx context.Context, c *cluster.Cluster, name stri
 	if channel != "" {
 		pattern += ":" + channel
 	}
-	var answer struct{ Rules policy.Rules }
-	_ = c.Get(ctx, "/policy", admin.Params("topic", topic), &answer) // the change reports what is wrong
-	_, stored := answer.Rules.Of(pattern)[typed.Name(name)]
+	_, stored := readableRules(ctx, c, topic).Of(pattern)[typed.Name(name)] // the change reports what is wrong
 	return stored
 }
 
@@ -293,7 +291,12 @@ const inheritedSource = "inherited"
 // inheritedSettings returns the settings that a dead-letter topic inherits from the topics that feed it. An empty topic
 // means all dead-letter topics. A user who may not read all policies gets none.
 func inheritedSettings(ctx context.Context, c *cluster.Cluster, topic string) []policy.Inherited {
+	return slices.DeleteFunc(readableRules(ctx, c, "").Inherited(), func(s policy.Inherited) bool { return topic != "" && s.Topic != topic })
+}
+
+// readableRules returns the policies of a topic or, for "", all. It returns none if they cannot be read.
+func readableRules(ctx context.Context, c *cluster.Cluster, topic string) policy.Rules {
 	var answer struct{ Rules policy.Rules }
-	_ = c.Get(ctx, "/policy", nil, &answer)
-	return slices.DeleteFunc(policy.NewRules(answer.Rules).Inherited(), func(s policy.Inherited) bool { return topic != "" && s.Topic != topic })
+	_ = c.Get(ctx, "/policy", admin.Params("topic", topic), &answer)
+	return policy.NewRules(answer.Rules)
 }

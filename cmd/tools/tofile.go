@@ -46,6 +46,10 @@ usage: nsqmesh to-file [options]
         files appear in --output-dir when they are complete (both folders on one
         file system)
 
+On a topic with key or replace, add --sync-interval=100ms: the next message of a
+key comes only after the sync of the one before, and until its sync a job counts
+as running.
+
 SIGHUP closes the files, so that they can be moved away. SIGINT and SIGTERM
 write the messages in flight, then exit. Newlines in messages are not escaped,
 so such a message looks like several.
