@@ -128,3 +128,23 @@ func TestMirrorBetweenTwoNodesCopiesEachMessageOnce(t *testing.T) {
 		t.Errorf("50 messages became %d copies", n)
 	}
 }
+
+func TestMirrorWarnsWhereTheOrderMatters(t *testing.T) {
+	t.Parallel()
+	n := startMesh(t, 1)[0]
+	runTool(t, n, "", "policy", "change", "jobs", "replace=/id")
+	runTool(t, n, "", "policy", "change", "ordered", "key=/id")
+	for _, tc := range []struct {
+		from, to, inFlight string
+		warns              bool
+	}{{"a", "jobs", "200", true}, {"ordered", "copy", "200", true}, {"b", "jobs", "1", false}, {"c", "copy", "200", false}} {
+		post(t, n.nsqd("/pub?topic="+tc.from), `{"id":1}`)
+		before := n.topic(tc.to).MessageCount
+		p := startTool(t, n, "mirror", "--topic="+tc.from, "--destination-topic="+tc.to, "--max-in-flight="+tc.inFlight, "--destination-address="+n.addr.HTTP)
+		testkit.Wait(t, "a copy", func() bool { return n.topic(tc.to).MessageCount > before })
+		p.interrupt()
+		if strings.Contains(p.err.String(), "add --max-in-flight=1") != tc.warns {
+			t.Errorf("%+v: it said %q", tc, p.err.String())
+		}
+	}
+}
