@@ -307,6 +307,9 @@ func TestSendBackOutlastsAChangeOfLeader(t *testing.T) {
 				_, _ = io.WriteString(w, `{"nodes":[{"text":"answered 503 NO_QUORUM: leadership transfer in progress"}]}`)
 				return
 			case 2:
+				_, _ = io.WriteString(w, `{"nodes":[{"text":"answered 409 BUSY: the node is draining"}]}`)
+				return
+			case 3:
 				o.nodes[2].Stop()
 			}
 		}

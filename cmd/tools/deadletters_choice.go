@@ -173,9 +173,9 @@ func (ch *letterChoice) take(ctx context.Context, c *cluster.Cluster) (n int64, 
 	return n, mayRepeat, failed
 }
 
-// isUnavailable reports whether a node that has failed gave no answer, or one with the status 503. Only the text of its
-// result tells that.
+// isUnavailable reports whether a node that has failed gave no answer, or says that it stops or has no quorum. Only the
+// text of its result tells that.
 func isUnavailable(r admin.NodeResult) bool {
 	status, hasAnswered := strings.CutPrefix(r.Text, "answered ")
-	return !hasAnswered || strings.HasPrefix(status, "503 ")
+	return !hasAnswered || strings.HasPrefix(status, "503 ") || strings.HasPrefix(status, "409 BUSY")
 }
