@@ -27,7 +27,7 @@ func newRouter(base string) *router { return &router{mux: http.NewServeMux(), ba
 
 func (r *router) handle(op openapi.Operation, h http.HandlerFunc) {
 	r.operations = append(r.operations, op)
-	r.mux.Handle(op.Method()+" "+r.base+op.Path(), h)
+	r.mux.Handle(op.Method()+" "+r.base+op.Path(), unlessPreview(op, h))
 }
 
 // otherwise handles the requests for a path that no route takes: with a page, or a refusal.
@@ -88,21 +88,6 @@ func (a *Admin) showMessages(req *http.Request) (any, error) {
 		return nil, err
 	}
 	return a.Peek(req.Context(), req.PathValue("topic"), req.PathValue("channel"), state, q["node"], most)
-}
-
-// onAction returns a handler that decodes an Action and passes it to do, which must check the rights for the action's kind.
-func onAction(do func(context.Context, Action) (*Result, error)) func(*http.Request) (any, error) {
-	return func(req *http.Request) (any, error) {
-		var act Action
-		user := UserOf(req.Context())
-		switch err := jsonBody(req, user.maxBodyBytes()).Decode(&act); {
-		case exceedsLimit(err):
-			return nil, invalidJSON(err)
-		case err != nil:
-			return nil, &apiError{http.StatusBadRequest, "INVALID_JSON"}
-		}
-		return do(req.Context(), act)
-	}
 }
 
 // apiError is an error with the HTTP status and message to respond with.

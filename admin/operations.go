@@ -95,7 +95,7 @@ func (a *Admin) routes() []route {
 			Errors:  openapi.Errors{503: "NO_QUORUM"},
 		}},
 		{ViewsSome, definitions{a}.plan, openapi.Operation{
-			ID: "planDefinition", Route: "POST /api/v1/definition/plan", Tag: openapi.Mesh,
+			ID: "planDefinition", Route: "POST /api/v1/definition/plan", Tag: openapi.Mesh, AllowsPreview: true,
 			Summary: "The actions that give the mesh a definition, as nsqmesh apply does them",
 			Details: "It changes nothing. Mistakes and missing rights are in `problems`.",
 			Body:    api.Wanted{},
@@ -149,8 +149,12 @@ func (a *Admin) routes() []route {
 			Args:    []openapi.Arg{openapi.Text("of", "TOPIC, TOPIC:CHANNEL or *").Repeated()},
 			Answer:  openapi.Media{Type: "text/event-stream", Of: Change{}},
 		}},
-		{ViewsSome, onAction(a.Do), opDoAction},
-		{ViewsSome, onAction(a.Preview), opDoAction.Like("previewAction", "POST /api/v1/actions/preview", "The plan of an action, which is not performed")},
+		{ViewsSome, a.doAction, opDoAction},
+		{ViewsSome, a.previewAction, openapi.Operation{
+			ID: "previewAction", Route: "POST /api/v1/actions/preview", Tag: openapi.Mesh, AllowsPreview: true,
+			Summary: "The plan of an action, which is not performed",
+			Details: opDoAction.Details, Body: anyAction, Answer: Result{}, Errors: opDoAction.Errors,
+		}},
 	}
 }
 
@@ -228,9 +232,10 @@ func listRoute[L, T any](title string, get func(context.Context) (*L, error), co
 func opVia(method, name, path, target string) openapi.Operation {
 	return openapi.Operation{
 		ID: strings.ToLower(method) + "Via" + name, Route: method + " " + path + "/{path...}", Tag: openapi.Internal,
-		Summary: "Pass a request on to " + target,
-		Details: "Arguments, body, rights and answer are those of `path`.",
-		Answer:  openapi.Anything,
-		Errors:  openapi.Errors{502: "NOT_PASSED; NO_ANSWER if it may have arrived"},
+		AllowsPreview: true, // the route of path decides
+		Summary:       "Pass a request on to " + target,
+		Details:       "Arguments, body, rights and answer are those of `path`.",
+		Answer:        openapi.Anything,
+		Errors:        openapi.Errors{502: "NOT_PASSED; NO_ANSWER if it may have arrived"},
 	}
 }

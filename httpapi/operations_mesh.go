@@ -134,7 +134,7 @@ var (
 		Errors:  opChangePolicy.Errors,
 	}
 	opPreviewPolicy = openapi.Operation{
-		ID: "previewPolicy", Route: "POST /policy/preview", Tag: openapi.Policies,
+		ID: "previewPolicy", Route: "POST /policy/preview", Tag: openapi.Policies, AllowsPreview: true,
 		Summary: "Answer as a change would, and change nothing",
 		Args:    []openapi.Arg{patternArg, openapi.Text("action", "change by default", "change", "set", "delete")},
 		Body:    map[string]any{},

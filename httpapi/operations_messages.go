@@ -8,7 +8,7 @@ import (
 // The routes for stored messages.
 var (
 	peekMaxArg = openapi.Number("max", "messages, 1 to 100; 10 by default. Of a body 64 KiB are shown")
-	idsArg     = openapi.Text("id", "only these messages").Repeated()
+	idsArg     = openapi.Text("id", "only these messages; `ids`, `id[]` and ids in the body are refused").Repeated()
 	clientArg  = openapi.Text("client", "only those in flight to this remote address")
 	relayedArg = openapi.Switch("relayed", "false leaves out the messages that other nodes store; give it if you call every node, "+
 		"or a job may be taken back twice")

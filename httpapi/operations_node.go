@@ -153,7 +153,7 @@ var (
 		Errors:  openapi.Errors{503: "NO_QUORUM"},
 	}
 	opCompareDefinition = openapi.Operation{
-		ID: "compareDefinition", Route: "POST /definition/compare", Tag: openapi.Internal,
+		ID: "compareDefinition", Route: "POST /definition/compare", Tag: openapi.Internal, AllowsPreview: true,
 		Summary: "Compare the mesh with a definition, for /api/v1/definition/plan",
 		Body:    api.Wanted{},
 		Answer:  api.Comparison{},

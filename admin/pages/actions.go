@@ -21,8 +21,12 @@ import (
 func parseAction(req *http.Request) admin.Action {
 	a := admin.Action{
 		Kind: admin.Kind(req.PathValue("kind")), Topic: strings.TrimSpace(req.FormValue("topic")), Channel: strings.TrimSpace(req.FormValue("channel")),
-		Nodes: formValues(req, "node"), Delete: req.FormValue("delete") != "", IDs: formValues(req, "id"),
-		To: strings.TrimSpace(req.FormValue("to")), From: req.FormValue("from"), Client: req.FormValue("client"), Pattern: strings.TrimSpace(req.FormValue("pattern")),
+		Delete: req.FormValue("delete") != "",
+		To:     strings.TrimSpace(req.FormValue("to")), From: req.FormValue("from"), Client: req.FormValue("client"), Pattern: strings.TrimSpace(req.FormValue("pattern")),
+	}
+	a.IDs, a.Nodes = req.Form["id"], req.Form["node"] // empty values stay, because without them an action takes all
+	if a.Kind == admin.CreateTopic || a.Kind == admin.CreateChannel || a.Kind == admin.Publish {
+		a.Nodes = formValues(req, "node") // these forms offer any node as an empty value
 	}
 	if a.Kind == admin.SetPolicy || a.Kind == admin.ChangePolicy {
 		a.Policy, a.Unset = parsePolicy(req)

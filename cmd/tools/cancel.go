@@ -70,6 +70,11 @@ func (t *cancelTool) run(ctx context.Context, words []string, std cli.Stdio) err
 	}
 	id := words[0]
 	result, err := t.cancel(ctx, std, id)
+	// The id is first tried as it is, because that of a job may have any bytes.
+	if trimmed := withoutCR(id); result == client.UnknownJob && trimmed != id && trimmed != "" {
+		id = trimmed
+		result, err = t.cancel(ctx, std, id)
+	}
 	if err != nil {
 		return err
 	}

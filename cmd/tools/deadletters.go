@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -88,10 +89,10 @@ func (t *lettersTool) run(ctx context.Context, c *cluster.Cluster, words []strin
 
 // eachLetter calls use with each dead letter that the flags select. It runs one search for each --id.
 func (t *lettersTool) eachLetter(ctx context.Context, c *cluster.Cluster, std cli.Stdio, use func(*api.FoundMessage) error) error {
-	if slices.Contains(t.ids, "") { // a script has passed an unset variable, which must not select all letters
+	ids := unique(cli.Map(t.ids, withoutCR))
+	if slices.Contains(ids, "") { // a script has passed an unset variable, which must not select all letters
 		return cli.WrongUsage("--id is empty")
 	}
-	ids := unique(t.ids)
 	if len(ids) == 0 {
 		ids = []string{""} // one search, for any id
 	}
@@ -152,9 +153,29 @@ type lettersResult struct {
 	Plan    api.Plan         `json:"plan"`
 }
 
-func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, verb string, std cli.Stdio) error {
+// checkChoice returns an error unless the command line clearly says which letters to take. A search
+// ignores an empty name or filter, so an unset variable would choose more.
+func (t *lettersTool) checkChoice(verb string) error {
+	switch {
+	case t.topic == "":
+		return cli.WrongUsage("the topic is empty; '*' means all")
+	case t.channel == "" && len(t.queues.Channels) > 0:
+		return cli.WrongUsage("the channel is empty")
+	}
+	for _, filter := range []string{"text", "from", "until"} {
+		if t.flags.Given(filter) && strings.TrimSpace(t.flags.Lookup(filter).Value.String()) == "" {
+			return cli.WrongUsage("--%s is empty", filter)
+		}
+	}
 	if chosen := len(t.ids) > 0 || t.text != "" || t.from.Given || t.until.Given; chosen == t.all { // both or neither
 		return cli.WrongUsage("%s needs either --all, or a choice by --id, --text, --from or --until", verb)
+	}
+	return nil
+}
+
+func (t *lettersTool) sendBackOrDrop(ctx context.Context, c *cluster.Cluster, verb string, std cli.Stdio) error {
+	if err := t.checkChoice(verb); err != nil {
+		return err
 	}
 	choice := newLetterChoice(verb == "send-back")
 	if err := t.eachLetter(ctx, c, std, choice.add); err != nil {

@@ -74,10 +74,11 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 	if words[0] == "move" && len(ids) > 0 {
 		act.To, ids = ids[0], ids[1:]
 	}
+	ids = slices.DeleteFunc(ids, func(id string) bool { return id == "\r" }) // an empty line
 	if len(ids) == 0 {
 		return cli.ErrWords
 	}
-	act.IDs = unique(ids)
+	act.IDs = unique(cli.Map(ids, withoutCR))
 	if slices.Contains(act.IDs, "") { // a call without an id takes all messages
 		return cli.WrongUsage("%s needs the id of a message", words[0])
 	}
@@ -105,6 +106,9 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 	}
 	return errors.Join(shown, failed)
 }
+
+// withoutCR removes the carriage return that xargs leaves at an id if its line ends in CRLF.
+func withoutCR(id string) string { return strings.TrimSuffix(id, "\r") }
 
 // idsPerAction keeps the ids of one action within the 64 KiB that a node allows for a URL.
 const idsPerAction = 1000

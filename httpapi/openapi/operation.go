@@ -20,6 +20,9 @@ type Operation struct {
 	// Stock is set if stock NSQ has the route too.
 	Stock bool
 
+	// AllowsPreview is set for a POST that may ignore preview=true, because it changes nothing itself.
+	AllowsPreview bool
+
 	Summary, Details string
 	Args             []Arg
 
