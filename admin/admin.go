@@ -236,7 +236,11 @@ func (a *Admin) Close() {
 // nsqd returns the caller of a member's nsqd API.
 func (a *Admin) nsqd(m *member) caller {
 	if m.Self {
-		return a.own.nsqd
+		own := a.own.nsqd
+		if !a.InNode() { // a command calls it by its address
+			own.node = m.ID
+		}
+		return own
 	}
 	return a.remote(m, m.Address)
 }
@@ -255,13 +259,13 @@ func (a *Admin) remote(m *member, address string) caller {
 	port := nodehttp.Port{Client: a.http, URL: "http://" + address, Fallback: m.gossipHost, Header: quietHeader, Guard: a.tokens, Member: !m.Stock}
 	switch {
 	case a.Outside != nil && !m.Stock, a.onlyStock(): // among stock daemons alone, each is called like a member
-		return caller{outside: a.Outside.Nsqd(address)}
+		return caller{outside: a.Outside.Nsqd(address), node: m.ID}
 	case a.Members != nil && !m.Stock: // also outside a node: this transport adds the user's token
 		port.Client = &http.Client{Transport: a.Members}
 	case a.Users != nil:
 		port.Token = a.Users.NodeToken()
 	}
-	return caller{port: port}
+	return caller{port: port, node: m.ID}
 }
 
 // Handler serves the API and passes all other paths unchanged to pages. It authenticates requests to both.
@@ -272,7 +276,7 @@ func (a *Admin) Handler(pages http.Handler) http.Handler {
 // pagesRouter returns the routes of the web UI's port. Requests that match none go to pages.
 func (a *Admin) pagesRouter(pages http.Handler) *router {
 	mux := newRouter(a.BasePath)
-	mux.otherwise("/", pages.ServeHTTP)
+	mux.otherwise("/", unlessPreview(openapi.Operation{}, pages.ServeHTTP))
 	mux.handle(openapi.Ping, func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("OK")) })
 	a.addAPI(mux, nodehttp.Entry{Port: nodehttp.PagesPort})
 	a.nsqadminAPI(mux)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -53,6 +54,8 @@ var meshProblems = []problem{
 		next: "Upgrade that node to 0.11.0 or later."},
 	{kind: "node", ofNode: isDown, // the check decides by --expect and by the member's status
 		next: "Start it again on its data directory, or fix its network; `nsqmesh node risk` says what is at stake."},
+	{kind: "address", label: "wrong address", ofNode: hasWrongAddress, grave: true,
+		next: "Give each node a --broadcast-address of its own that the others reach; 127.0.0.1 is right only on a single host."},
 	{kind: linkProblem, ofNode: cannotBeDialled, grave: true, failsCheck: true,
 		next: openPortAdvice},
 	{kind: "sidecar", label: "sidecar's port", ofNode: sidecarCannotBeDialled, next: openPortAdvice},
@@ -190,10 +193,17 @@ func catalogLacksVoters(s *MeshState) []Alert {
 
 func isOutdated(_ *MeshState, m *member) Alert { return alertIf(m.outdated, "it "+errOutdated.Error()) }
 
+// isMisaddressed reports whether another node has refused the request for the member's counters.
+func (m *member) isMisaddressed() bool { return m.Why == nodehttp.ErrWrongNode.Error() }
+
+func hasWrongAddress(_ *MeshState, m *member) Alert {
+	return alertIf(m.isMisaddressed(), m.Why+", "+m.Address+", so commands neither count nor change its messages")
+}
+
 // isDown raises an alert for a member that does not answer, saying what became of its messages. A clean stop raises
 // none unless messages wait on its disk, and the death of an empty sidecar is not grave.
 func isDown(s *MeshState, m *member) Alert {
-	if m.Answers || m.outdated || m.failedDials.from != nil { // the last two have alerts of their own
+	if m.Answers || m.outdated || m.failedDials.from != nil || m.isMisaddressed() { // the last three have alerts of their own
 		return Alert{}
 	}
 	if m.failedDials.harmlessFromHere {

@@ -121,7 +121,7 @@ func (w *watcher) chooseNeighbours(view *api.Mesh) {
 			known[m.ID] = state
 		}
 	}
-	addresses := all.addresses()
+	addresses := all.keys()
 	w.a.dropCachedOf(func(address string) bool { return w.addresses[address] && !addresses[address] })
 	w.known, w.addresses = known, addresses
 	w.followed.Store(followed)

@@ -26,6 +26,9 @@ type caller struct {
 
 	// outside is used instead of port if it is not nil, as in a command.
 	outside Call
+
+	// node is the id of the member that is meant, so that another refuses the call. It may be empty.
+	node string
 }
 
 func hasStatus(err error, status int) bool { return nodehttp.Status(err) == status }
@@ -43,9 +46,9 @@ func (c caller) post(ctx context.Context, target string, body []byte, into any) 
 // supplied.
 func (c caller) call(ctx context.Context, method, target string, body []byte, into any) error {
 	if c.outside != nil {
-		return shortError(c.outside(ctx, method, target, body, into))
+		return shortError(c.outside(nodehttp.ForNode(ctx, c.node), method, target, body, into))
 	}
-	return shortError(c.port.Call(ctx, nodehttp.Request{Method: method, Target: target, Body: body}, into))
+	return shortError(c.port.Call(ctx, nodehttp.Request{Method: method, Target: target, Node: c.node, Body: body}, into))
 }
 
 var quietHeader = http.Header{"User-Agent": {api.QuietAgent}}
@@ -164,7 +167,7 @@ func (c *cache) timeoutFor(node *member) time.Duration {
 	switch {
 	case node.Self: // the local node is up, however busy it is
 		return 5 * c.timeout
-	case c.timedOut[node.Address]:
+	case c.timedOut[node.key()]:
 		return min(c.timeout, shortTimeout)
 	}
 	return c.timeout
@@ -188,12 +191,12 @@ func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target str
 	ctx, cancel := context.WithTimeout(ctx, cache.timeoutFor(m))
 	defer cancel()
 	ttl := keepIf(len(target) <= maxCachedTarget, cacheTTL)
-	return cached(ctx, cache, cacheKey{m.Address, target}, ttl, func() (*T, error) {
+	return cached(ctx, cache, cacheKey{m.key(), target}, ttl, func() (*T, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), cache.timeout) // other callers share this request
 		defer cancel()
 		into := new(T)
 		err := c.get(ctx, target, into)
-		cache.noteResult(m.Address, err)
+		cache.noteResult(m.key(), err)
 		if err != nil {
 			return nil, err
 		}

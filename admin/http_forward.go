@@ -54,7 +54,8 @@ func (p forwarder) toNsqd(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	// The address of a member that is down may belong to another program by now.
-	i := slices.IndexFunc(members, func(m *member) bool { return m.Address == node && m.reachable() })
+	id := req.Header.Get(nodehttp.NodeHeader)
+	i := slices.IndexFunc(members, func(m *member) bool { return m.Address == node && m.reachable() && (id == "" || m.ID == id) })
 	if i < 0 {
 		writeFailure(w, nodehttp.NotPassed, errors.New("no live member has this address"))
 		return
@@ -134,7 +135,7 @@ func (p forwarder) forward(w http.ResponseWriter, req *http.Request, to *member)
 		writeFailure(w, nodehttp.NotPassed, err)
 		return
 	}
-	resp, err := port.Send(req.Context(), nodehttp.Request{Method: req.Method, Target: req.RequestURI, Body: body})
+	resp, err := port.Send(req.Context(), nodehttp.Request{Method: req.Method, Target: req.RequestURI, Node: to.ID, Body: body})
 	switch {
 	case nodehttp.NeverArrived(err):
 		writeFailure(w, nodehttp.NotPassed, shortError(err))

@@ -143,7 +143,7 @@ func (a *Admin) buildState(ctx context.Context) (*MeshState, error) {
 	s.durability.policies.noteUnchecked("policies", false)
 	s.durability.replicas.noteUnchecked("replicas", len(s.durability.rules.Replicas()) > 0)
 	s.setCoverage(counters)
-	addresses := s.members.addresses()
+	addresses := s.members.keys()
 	a.dropCachedOf(func(address string) bool { return !addresses[address] })
 	if err := a.addUnusedTopics(ctx, sums, known.Topics); err != nil {
 		return nil, err
@@ -204,8 +204,8 @@ func (a *Admin) sumNodes(ctx context.Context, s *MeshState, counters replies[sta
 		m := r.member
 		m.Rates = unknownRates
 		if r.err == nil {
-			stats := a.lastKnown.store(m.Address, r.value)
-			stats.trends = s.trends.byNode[m.Address]
+			stats := a.lastKnown.store(m.key(), r.value)
+			stats.trends = s.trends.byNode[m.key()]
 			s.stats[m] = stats
 		} else {
 			m.Why, m.SeenMs = r.err.Error(), -1

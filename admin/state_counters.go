@@ -41,7 +41,7 @@ type statsAnswer struct {
 type lastKnown struct {
 	mu sync.Mutex
 
-	// stats holds the counters of each node, by its HTTP address.
+	// stats holds the counters of each node, by member.key.
 	stats map[string]statsPair
 
 	// histories holds the last answer to each request for a node's history. It is cleared when it has
@@ -142,14 +142,14 @@ func (a *Admin) dropCachedOf(gone func(address string) bool) {
 // fetchRateBase fetches slightly older counters from nodes without a recent answer, so that the first state already has rates.
 func (a *Admin) fetchRateBase(ctx context.Context, members memberList) {
 	unknown := slices.DeleteFunc(members.withoutStock(), func(m *member) bool {
-		last := a.lastKnown.get(m.Address)
+		last := a.lastKnown.get(m.key())
 		return !m.reachable() || (last != nil && !last.partial && time.Since(last.at) < maxRateInterval)
 	})
 	for m, base := range askAll[statsAnswer](ctx, a, unknown, "/history/base").answered() {
 		a.lastKnown.mu.Lock()
-		pair := a.lastKnown.stats[m.Address]
+		pair := a.lastKnown.stats[m.key()]
 		pair.before = base
-		a.lastKnown.stats[m.Address] = pair
+		a.lastKnown.stats[m.key()] = pair
 		a.lastKnown.mu.Unlock()
 	}
 }
@@ -164,7 +164,7 @@ const maxCountersAge = 10 * time.Second
 // asked for them, and keeps those of its last answer.
 func (a *Admin) fetchCounters(ctx context.Context, members memberList, reuseIdleMemory bool) replies[statsAnswer] {
 	return ask(members, func(m *member) (*statsAnswer, error) {
-		last := a.lastKnown.get(m.Address)
+		last := a.lastKnown.get(m.key())
 		target := statsTarget + "&since="
 		if freshCacheOf(ctx) != nil { // the request forbids cached answers
 			last = nil

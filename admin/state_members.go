@@ -47,6 +47,10 @@ type member struct {
 	// replaced is set if it is down, and a stock nsqd has its address.
 	replaced bool
 
+	// sharesAddress is set if its HTTP address may as well mean another member. Of several with one
+	// address, that is each except the only live one.
+	sharesAddress bool
+
 	// whyUnchecked says that it failed to report its health, policies or replicas, and why. It is the
 	// text of an alert, or empty.
 	whyUnchecked string
@@ -71,6 +75,15 @@ func (n *NodeRow) lacksDocument() bool { return n.Version == "" }
 // ones, which would ignore the limits of a request.
 func (m *member) reachable() bool {
 	return m.Self || (!m.outdated && (m.Status == "alive" || m.Status == "suspect"))
+}
+
+// key names the member in caches and in /remembered: by its HTTP address, as nodes of 0.11.0 do,
+// unless it shares that.
+func (m *member) key() string {
+	if m.sharesAddress {
+		return m.ID
+	}
+	return m.Address
 }
 
 // unreachableError returns an error that says why a member is unreachable, or nil if it is reachable.
@@ -104,10 +117,10 @@ func (l memberList) self() *member {
 	return &member{NodeRow: NodeRow{Name: "this node", Self: true}}
 }
 
-// named returns the member with a name, id or address; nil if there is none.
+// named returns the member with a name, id or address; nil if there is none. A shared address names none.
 func (l memberList) named(name string) *member {
 	for _, m := range l {
-		if name != "" && (m.Name == name || m.Address == name || m.ID == name) {
+		if name != "" && (m.Name == name || m.key() == name || m.ID == name) {
 			return m
 		}
 	}
@@ -129,11 +142,11 @@ func (l memberList) withQueue(q *Queue) memberList {
 	return filter(l, func(m *member) bool { return slices.Contains(q.Nodes, m.Name) })
 }
 
-// addresses returns the set of the members' HTTP addresses.
-func (l memberList) addresses() map[string]bool {
+// keys returns the set of the members' keys.
+func (l memberList) keys() map[string]bool {
 	all := make(map[string]bool, len(l))
 	for _, m := range l {
-		all[m.Address] = true
+		all[m.key()] = true
 	}
 	return all
 }
@@ -227,7 +240,9 @@ func (a *Admin) membersWith(ctx context.Context, list func(context.Context) ([]a
 	all := membersOf(&view).present()
 	byAddress := map[string]*member{}
 	for _, m := range all {
-		byAddress[m.Address] = m
+		if byAddress[m.Address] == nil || m.reachable() {
+			byAddress[m.Address] = m
+		}
 	}
 	for i := range producers {
 		p := &producers[i]
@@ -250,6 +265,11 @@ func (a *Admin) membersWith(ctx context.Context, list func(context.Context) ([]a
 			}
 		}
 	}
+	for _, m := range all {
+		if m.sharesAddress && m.reachable() {
+			m.producer = mergeProducers(producers, m.Address)
+		}
+	}
 	if a.Outside != nil {
 		for _, address := range a.Outside.Named {
 			all = append(all, &member{NodeRow: NodeRow{Name: address, Address: address, Stock: true, Status: "alive"}})
@@ -257,6 +277,20 @@ func (a *Admin) membersWith(ctx context.Context, list func(context.Context) ([]a
 	}
 	all.nameAndSort()
 	return all, view.Raft, nil
+}
+
+// mergeProducers returns a producer with the topics of all that have an HTTP address, or nil. Lookups do not say
+// which of them is which member.
+func mergeProducers(producers []api.Producer, address string) (merged *api.Producer) {
+	var topics []string
+	for _, p := range producers {
+		if joinPort(p.BroadcastAddress, p.HTTPPort) == address {
+			topics = withNames(topics, p.Topics...)
+			p.Topics, p.Tombstones = topics, make([]bool, len(topics))
+			merged = &p
+		}
+	}
+	return merged
 }
 
 // recentMembers returns the members of the mesh, without registered nsqds and without their topics. It is cheap enough for each request.
@@ -291,7 +325,20 @@ func membersOf(mesh *api.Mesh) (all memberList) {
 		one.gossipHost, _, _ = net.SplitHostPort(m.Address)
 		all = append(all, one)
 	}
+	all.present().markSharedAddresses()
 	return all
+}
+
+func (l memberList) markSharedAddresses() {
+	all, live := map[string]int{}, map[string]int{}
+	for _, m := range l {
+		all[m.Address]++
+		live[m.Address] += oneIf(m.reachable())
+	}
+	for _, m := range l {
+		isOnlyLive := m.reachable() && live[m.Address] == 1
+		m.sharesAddress = m.Address != "" && all[m.Address] > 1 && !isOnlyLive
+	}
 }
 
 // registeredNsqd returns a member for a producer that is not in gossip: a stock nsqd or, with gossip off, this node.
@@ -317,7 +364,7 @@ func (l memberList) nameAndSort() {
 	var latest []int
 	for _, m := range l {
 		if m.Name == "" || count[m.Name] > 1 {
-			m.Name = cmp.Or(m.Address, m.ID)
+			m.Name = cmp.Or(m.key(), m.ID)
 		}
 		if version := versionNumbers(m.Version); slices.Compare(version, latest) > 0 {
 			latest = version

@@ -45,7 +45,7 @@ func (a *Admin) followNeighbours(ctx context.Context, checked <-chan struct{}, n
 		pause = 0
 		onlyCounters := time.Since(historyAt) < historyInterval
 		for m, counters := range a.fetchCounters(ctx, neighbours(), onlyCounters).answered() {
-			a.lastKnown.store(m.Address, counters)
+			a.lastKnown.store(m.key(), counters)
 			if needed := followPause(counters.Topics); needed > memberInterval {
 				pause = max(pause, needed)
 			}
@@ -141,12 +141,12 @@ func unfinishedInTopic(t *api.Topic) int64 {
 
 // recall returns the newest counters that any node has of a member that does not answer, or nil if none has any.
 func (a *Admin) recall(ctx context.Context, answering memberList, m *member) *statsAnswer {
-	newest := a.lastKnown.get(m.Address)
+	newest := a.lastKnown.get(m.key())
 	if newest != nil && !m.reachable() && time.Since(newest.recalled) < recallTTL {
 		return newest
 	}
-	for _, theirs := range askAll[statsAnswer](ctx, a, answering.withoutStock(), "/remembered"+Query("node", m.Address)).answered() {
-		a.lastKnown.adoptHistories(m.Address, theirs.Histories)
+	for _, theirs := range askAll[statsAnswer](ctx, a, answering.withoutStock(), "/remembered"+Query("node", m.key())).answered() {
+		a.lastKnown.adoptHistories(m.key(), theirs.Histories)
 		if newest == nil || theirs.at.Sub(newest.at) > cacheTTL { // theirs lack empty topics, so must be clearly newer
 			newest = &statsAnswer{Stats: theirs.Stats, at: theirs.at, partial: true}
 		}
@@ -154,7 +154,7 @@ func (a *Admin) recall(ctx context.Context, answering memberList, m *member) *st
 	if newest != nil && !m.reachable() { // nobody will learn more until it is back
 		newest = new(*newest)
 		newest.recalled = time.Now()
-		a.lastKnown.store(m.Address, newest)
+		a.lastKnown.store(m.key(), newest)
 	}
 	return newest
 }

@@ -104,6 +104,9 @@ func NewLookupd(o LookupdOptions) http.Handler {
 	r := newRouter(o.Gate, o.Log)
 	r.events = o.Events
 	r.isLookupAPI = true
+	if o.Directory != nil {
+		r.nodeID = o.Directory.ID()
+	}
 	a := &lookupdAPI{LookupdOptions: o, routes: r, instance: rand.Text()[:8]}
 	r.plain(openapi.Ping, nothing, func(*http.Request, *params) (any, error) { return healthy, nil })
 	r.api(opGetInfo, nothing, func(*http.Request, *params) (any, error) {

@@ -96,6 +96,9 @@ type NsqdOptions struct {
 
 	Publish func(*queue.Topic, []message.Message) error
 
+	// ID is the node's id in its mesh, with which it refuses requests for other nodes. It may be empty.
+	ID string
+
 	// Node serves features that a stock nsqd lacks, such as policies, searches, replays, backups and
 	// workers.
 	Node *node.Node
@@ -211,7 +214,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	a.batches.New = func() any { return new(batch) }
 	r := newRouter(o.Gate, o.Log)
 	r.onDenied = a.countDenied
-	r.events = o.Events
+	r.events, r.nodeID = o.Events, o.ID
 	a.routes = r
 	r.plain(openapi.Ping, nothing, a.ping)
 	r.api(opGetInfo, nothing, a.info)

@@ -14,6 +14,7 @@ import (
 	"github.com/julienschmidt/httprouter"
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
@@ -28,6 +29,8 @@ var (
 	errNotFound          = &apiError{http.StatusNotFound, "NOT_FOUND"}
 	errMethodNotAllowed  = &apiError{http.StatusMethodNotAllowed, "METHOD_NOT_ALLOWED"}
 	errInternal          = &apiError{http.StatusInternalServerError, "INTERNAL_ERROR"}
+	errNoPreview         = &apiError{http.StatusBadRequest, openapi.ErrNoPreview.Error()}
+	errWrongNode         = &apiError{http.StatusMisdirectedRequest, "WRONG_NODE"}
 	errInvalidArgTopic   = &apiError{http.StatusBadRequest, "INVALID_ARG_TOPIC"}
 	errInvalidArgChannel = &apiError{http.StatusBadRequest, "INVALID_ARG_CHANNEL"}
 )
@@ -63,6 +66,9 @@ type router struct {
 	// isLookupAPI is set for the API of an nsqlookupd, where stock NSQ lets anybody create names and
 	// set tombstones.
 	isLookupAPI bool
+
+	// nodeID is the node's id in its mesh. If it is empty, requests for any node are served.
+	nodeID string
 
 	// onDenied is called when the gate refuses a request. It is never nil.
 	onDenied func(*http.Request)
@@ -119,7 +125,7 @@ func (r *router) raw(op openapi.Operation, n need, h http.HandlerFunc) {
 func (r *router) route(op openapi.Operation, n need, a answerer) {
 	method, path := op.Method(), routerPath(op)
 	r.routes = append(r.routes, op)
-	a = r.guarded(n, a)
+	a = r.guarded(n, unlessPreview(&op, a))
 	switch {
 	case method == http.MethodGet: // only GET routes return message bodies
 		a = requireTLSForBodies(n, a)
@@ -130,8 +136,25 @@ func (r *router) route(op openapi.Operation, n need, a answerer) {
 	r.mux.Handle(method, path, func(w http.ResponseWriter, req *http.Request, _ httprouter.Params) { a(w, req) })
 }
 
-// ServeHTTP implements http.Handler.
-func (r *router) ServeHTTP(w http.ResponseWriter, req *http.Request) { r.mux.ServeHTTP(w, req) }
+// unlessPreview refuses the requests that ask for a preview of a change that next would really make.
+func unlessPreview(op *openapi.Operation, next answerer) answerer {
+	return func(w http.ResponseWriter, req *http.Request) int {
+		if op.IgnoresPreview(req) {
+			return writeError(w, errNoPreview)
+		}
+		return next(w, req)
+	}
+}
+
+// ServeHTTP serves a request, unless it is meant for another node.
+func (r *router) ServeHTTP(w http.ResponseWriter, req *http.Request) {
+	if meant := req.Header[nodehttp.NodeHeader]; len(meant) > 0 && r.nodeID != "" && meant[0] != r.nodeID {
+		w.Header().Set("Connection", "close") // the next connection to this address may reach the right node
+		writeError(w, errWrongNode)
+		return
+	}
+	r.mux.ServeHTTP(w, req)
+}
 
 // answerer writes the answer to a request and returns its status.
 type answerer func(http.ResponseWriter, *http.Request) int

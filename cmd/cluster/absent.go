@@ -8,6 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // Lookups list only the nodes that are up. A command that relies on them alone would show less than there is, and not say so.
@@ -83,7 +84,7 @@ func (c *Cluster) Releases(ctx context.Context, members []api.Member) map[string
 	all := map[string]string{}
 	InParallel(len(members), func(i int) error {
 		var vitals api.Vitals
-		if m := &members[i]; m.Present() && HTTPOf(m) != "" && c.API.Get(ctx, HTTPOf(m), "/vitals", nil, &vitals) == nil {
+		if m := &members[i]; m.Present() && HTTPOf(m) != "" && c.API.Get(nodehttp.ForNode(ctx, m.ID), HTTPOf(m), "/vitals", nil, &vitals) == nil {
 			mu.Lock()
 			defer mu.Unlock()
 			all[m.ID] = vitals.Product

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -111,6 +112,7 @@ func (c *Cluster) gateway(ctx context.Context) *entry {
 // gateway may be all that is reachable from here, while the direct route also works for stock nsqds and after the
 // gateway has gone. After a failure it tries the other route, and prefers that from then on.
 func (c *Client) toNsqd(ctx context.Context, address string, r nodehttp.Request, into any) error {
+	r.Node = nodehttp.NodeOf(ctx)
 	var gateway *entry
 	if c.mesh != nil {
 		gateway = c.mesh.gateway(ctx)
@@ -127,18 +129,21 @@ func (c *Client) toNsqd(ctx context.Context, address string, r nodehttp.Request,
 	if directFirst {
 		routes[0], routes[1] = routes[1], routes[0]
 	}
-	var err error
+	var err, cause error
 	for i, route := range routes {
 		err = unwrapGatewayError(c.call(ctx, route, r, into))
 		if err == nil || nodehttp.Status(err) != 0 { // the node has answered
 			return err
 		}
 		c.preferred.Store(address, routes[1-i])
+		if errors.Is(err, nodehttp.ErrWrongNode) {
+			cause = err
+		}
 		if !mayRetry(r, err) {
-			break
+			return err
 		}
 	}
-	return err
+	return cmp.Or(cause, err) // a wrong address also explains why the other route has failed
 }
 
 // mayRetry reports whether a failed request is safe to send again: it never arrived, or is a GET that did not time out.
@@ -149,11 +154,15 @@ func mayRetry(r nodehttp.Request, err error) bool {
 
 type notPassedError struct{ error }
 
+func (e notPassedError) Unwrap() error { return e.error }
+
 // unwrapGatewayError strips the HTTP status from the error with which a forwarding node, the gateway, reports that it
 // could not reach the target node. Callers would otherwise take that status for the target's answer.
 func unwrapGatewayError(err error) error {
 	report, ok := errors.AsType[*nodehttp.StatusError](err)
 	switch {
+	case ok && report.Message == nodehttp.NotPassed && report.Reason == nodehttp.ErrWrongNode.Error():
+		return notPassedError{nodehttp.ErrWrongNode}
 	case ok && report.Message == nodehttp.NotPassed:
 		return notPassedError{errors.New(report.Reason)}
 	case ok && report.Message == nodehttp.NoAnswer:

@@ -4,37 +4,54 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
-	"sync"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // Journals returns the replicated journals of the mesh, each as its leader reports it. If permanent nodes do not answer, it returns what the
 // others know, and an error.
 func (c *Cluster) Journals(ctx context.Context) (all []api.Journal, failed error) {
-	nodes, err := c.Nodes(ctx)
+	producers, err := c.Nodes(ctx)
 	if err != nil {
 		return nil, err
 	}
+	nodes := asMembers(producers, c.Members(ctx))
 	answers := make([]api.Journals, len(nodes))
 	errs := InParallel(len(nodes), func(i int) error {
-		if nodes[i].HTTP() == "" {
-			return nil
-		}
-		return c.API.Get(ctx, nodes[i].HTTP(), "/journals", nil, &answers[i])
+		return c.API.Get(nodehttp.ForNode(ctx, nodes[i].ID), HTTPOf(&nodes[i]), "/journals", nil, &answers[i])
 	})
 	all = []api.Journal{}
-	members := sync.OnceValue(func() []api.Member { return c.Members(ctx) })
 	for i, err := range errs {
-		isSidecar := func(m api.Member) bool { return m.Sidecar && HTTPOf(&m) == nodes[i].HTTP() }
-		if err != nil && !IsNotFound(err) && !slices.ContainsFunc(members(), isSidecar) { // a stock nsqd has no journals
+		if err != nil && !IsNotFound(err) && !nodes[i].Sidecar { // a stock nsqd has no journals
 			failed = errors.Join(failed, err)
 		}
 		all = append(all, answers[i].Journals...)
 	}
 	return api.MergeJournals(all), failed
+}
+
+// asMembers returns the live members at the HTTP addresses of the producers, and one without an id
+// for each other address.
+func asMembers(producers []Producer, members []api.Member) (all []api.Member) {
+	byAddress := map[string][]api.Member{}
+	for _, m := range members {
+		if m.Present() {
+			byAddress[HTTPOf(&m)] = append(byAddress[HTTPOf(&m)], m)
+		}
+	}
+	for _, p := range producers {
+		switch there, isMember := byAddress[p.HTTP()]; {
+		case p.HTTP() == "":
+		case isMember:
+			all = append(all, there...)
+			byAddress[p.HTTP()] = nil
+		default:
+			all = append(all, api.Member{BroadcastAddress: p.BroadcastAddress, HTTPPort: p.HTTPPort})
+		}
+	}
+	return all
 }
 
 // CheckJournals returns an error unless every journal has all its replicas in step, so that it survives the next loss.

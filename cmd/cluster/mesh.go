@@ -193,14 +193,29 @@ func (r *Report) Names() []string {
 	return cli.Map(r.Members, func(m api.Member) string { return label(&m) })
 }
 
-// Find returns the member with a name, an id or an address for clients.
+// ErrSeveralNodes means that live members share a name or an address.
+var ErrSeveralNodes = errors.New("means several nodes")
+
+// Find returns the member with a name, an id or an address for clients. Several live ones are an error.
 func (r *Report) Find(word string) (Member, error) {
+	var live, down []Member
 	for i := range r.Members {
 		m := &r.Members[i]
-		tcp := joinPort(m.BroadcastAddress, m.TCPPort)
-		if slices.Contains([]string{m.Name, m.ID, HTTPOf(m), tcp}, word) {
-			return Member{m.ID, label(m), m.Status, HTTPOf(m), tcp}, nil
+		found := Member{m.ID, label(m), m.Status, HTTPOf(m), joinPort(m.BroadcastAddress, m.TCPPort)}
+		switch {
+		case word == "" || !slices.Contains([]string{m.Name, m.ID, found.HTTP, found.tcp}, word):
+		case m.Present():
+			live = append(live, found)
+		default:
+			down = append(down, found)
 		}
+	}
+	if len(live) > 1 {
+		ids := cli.Map(live, func(m Member) string { return m.ID + " (" + m.Name + " at " + m.HTTP + ")" })
+		return Member{}, fmt.Errorf("%s %w: name one of %s", word, ErrSeveralNodes, strings.Join(ids, ", "))
+	}
+	if all := slices.Concat(live, down); len(all) > 0 {
+		return all[0], nil
 	}
 	if len(r.Members) == 0 {
 		return Member{}, fmt.Errorf("no node %s: the node that was asked has no mesh", word)

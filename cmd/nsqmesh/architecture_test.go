@@ -27,7 +27,7 @@ var allowedImports = map[string][]string{
 
 	"cmd/nsqmesh/e2e/testdata/recipes": {"node/client"}, // built with the Go blocks of the recipes
 
-	"cmd/tools":       {"node/message", "cmd/internal/queuearg", "cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "node/names", "node/backup"},
+	"cmd/tools":       {"node/message", "cmd/internal/queuearg", "cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "httpapi/nodehttp", "node/names", "node/backup"},
 	"cmd/bench":       {"cmd/cli", "node/names"},
 	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
 	"cmd/cluster":     {"httpapi/nodehttp", "admin", "cmd/cli", "httpapi/api"},
@@ -38,7 +38,7 @@ var allowedImports = map[string][]string{
 	"admin":           {"httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node/names", "node/policy", "node/files"},
 	"admin/chart":     {},
 	"admin/pages":     {"node/access", "admin", "admin/chart", "httpapi/api"},
-	"httpapi":         {"admin", "httpapi/openapi", "node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup", "node/files"},
+	"httpapi":         {"admin", "httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup", "node/files"},
 	"httpapi/api":     {},
 	"httpapi/follow":  {"node/client", "node/client/watch"},
 	"node":            {"gossip", "httpapi/api", "node/access", "node/backup", "node/diskuse", "node/files", "node/internal/admission", "node/internal/clocks", "node/internal/diskspace", "node/internal/diskspeed", "node/internal/drain", "node/internal/durable", "node/internal/fence", "node/internal/homes", "node/internal/inspect", "node/internal/intents", "node/internal/lastbackup", "node/internal/limits", "node/internal/membudget", "node/internal/move", "node/internal/peers", "node/internal/policies", "node/internal/receiver", "node/internal/replace", "node/internal/schedule", "node/internal/search", "node/internal/transfer", "node/internal/twins", "node/internal/users", "node/internal/witnesses", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/relay", "node/replicas", "raftstore", "raftstore/wal"},

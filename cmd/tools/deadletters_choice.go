@@ -18,11 +18,18 @@ import (
 
 // letterQueue is a queue of one node in which dead letters wait.
 type letterQueue struct {
-	node, topic, channel string
+	node, address, topic, channel string
 
-	// origin is the channel to which they are sent back. Each gets an action of its own, because a node that fails for one
-	// channel also keeps the letters that it has just sent to another.
+	// origin is the channel to which they are sent back, if the choice is split by that.
 	origin api.QueueName
+}
+
+// nodeAmong returns the address of the queue's node, or its name if another member has that address too.
+func (q letterQueue) nodeAmong(members []api.Member) string {
+	if slices.ContainsFunc(members, func(m api.Member) bool { return m.Name != q.node && cluster.HTTPOf(&m) == q.address }) {
+		return q.node
+	}
+	return cmp.Or(q.address, q.node)
 }
 
 // letterKey identifies a dead letter on any node. Its id alone may be another's too.
@@ -44,6 +51,10 @@ type letterChoice struct {
 	skipped  map[string]int64 // by reason
 	origins  map[string]bool  // the topics that get letters back
 	plan     api.Plan
+
+	// splitsByOrigin gives each channel an action of its own, which is slower. Repeats need that: a node that fails
+	// for one channel also keeps the letters that it has just sent to another, and would send them each time.
+	splitsByOrigin bool
 }
 
 func newLetterChoice(sendBack bool) *letterChoice {
@@ -78,14 +89,16 @@ func (ch *letterChoice) add(m *api.FoundMessage) error {
 	default:
 		ch.letters[keyOfLetter(m)] = true
 		var origin api.QueueName
-		if ch.sendBack {
+		if ch.splitsByOrigin {
 			origin = api.QueueName{Topic: m.Letter.Topic, Channel: m.Letter.Channel}
+		}
+		if ch.sendBack {
 			ch.origins[m.Letter.Topic] = true
 		} else {
 			ch.plan.AddDrop(api.Drop{Topic: m.Topic, Channel: waiting[0].Channel, State: api.Dead, Messages: 1})
 		}
 		for _, p := range waiting {
-			q := letterQueue{cmp.Or(p.Address, p.Node), m.Topic, p.Channel, origin}
+			q := letterQueue{p.Node, p.Address, m.Topic, p.Channel, origin}
 			ch.ids[q] = append(ch.ids[q], m.ID)
 		}
 	}
@@ -143,6 +156,7 @@ type letterSearch func(use func(*api.FoundMessage) error) error
 // remaining returns the chosen letters that search still finds, in their present queues.
 func (ch *letterChoice) remaining(search letterSearch) (*letterChoice, error) {
 	rest := newLetterChoice(ch.sendBack)
+	rest.splitsByOrigin = ch.sendBack
 	return rest, search(func(m *api.FoundMessage) error {
 		if !ch.letters[keyOfLetter(m)] {
 			return nil
@@ -155,8 +169,9 @@ func (ch *letterChoice) remaining(search letterSearch) (*letterChoice, error) {
 // failure is not one that a change of leader causes.
 func (ch *letterChoice) take(ctx context.Context, c *cluster.Cluster) (n int64, mayRepeat bool, failed error) {
 	mayRepeat = true
+	members := c.Members(ctx)
 	for q, ids := range ch.ids {
-		act := admin.Action{Kind: admin.DropWaiting, Topic: q.topic, Channel: q.channel, Nodes: []string{q.node}, IDs: ids}
+		act := admin.Action{Kind: admin.DropWaiting, Topic: q.topic, Channel: q.channel, Nodes: []string{q.nodeAmong(members)}, IDs: ids}
 		if ch.sendBack {
 			act.Kind = admin.SendBack
 		}

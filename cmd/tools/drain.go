@@ -16,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -135,7 +136,7 @@ func findNode(ctx context.Context, c *cluster.Cluster, word string) (cluster.Mem
 			return m, nil
 		}
 	}
-	if strings.Contains(word, ":") {
+	if !errors.Is(err, cluster.ErrSeveralNodes) && strings.Contains(word, ":") {
 		return cluster.Member{Name: word, HTTP: word}, nil
 	}
 	return cluster.Member{}, err
@@ -145,7 +146,10 @@ func findNode(ctx context.Context, c *cluster.Cluster, word string) (cluster.Mem
 func beginDrain(ctx context.Context, c *cluster.Cluster, node cluster.Member, act admin.Action) (*drainReport, error) {
 	act.Nodes = []string{node.HTTP}
 	report, singleNode := &drainReport{Node: node.Name}, cluster.Cluster{API: c.API, Named: act.Nodes}
-	err := singleNode.DoHere(ctx, act, report)
+	err := singleNode.DoHere(nodehttp.ForNode(ctx, node.ID), act, report)
+	if errors.Is(err, nodehttp.ErrWrongNode) {
+		return nil, fmt.Errorf("%s was not reached: %w; correct that, or name a port of its own with --address", node.Name, nodehttp.ErrWrongNode)
+	}
 	switch code, _ := cluster.Refused(err); code {
 	case "NOT_FOUND":
 		return nil, fmt.Errorf("%s cannot be drained: it is a stock nsqd", node.Name)
@@ -175,7 +179,7 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 			return last, ctx.Err()
 		}
 		next := &drainReport{Node: node.Name}
-		if err := c.API.Get(ctx, node.HTTP, "/drain", nil, next); err != nil {
+		if err := c.API.Get(nodehttp.ForNode(ctx, node.ID), node.HTTP, "/drain", nil, next); err != nil {
 			if ctx.Err() != nil {
 				continue // the sleep above reports the interruption
 			}

@@ -60,6 +60,9 @@ type Request struct {
 	// Target holds the path and the query.
 	Target string
 
+	// Node is the id of the only node that may carry it out. If it is empty, any may.
+	Node string
+
 	Header http.Header
 	Body   []byte
 }
@@ -109,7 +112,14 @@ func (p Port) sendTo(ctx context.Context, to *url.URL, r Request) (*http.Respons
 	if p.Token != "" && (to.Scheme == "https" || !p.TokenNeedsTLS) {
 		req.Header.Set("Authorization", "Bearer "+p.Token)
 	}
-	return p.Client.Do(req)
+	if r.Node != "" {
+		req.Header.Set(NodeHeader, r.Node)
+	}
+	resp, err := p.Client.Do(req)
+	if err != nil {
+		return nil, err
+	}
+	return r.checkAddressee(resp)
 }
 
 // OverHTTPS returns the same URL at an HTTPS port of its host.
