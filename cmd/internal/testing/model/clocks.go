@@ -56,7 +56,8 @@ func (m *Model) ageError(msg *message) time.Duration {
 
 // surelyDeferred reports whether the delay that a message was published with has not passed.
 func (m *Model) surelyDeferred(msg *message) bool {
-	return m.now() < msg.began+msg.delay && m.now()+m.dueTimeError(msg) < msg.began+msg.delay && !msg.mayBeLost && !msg.mayHaveLeftTopic
+	keepsDelay := !msg.mayBeLost && !msg.mayHaveLeftTopic && !msg.mayBeReleased
+	return m.now() < msg.began+msg.delay && m.now()+m.dueTimeError(msg) < msg.began+msg.delay && keepsDelay
 }
 
 // Stamped checks the timestamp of a delivery, which is given on the model's time. It is that of the publish.

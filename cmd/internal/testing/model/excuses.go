@@ -53,6 +53,8 @@ var excuses = []*excuse{
 		"reference/http.md", "Drop the messages that no channel has yet"},
 	{"waiting messages were dropped", waitingDropped, loss.waitsInChannel,
 		"reference/http.md", "Drop a channel's waiting messages on this node. Deferred messages stay"},
+	{"it was dropped by its id", droppedByID, loss.isInNamedQueue,
+		"reference/http.md", "Deferred messages stay, unless `id` names them. A drop then also takes those in flight."},
 	{"a replay skipped it", replayed, loss.isOlderThanReplay,
 		"replay.md", "waiting messages that are older than `--from` are not delivered"},
 	{"it was removed from the topic that it had moved to", removedElsewhere, loss.hasMovedAndIsGone,
@@ -171,6 +173,8 @@ func (l loss) waitsInChannel() bool {
 	isInFlightOrDelayed := d != nil && d.exact && l.m.now() < d.notBefore
 	return l.isInChannel() && !isInFlightOrDelayed && !l.m.surelyDeferred(l.msg)
 }
+
+func (l loss) isInNamedQueue() bool { return l.isInChannel() || l.waitsInTopic() }
 
 func (l loss) isOlderThanReplay() bool {
 	mayBeOlder := l.m.now()-l.msg.began+l.m.skew >= l.age

@@ -19,6 +19,7 @@ const (
 	deletedLocally                    // a queue is deleted on one node
 	emptied                           // an operator may have dropped any message of a queue
 	waitingDropped                    // an operator drops the waiting messages of a channel
+	droppedByID                       // an operator drops this very message
 	replayed                          // a channel is moved to another time
 	removedElsewhere                  // one of these has befallen a topic to which the message may have moved
 	reported                          // a node says that it has dropped the message
@@ -112,13 +113,17 @@ func (m *Model) removeFrom(t *topic, e event) {
 
 // forgiveMovedIn records that a channel, or the whole topic, may lose the messages of other topics.
 func (m *Model) forgiveMovedIn(t *topic, channel string) {
+	m.noteRemoval(t, channel)
+	for _, msg := range t.movedIn {
+		m.forgive(msg, event{kind: removedElsewhere, movedTo: t})
+	}
+}
+
+func (m *Model) noteRemoval(t *topic, channel string) {
 	for name, c := range t.channels {
 		if channel == "" || channel == name {
 			c.lastRemoval = m.now()
 		}
-	}
-	for _, msg := range t.movedIn {
-		m.forgive(msg, event{kind: removedElsewhere, movedTo: t})
 	}
 }
 

@@ -82,6 +82,9 @@ type message struct {
 	// mayBeLost is set after a crash that its durability does not cover. It may then come again, or early.
 	mayBeLost bool
 
+	// mayBeReleased is set if an operator may have ended its delay in some channel.
+	mayBeReleased bool
+
 	// mayBeDropped is set once a channel that had it is excused.
 	mayBeDropped bool
 

@@ -15,7 +15,7 @@
 //	names.go     topics and channels: pause, look up
 //	deletes.go   what a delete removes, and what it must spare; local_deletes.go on one node
 //	create.go    which nodes have a channel
-//	policy.go    policies of topics
+//	policy.go    policies of topics; patterns.go those with wildcards
 //	channels.go  policies of channels
 //	limits.go    max-rate and max-in-flight
 //	publish.go   what an answer to a publish means, and when it has to be OK
@@ -33,6 +33,7 @@
 //	fields.go    required fields, the limit of ids, and what publishers are told of repeats
 //	operate.go   empty, move, replay
 //	moved.go     dead letters and moved messages in their new topics
+//	chosen.go    drop, move and release by id
 //	backup.go    what a backup has to hold
 //	observe.go   depth and history
 //	room.go      how many bytes journals may hold, and when history has to make room
@@ -146,6 +147,7 @@ type Model struct {
 	hasDrained bool
 
 	topics map[string]*topic
+	rules  rules
 
 	// messages holds all messages by their bodies, and byName by the Name of those.
 	messages, byName map[string]*message
@@ -167,7 +169,7 @@ func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model
 	m := &Model{
 		now: now, timeout: msgTimeout, up: map[int]bool{}, fewestMembers: len(nodes), faults: map[string]bool{},
 		nodeFaults: map[int]int{}, nodeFaultEnded: map[int]time.Duration{}, badDisk: map[int]diskFault{}, shortOfSpace: map[int]bool{},
-		topics: map[string]*topic{}, messages: map[string]*message{}, byName: map[string]*message{},
+		topics: map[string]*topic{}, messages: map[string]*message{}, byName: map[string]*message{}, rules: rules{},
 	}
 	m.ticks.seen = map[time.Duration]string{}
 	for _, node := range nodes {

@@ -68,17 +68,26 @@ func (m *Model) Remove(topic, channel string) func(Outcome) {
 
 // Empty empties a channel on every node. It is as if the messages had been finished.
 func (m *Model) Empty(topic, channel string) func(Outcome) {
-	m.advance()
 	t := m.topic(topic)
+	confirm, removed := m.expectGone(t, channel, t.messages), m.Remove(topic, channel)
+	return func(o Outcome) {
+		removed(o)
+		confirm(o)
+	}
+}
+
+// expectGone precedes a call that drops messages of a channel. It returns the function to call with the outcome,
+// after which those that the call has surely reached must not come.
+func (m *Model) expectGone(t *topic, channel string, messages []*message) func(Outcome) {
+	m.advance()
 	var surelyGone []*debt
-	for _, msg := range t.messages {
+	for _, msg := range messages {
 		if d := msg.debts[channel]; d != nil && d.exact && msg.acknowledged && len(t.channel(channel).consumers) == 0 {
 			surelyGone = append(surelyGone, d)
 		}
 	}
-	removed, recovered, began := m.Remove(topic, channel), m.hasRecovered(), m.now()
+	recovered, began := m.hasRecovered(), m.now()
 	return func(o Outcome) {
-		removed(o)
 		for _, d := range surelyGone {
 			if o == OK && recovered && max(m.lastDisruption, t.lastChange) < began {
 				d.exact = true
@@ -95,12 +104,12 @@ func (m *Model) Disturb(topic string) func(Outcome) {
 
 // Move moves messages to another topic. They are as safe as that topic's then.
 func (m *Model) Move(topic, channel, to string) func(Outcome) {
-	return m.during(func() { m.move(m.topic(topic), channel, m.topic(to)) })
+	return m.during(func() { m.move(m.topic(topic).messages, channel, m.topic(to)) })
 }
 
-func (m *Model) move(from *topic, channel string, target *topic) {
+func (m *Model) move(messages []*message, channel string, target *topic) {
 	target.used = m.now()
-	for _, msg := range from.messages {
+	for _, msg := range messages {
 		for name, d := range msg.debts {
 			if name != channel && name != anyChannel && (channel != "" || !msg.mayBeInTopicQueue) {
 				continue

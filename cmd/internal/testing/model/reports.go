@@ -197,7 +197,7 @@ func (m *Model) allows(p policy, node int, msg *message, channel string, deed in
 		return p.ttl > 0 && m.now()-msg.began+m.ageError(msg) >= p.ttl
 	case invariants.Discarded:
 		invariants.Sometimes("check: the reason of a discard")
-		return usedUp && p.deadLetter == ""
+		return usedUp && p.deadLetter == "" && !m.hasNotFailed(msg, channel)
 	case invariants.Dead:
 		invariants.Sometimes("check: the reason of a dead letter")
 		return usedUp && p.deadLetter != ""

@@ -22,7 +22,7 @@ var leftOut = map[string]string{
 	"it is about the process, which all nodes share here": "GET /debug*, POST /debug*, PUT /debug*, GET /config/:opt, PUT /config/:opt",
 	"it tells clients where to connect, and consumers here are told by their script": "GET /watch, POST /topic/tombstone, " +
 		"POST /topic/untombstone",
-	"it breaks a delay on purpose; package durable tries it in every place": "POST /channel/release, POST /channel/retry",
+	"it breaks a delay on purpose; package durable tries it in every place": "POST /channel/retry",
 	"it is a publish with a condition; package replace tries its races":     "POST /reschedule",
 	"it is a repair by hand, which the tests of raftstore make":             "POST /raft/remove, POST /raft/off, POST /raft/on",
 }
@@ -113,6 +113,9 @@ func usedByPlans(t *testing.T) map[string]bool {
 			run("mesh nodes=3", s, stepf("forget"))
 		} else if s.Verb == "backup" {
 			run("mesh\npolicy durability=disk\npublish", s, stepf("wait for=1m"))
+		} else if s.Verb == "release-by-id" {
+			s.Args = append([]string{"topic=orders", "channel=billing", "which=deferred"}, s.Args...)
+			run("mesh\ncreate\npublish defer=8s", s)
 		} else if s.Verb == "traffic" { // it runs in the background
 			s.Args = append([]string{"node=1"}, s.Args...)
 			run("mesh\ncreate", s, stepf("wait for=1s"))

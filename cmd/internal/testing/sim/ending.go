@@ -49,7 +49,7 @@ func (w *world) probe(Step) {
 	topics, _ := w.queues()
 	for _, topic := range topics {
 		for _, n := range w.running() {
-			if topic != deadTopic {
+			if !strings.HasSuffix(topic, deadTopic) {
 				w.publish(n.number, topic, "tcp", 1, 0, 0)
 				w.publishAsViewer(n.number, topic)
 			}

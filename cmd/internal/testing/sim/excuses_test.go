@@ -28,6 +28,7 @@ var lossesByExcuse = map[string]string{
 	"its channel was emptied":                            "mesh; create; publish; empty channel=billing",
 	"its topic was emptied":                              "mesh; publish; empty",
 	"waiting messages were dropped":                      "mesh; create; publish; drop channel=billing",
+	"it was dropped by its id":                           "mesh; create; publish count=2; drop-by-id channel=billing",
 	"a replay skipped it":                                "mesh; policy retain=1h; create; publish; replay from=end",
 	"it was removed from the topic that it had moved to": "mesh; create; publish; move channel=billing; delete topic=dead",
 

@@ -52,6 +52,9 @@ func Plan(seed uint64) Script {
 	if p.nodes <= 5 && p.IntN(20) == 0 {
 		p.abandonTwice()
 	}
+	if p.nodes <= 5 && p.IntN(10) == 0 {
+		pick(p, p.releaseLastAttempts, p.failUnderWildcard)()
+	}
 	if p.nodes <= 5 && seed%36 == 0 { // these plans have keys and policies for channels
 		p.serveByWeight()
 	}
@@ -186,6 +189,8 @@ var features = []feature{
 	{"", []move{failing, following, closing}},
 	{"requeue-on-disconnect=true {,,max-attempts=2}", []move{one(consumeLine + "ready=5 work={3s,8s}"), closing, looking}},
 	{"max-attempts={1,2} dead-letter-topic=dead", []move{(*planner).killAndSendBack}},
+	{"max-attempts={1,2} dead-letter-topic=dead", []move{(*planner).limitDeadTopic, (*planner).killAndSendBack, (*planner).pickOutJobs}},
+	{"", []move{(*planner).limitDeadTopic, (*planner).pickOutJobs, (*planner).pickOutOfTopic}},
 	{"max-depth=60 when-full={refuse,refuse,drop-oldest} {,max-bytes=100MB}", []move{(*planner).nearLimit}}, // no plan has that many bytes
 	{"retain=24h {,new-channel-from=start,new-channel-from=10s}", []move{creating, replaying, (*planner).finishSome, (*planner).finishSome}},
 	{"", []move{one("consume id={1,2,3} node=NODE TOPIC channel=peek#ephemeral"), closing}},
@@ -318,6 +323,8 @@ func (p *planner) setUp(keys, replace, channelPolicies bool) {
 			p.add("configure node=0 %s", settings)
 		} else if verb == "configure" && p.IntN(6) > 0 {
 			onEveryNode("configure node=%d " + settings)(p)
+		} else if verb == "policy" && !upgraded && p.IntN(5) == 0 { // later policies for the exact name add to it
+			p.add("policy node=NODE topic={%s*,*%s} %s", topic[:4], topic[1:], settings)
 		} else {
 			p.weakened = p.weakened || (verb == "configure" && p.nodes > 1)
 			p.add("%s node=NODE %s", verb, settings)

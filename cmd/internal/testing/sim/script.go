@@ -116,6 +116,18 @@ func (s Step) channel() string { return s.text("channel", "") }
 // seed is that of the network and the disks.
 func (s Script) seed() uint64 { return uint64(s[0].number("seed", 1)) }
 
+// topics returns the topics that the steps are about, without patterns.
+func (s Script) topics() (all []string) {
+	for _, step := range s {
+		for topic := range strings.SplitSeq(step.topic(), ",") {
+			if !strings.Contains(topic, "*") && !slices.Contains(all, topic) {
+				all = append(all, topic)
+			}
+		}
+	}
+	return all
+}
+
 // has reports whether any step has a verb.
 func (s Script) has(verb string) bool {
 	return slices.ContainsFunc(s, func(step Step) bool { return step.Verb == verb })

@@ -164,6 +164,17 @@ var controls = map[string][]control{
 	otherPages: {
 		{"max-depth", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-depth=2; wait for=6s; publish count=3"},
 		{"max-attempts", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-attempts=1; wait for=6s; publish; consume answer=requeue; wait for=1s"},
+		{"a release drops nothing", seeded.DropReleased, "dropped",
+			"mesh; create; policy max-attempts=1; wait for=6s; publish; consume answer=ignore; wait for=1s; release-by-id channel=billing which=in-flight"},
+		{"dead letters fit into a small topic", seeded.KeepBatchWhole, "progress",
+			"mesh; create; policy max-attempts=1 dead-letter-topic=dead; policy topic=dead max-depth=2; wait for=6s; publish count=8; " +
+				"consume ready=8 answer=requeue; wait for=2s"},
+		{"a drop takes only its ids", ignoreIDs, missing, "mesh; create; publish count=2; drop-by-id channel=billing"},
+		{"a drop takes only its dead letters", ignoreIDs, missing, "mesh; create; publish count=2; move channel=billing; drop-by-id topic=dead"},
+		{"a drop takes its ids", ignoring("POST /channel/waiting/drop"), "again|depth", "mesh; create; wait; publish; drop-by-id channel=billing"},
+		{"a move takes only its ids", ignoreIDs, missing, "mesh; create; publish count=2; move-by-id channel=billing"},
+		{"a wildcard applies", ignoring("POST /policy/set"), "limit",
+			"mesh; create; policy topic=ord* max-depth=2; policy topic=o* max-depth=9; wait for=6s; publish count=3"},
 		{"an idle journal shrinks", keepFiles, "bytes", "mesh; policy durability=disk; create; wait; publish count=30 size=5000"},
 		{"history makes room", keepFiles, "progress",
 			"mesh disk-scale=16384; policy retain=24h; create; consume; wait for=6s; shrink-disks; fill bytes=150000"},

@@ -62,6 +62,10 @@ var verbs = map[string]verb{
 	"look":      {(*world).look, "node=N"},
 	"backup":    {(*world).backUp, backupArgs},
 
+	"drop-by-id":    {(*world).dropByID, choiceArgs},
+	"move-by-id":    {(*world).moveByID, choiceArgs + "to=S"},
+	"release-by-id": {(*world).releaseByID, choiceArgs},
+
 	"channel-policy": {(*world).setChannelPolicy, policyArgs() + " channel=S"},
 
 	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at=write|sync|synced|name|any|message skip=N within=D kill-after=D"},
@@ -116,7 +120,7 @@ func policyArgs() string {
 	return args
 }
 
-// deadTopic gets dead letters and moved messages.
+// deadTopic gets dead letters and moved messages. Other topics for them end in this name.
 const deadTopic = "dead"
 
 // publishNow publishes count messages, in one batch or one after the other. It gives up if the calls take long.
@@ -260,12 +264,15 @@ func (w *world) drop(s Step) {
 
 // move moves messages to deadTopic.
 func (w *world) move(s Step) {
-	route := about(s, "waiting/move")
-	if s.text("which", "") == "in-flight" && s.channel() != "" {
-		route = "POST /channel/move"
-	}
 	w.judged(func(m *model.Model) func(model.Outcome) { return m.Move(s.topic(), s.channel(), deadTopic) },
-		func() model.Outcome { return w.everywhere(s, route, "to", deadTopic) })
+		func() model.Outcome { return w.everywhere(s, moveRoute(s), "to", deadTopic) })
+}
+
+func moveRoute(s Step) string {
+	if s.text("which", "") == "in-flight" && s.channel() != "" {
+		return "POST /channel/move"
+	}
+	return about(s, "waiting/move")
 }
 
 // sendBack returns dead letters to the channels where they died.
@@ -311,7 +318,7 @@ func settingsOf(s Step) model.Settings {
 	return settings
 }
 
-// setPolicy replaces the policy of a topic. It names all settings about storage, because a node may keep those that are left out.
+// setPolicy replaces the policy of a topic or pattern. It names all settings about storage, because a node may keep those that are left out.
 func (w *world) setPolicy(s Step) {
 	named := settingsOf(s)
 	settings := model.Settings{"durability": "memory", "replicas": "1", "retain": "0", "retain-bytes": "0"}
@@ -334,7 +341,9 @@ func (w *world) setPolicy(s Step) {
 		w.call(s.node(), nsqdPort, "POST /policy/preview", string(text), "pattern", s.topic(), "action", action)
 	}
 	w.withCrash(s, func() {
-		w.judged(func(m *model.Model) func(model.Outcome) { return m.SetPolicy(s.node(), s.topic(), settings) },
+		w.judged(func(m *model.Model) func(model.Outcome) {
+			return m.SetPattern(s.node(), s.topic(), settings, w.script.topics())
+		},
 			func() model.Outcome {
 				return w.call(s.node(), nsqdPort, "POST /policy/"+action, string(text), "pattern", s.topic()).outcome
 			})
@@ -357,7 +366,9 @@ func (w *world) setChannelPolicy(s Step) {
 }
 
 func (w *world) deletePolicy(s Step) {
-	w.judged(func(m *model.Model) func(model.Outcome) { return m.SetPolicy(s.node(), s.topic(), nil) },
+	w.judged(func(m *model.Model) func(model.Outcome) {
+		return m.SetPattern(s.node(), s.topic(), nil, w.script.topics())
+	},
 		func() model.Outcome {
 			return w.call(s.node(), lookupPort, "POST /policy/delete", "", "pattern", s.topic()).outcome
 		})
