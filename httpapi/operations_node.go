@@ -164,6 +164,7 @@ var (
 		Summary: "This node's view of members, policies and topics, and the sequences of durable messages that it leads",
 		Args:    []openapi.Arg{openapi.Text("hold", "keep them as they are now, under the name BACKUP.SURVEY")},
 		Answer:  map[string]any{},
+		Errors:  openapi.Errors{400: "INVALID_HOLD"},
 	}
 	opHoldBackup = openapi.Operation{
 		ID: "holdBackup", Route: "POST /backup/hold", Tag: openapi.Internal,
