@@ -83,6 +83,7 @@ var allowedImports = map[string][]string{
 	"node/internal/inspect":       {"httpapi/api", "node/backup", "node/internal/attempts", "node/internal/durable", "node/internal/peers", "node/internal/search", "node/internal/transfer", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/admission":     {"httpapi/api", "node/files", "node/internal/durable", "node/internal/homes", "node/internal/timing", "node/internal/transfer", "node/journal", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/membudget":     {},
+	"node/internal/testdisk":      {"node/files"},
 	"node/internal/limits":        {},
 	"node/internal/timing":        {},
 	"node/internal/groupcommit":   {},
