@@ -93,7 +93,18 @@ func (q *contents) unreadable() error {
 // mayHaveOnDisk is false only if the disk queue is known to be empty.
 func (q *contents) mayHaveOnDisk() bool { return q.unreadable() != nil || q.disk.stored() > 0 }
 
-// hiddenQueueError is the failure to open a channel whose disk queue may have messages.
+// cursorKeeper is a Durable that knows the channels in its journals, also those that are not open.
+type cursorKeeper interface {
+	MayHaveMessagesFor(channel string) bool
+}
+
+// mayHideMessages is false only if a channel that has failed to open is known to have no stored message.
+func (c *Channel) mayHideMessages() bool {
+	journals, hasJournals := c.durable.(cursorKeeper)
+	return c.contents.mayHaveOnDisk() || (hasJournals && journals.MayHaveMessagesFor(c.name))
+}
+
+// hiddenQueueError is the failure to open a channel whose disk queue or journals may have messages.
 type hiddenQueueError struct{ error }
 
 func (e hiddenQueueError) Unwrap() error { return e.error }

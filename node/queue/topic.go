@@ -484,7 +484,7 @@ func (t *Topic) addChannel(name string) (*Channel, error) {
 		}
 		err = t.insert(c, err)
 	}
-	if err != nil && c.contents.mayHaveOnDisk() {
+	if err != nil && c.mayHideMessages() {
 		return nil, hiddenQueueError{err}
 	} else if err != nil {
 		return nil, err

@@ -283,6 +283,11 @@ func (t *Topic) connect(c *queue.Channel) (newIn []*stream, err error) {
 	return newIn, t.openChannelStreams(c)
 }
 
+// MayHaveMessagesFor reports whether a log with unfinished messages has a cursor of a channel, which need not be open.
+func (t *Topic) MayHaveMessagesFor(channel string) bool {
+	return slices.ContainsFunc(t.Logs(), func(l Log) bool { return slices.Contains(l.Channels(), channel) && !l.Idle() })
+}
+
 // RemoveChannel removes a channel from all journals.
 func (t *Topic) RemoveChannel(c *queue.Channel) (failed error) {
 	t.opening.Lock()
