@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -127,11 +128,24 @@ func TestAFailedLoadLeavesNothingRunning(t *testing.T) {
 		old, _ := busyChannel(t)
 		succeed(t, old.Close())
 		o, journals := old.options, new(closingJournals)
-		o.Disk, o.Journals = &forbiddingDisk{pattern: "nsqd.dat.*"}, journals
+		o.Journals = journals
+		diskOf(&o).Fail(testdisk.Open, "nsqd.dat.*")
 		b := New(o)
 		if err := b.Load(); err == nil || !journals.closed || !b.FindTopic("t").FindChannel("c").exiting {
 			t.Errorf("Load returns %v, and has left a journal or a channel open", err)
 		}
+		diskOf(&o).Mend()
 		wantDelivered(t, reload(t, old), "t", "a", "b")
+	})
+}
+
+func TestFlightCopiesOutlastAStopThatCannotWrite(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.run(Terms{}, "a", "b")
+		succeed(t, s.Save())
+		s.disk.Fail(testdisk.Write, "t?c.*")
+		wantError(t, s.Close(), testdisk.Err)
+		s.kill()
+		s.wantLeft("a", "b")
 	})
 }

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
@@ -23,8 +24,14 @@ func testOptions(t testing.TB) *Options {
 		MaxMsgTimeout: 15 * time.Minute,
 		MaxReqTimeout: 24 * time.Hour,
 	}.withDefaults()
+	if _, isBenchmark := t.(*testing.B); !isBenchmark {
+		o.Disk = new(testdisk.Disk)
+	}
 	return &o
 }
+
+// diskOf returns the disk that testOptions has chosen.
+func diskOf(o *Options) *testdisk.Disk { return o.Disk.(*testdisk.Disk) }
 
 func testChannel(t testing.TB, o *Options) *Channel {
 	c := newChannel("t", "c", o, &spool.Health{}, func() {}, nil)

@@ -45,3 +45,42 @@ func TestStopWaitsUntilASlowLeaderHasFetchedAnAnswer(t *testing.T) {
 		wantWait("after that poll", false)
 	})
 }
+
+func TestStopWaitsOnlyForJobsThatMayBeAnswered(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		watcher, _ := subscribe(t, channelOf(t, s.topic(), "e#ephemeral"), 9, Terms{})
+		s.run(Terms{}, "a", "b")
+		s.run(Terms{Remote: true}, "c")
+		gone, _ := s.run(Terms{}, "d")
+		gone.Close()
+		wantNow(t, watcher, "a", "b", "c", "d")
+		running := 0
+		for _, n := range s.RunningJobs() {
+			running += n
+		}
+		if running != 3 || s.InFlight() != 3 || s.BorrowedJobs(0) != 0 {
+			t.Errorf("%d jobs run, %d are in flight and %d are borrowed, want 3, 3 and 0", running, s.InFlight(), s.BorrowedJobs(0))
+		}
+	})
+}
+
+func TestStopMakesDeadLettersOnlyOfLastAttemptsThatEndWithIt(t *testing.T) {
+	for settings, want := range map[string][]string{
+		"max-attempts=1":                  {"a", "b", "remote"},
+		"max-attempts=1 durability=fsync": {"a", "b"},
+		"max-attempts=1 " + byLetter:      nil,
+		"max-attempts=2":                  nil,
+	} {
+		inScene(t, settings+" dead-letter-topic=dead", func(t *testing.T, s *scene) {
+			s.run(Terms{}, "a", "b")
+			s.run(Terms{Remote: true}, "remote")
+			succeed(t, s.Save())
+			s.CutOffJobs(t.Context())
+			s.restart()
+			wantDelivered(t, s.Broker, "dead", want...)
+			if n := s.topic().Holding(); int(n) != 3-len(want) {
+				t.Errorf("%d jobs are left beside the letters %q", n, want)
+			}
+		})
+	}
+}

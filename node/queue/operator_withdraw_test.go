@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -166,4 +167,89 @@ func TestDropOldestSparesMessagesThatAreBeingMoved(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestRefusedMoveKeepsAllMessagesInOrder(t *testing.T) {
+	inEveryScene(t, "", func(t *testing.T, s *scene) {
+		ids := s.fill("a", "b", "c", "d", "e")
+		s.options.Republish = func(Again) error { return ErrFull }
+		for _, chosen := range [][]message.ID{nil, ids[:2], ids[2:4]} {
+			_, err := s.Withdraw(s.topic(), s.channel(), Withdrawal{IDs: chosen, To: "full"})
+			wantError(t, err, ErrFull)
+		}
+		wantBodies(t, drain(t, s.channel()), "a", "b", "c", "d", "e")
+	})
+}
+
+func TestDropByIDKeepsOthersThatCannotBeWrittenAgain(t *testing.T) {
+	for _, op := range []testdisk.Op{testdisk.Write, testdisk.Sync} {
+		inScene(t, "", func(t *testing.T, s *scene) {
+			all := numberedBodies(1, 40) // go-diskqueue would write a shorter queue, past the test's disk
+			ids := s.fill(all...)
+			s.disk.Fail(op, "*.000000.dat")
+			_, err := s.Withdraw(s.topic(), s.channel(), Withdrawal{IDs: ids[2:4]})
+			wantError(t, err, testdisk.Err)
+			s.disk.Mend()
+			wantBodies(t, drain(t, s.channel())[:len(all)], all...)
+		}, withoutMemory)
+	}
+}
+
+func TestNothingIsWithdrawnDuringADrain(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.fill("a", "b")
+		s.Suspend(true)
+		for _, c := range []*Channel{nil, s.channel()} {
+			_, err := s.Withdraw(s.topic(), c, Withdrawal{})
+			wantError(t, err, ErrBusy)
+		}
+		s.Suspend(false)
+		wantError(t, s.topic().EmptyQueue("unknown"), ErrChannelNotFound)
+		succeed(t, s.topic().EmptyQueue(""))
+		s.wantLeft("a", "b")
+	})
+}
+
+func TestDropSparesTheLettersOfOtherChannels(t *testing.T) {
+	inScene(t, "max-attempts=1 dead-letter-topic=dead", func(t *testing.T, s *scene) {
+		sub, ids := s.run(Terms{}, "a", "b")
+		requeueNow(t, sub, ids)
+		synctest.Wait()
+		dead := topicOf(t, s.Broker, "dead")
+		publish(t, dead, "no letter")
+		_, err := s.Withdraw(dead, nil, Withdrawal{Spares: func(topic, channel string) bool { return topic == "t" && channel == "c" }})
+		succeed(t, err)
+		wantDelivered(t, s.Broker, "dead", "a", "b")
+	})
+}
+
+func TestSkipSparesDeferredMessagesAndItsPreviewAll(t *testing.T) {
+	for _, memory := range []int64{0, 1, 9} {
+		inScene(t, "", func(t *testing.T, s *scene) {
+			s.fill("a", "b")
+			succeed(t, s.topic().Put([]message.Message{{Body: "later", Due: time.Now().Add(time.Minute).UnixNano()}}))
+			if memory == 0 {
+				s.restart() // which puts the deferred one on disk
+			}
+			for _, preview := range []bool{true, false} {
+				if n, err := s.channel().SkipVolatile(preview); n != 2 || err != nil {
+					t.Errorf("got %d and %v, want 2", n, err)
+				}
+			}
+			time.Sleep(time.Minute)
+			s.wantLeft("later")
+		}, func(o *Options) { o.MemQueueSize = memory })
+	}
+}
+
+func TestNothingIsDeliveredWhileATopicIsStill(t *testing.T) {
+	inScene(t, byLetter, func(t *testing.T, s *scene) {
+		s.fill("a1", "a2", "b1")
+		sub := s.worker(Terms{})
+		wantError(t, s.topic().WhileStill(func() error {
+			wantNow(t, sub)
+			return errReceiverGone
+		}), errReceiverGone)
+		wantNow(t, sub, "a1", "b1")
+	})
 }

@@ -293,3 +293,23 @@ func TestOnlyTheSourceMeasuresARelayedMessagesLatency(t *testing.T) {
 		}
 	})
 }
+
+func TestConsumerThatRefusesTheRelayIsExpectedBack(t *testing.T) {
+	for _, stops := range []bool{false, true} {
+		inScene(t, "", func(t *testing.T, s *scene) {
+			before := s.channel().RefusesRelay()
+			sub := s.worker(Terms{NoRelay: true})
+			during := s.channel().RefusesRelay()
+			sub.Close()
+			time.Sleep(noRelayReturnsWithin - time.Minute)
+			soon := s.channel().RefusesRelay()
+			if stops {
+				succeed(t, s.Save())
+			}
+			time.Sleep(2 * time.Minute)
+			if late := s.channel().RefusesRelay(); before || !during || !soon || late != stops {
+				t.Errorf("RefusesRelay returns %v, %v, %v and %v", before, during, soon, late)
+			}
+		})
+	}
+}

@@ -1,36 +1,20 @@
 package queue
 
 import (
-	"io/fs"
 	"os"
-	"path/filepath"
 	"slices"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// forbiddingDisk refuses to open the files that match a pattern, until it is mended.
-type forbiddingDisk struct {
-	files.OS
-	pattern string
-	mended  atomic.Bool
-}
-
-func (d *forbiddingDisk) Open(path string, flags int) (files.Handle, error) {
-	if matches, _ := filepath.Match(d.pattern, filepath.Base(path)); matches && !d.mended.Load() {
-		return nil, fs.ErrPermission
-	}
-	return d.OS.Open(path, flags)
-}
-
 // withEachQueueUnreadable loads a broker with message a in the flight copies of t/c, b in the disk
 // queue of that channel, and c in that of its topic. One of the three cannot be read.
-func withEachQueueUnreadable(t *testing.T, test func(t *testing.T, b *Broker, disk *forbiddingDisk)) {
+func withEachQueueUnreadable(t *testing.T, test func(t *testing.T, b *Broker, disk *testdisk.Disk)) {
 	for _, pattern := range []string{"t.*", "t?c.*", "t?c+flight.*"} {
 		t.Run(pattern, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -38,8 +22,8 @@ func withEachQueueUnreadable(t *testing.T, test func(t *testing.T, b *Broker, di
 				topic.Pause(true)
 				publish(t, topic, "c")
 				succeed(t, old.Save())
-				o, disk := testOptions(t), &forbiddingDisk{pattern: pattern}
-				o.Disk = disk
+				o := testOptions(t)
+				diskOf(o).Fail(testdisk.Open, pattern)
 				succeed(t, os.CopyFS(o.DataPath, os.DirFS(old.options.DataPath)))
 				b := loadBroker(t, o)
 				b.FindTopic("t").Pause(false)
@@ -47,19 +31,19 @@ func withEachQueueUnreadable(t *testing.T, test func(t *testing.T, b *Broker, di
 				if got := b.Inventory("t", "c").Uncounted; len(got) != 1 || len(b.Uncounted("other", "")) > 0 {
 					t.Fatalf("got the uncounted stores %#v, want one of this topic", got)
 				}
-				test(t, b, disk)
+				test(t, b, diskOf(o))
 			})
 		})
 	}
 }
 
 func TestAQueueThatBecomesReadableReachesItsWaitingConsumer(t *testing.T) {
-	withEachQueueUnreadable(t, func(t *testing.T, b *Broker, disk *forbiddingDisk) {
+	withEachQueueUnreadable(t, func(t *testing.T, b *Broker, disk *testdisk.Disk) {
 		s, w := subscribe(t, b.FindTopic("t").FindChannel("c"), 9, Terms{})
 		s.Finish(message.IDs(takeBodies(t, s, w, 2)), noFailure(t))
 		wantIDs(t, take(s))
 		time.Sleep(5 * time.Minute) // until the channel has no timer that could wake it
-		disk.mended.Store(true)
+		disk.Mend()
 		time.Sleep(2 * copyRetry)
 		if synctest.Wait(); len(take(s)) != 1 {
 			t.Error("the third message is not ready for the consumer")
@@ -71,10 +55,10 @@ func TestAQueueThatBecomesReadableReachesItsWaitingConsumer(t *testing.T) {
 }
 
 func TestAStopKeepsAQueueThatWasUnreadable(t *testing.T) {
-	withEachQueueUnreadable(t, func(t *testing.T, b *Broker, disk *forbiddingDisk) {
+	withEachQueueUnreadable(t, func(t *testing.T, b *Broker, disk *testdisk.Disk) {
 		s, w := subscribe(t, b.FindTopic("t").FindChannel("c"), 1, Terms{})
 		takeBodies(t, s, w, 1)
-		disk.mended.Store(true)
+		disk.Mend()
 		succeed(t, b.Save())
 		got := drain(t, reload(t, b).FindTopic("t").FindChannel("c"))
 		slices.Sort(got)
@@ -83,10 +67,35 @@ func TestAStopKeepsAQueueThatWasUnreadable(t *testing.T) {
 }
 
 func TestAnUnreadableQueueCanBeDeleted(t *testing.T) {
-	withEachQueueUnreadable(t, func(t *testing.T, b *Broker, disk *forbiddingDisk) {
+	withEachQueueUnreadable(t, func(t *testing.T, b *Broker, disk *testdisk.Disk) {
 		succeed(t, b.DeleteTopic("t"))
-		disk.mended.Store(true)
+		disk.Mend()
 		time.Sleep(time.Minute)
 		wantDelivered(t, b, "t")
+	})
+}
+
+func TestUnreadableQueueAndLeaderlessJournalAreNotSafe(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.fill("a", "b")
+		s.restart(func(o *Options) {
+			diskOf(o).Fail(testdisk.Open, "t?c.*")
+			o.UncountedJournals = func() api.UncountedStores { return api.UncountedStores{{Cause: api.StoreNoQuorum}} }
+		})
+		s.setPolicy("replicas=3")
+		if got := s.Inventory("", "").Uncounted; len(got) != 2 || s.topic().IsReplicated() {
+			t.Errorf("got the uncounted stores %#v, and IsReplicated returns %v", got, s.topic().IsReplicated())
+		}
+	})
+}
+
+// A node with a full disk cannot create channels, and must still be able to drain.
+func TestNewChannelThatFailsToOpenHidesNothing(t *testing.T) {
+	inScene(t, "durability=fsync", func(t *testing.T, s *scene) {
+		s.fill("a", "b")
+		s.disk.Fail(testdisk.Write, "*")
+		if err := s.topic().AddChannels([]string{"new"}); err == nil || len(s.Uncounted("", "")) > 0 {
+			t.Errorf("got the error %v and the uncounted stores %#v", err, s.Uncounted("", ""))
+		}
 	})
 }

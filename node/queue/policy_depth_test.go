@@ -1,0 +1,74 @@
+package queue
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+const keepTwo = "max-depth=2 when-full=drop-oldest "
+
+func TestDrainCostsAFullQueueNoMessage(t *testing.T) {
+	for _, inTopic := range []bool{true, false} {
+		inEveryScene(t, keepTwo, func(t *testing.T, s *scene) {
+			s.topic().Pause(inTopic)
+			s.fill("a", "b")
+			wantError(t, s.topic().MakeRoom(func() error {
+				batch := bodies(0, "c", "d", "e")
+				s.Number(batch)
+				succeed(t, s.topic().Accept(batch))
+				return errReceiverGone
+			}), errReceiverGone)
+			s.restart()
+			time.Sleep(time.Second)
+			s.fill("f")
+			s.topic().Pause(false)
+			synctest.Wait()
+			s.wantLeft("b", "c", "d", "e", "f")
+			s.fill("g", "h", "i")
+			s.wantLeft("h", "i")
+		})
+	}
+}
+
+func TestDropOldestWaitsForAMove(t *testing.T) {
+	inEveryScene(t, keepTwo, func(t *testing.T, s *scene) {
+		s.fill("a", "b")
+		s.options.Republish = func(Again) error {
+			if s.fill("c"); s.channel().Depth() != 3 {
+				t.Error("a message was dropped during its move")
+			}
+			return ErrFull
+		}
+		_, err := s.Withdraw(s.topic(), s.channel(), Withdrawal{To: "full"})
+		wantError(t, err, ErrFull)
+		s.wantLeft("b", "c")
+	})
+}
+
+func TestDropOldestSparesDeferredMessagesOnDisk(t *testing.T) {
+	inScene(t, keepTwo, func(t *testing.T, s *scene) {
+		succeed(t, s.channel().Accept([]message.Message{{ID: 1, Body: "later", Due: time.Now().Add(time.Minute).UnixNano()}}))
+		s.restart()
+		s.fill("a", "b", "c")
+		s.wantLeft("b", "c")
+		time.Sleep(time.Minute)
+		s.wantLeft("later")
+	}, withoutMemory)
+}
+
+func TestMaxDepthRefusesLettersButNoDrain(t *testing.T) {
+	inEveryScene(t, "max-depth=2", func(t *testing.T, s *scene) {
+		s.fill("a")
+		wantError(t, s.topic().AcceptLetters(bodies(0, "x", "y")), ErrFull)
+		wantError(t, s.topic().Republish(bodies(0, "x", "y")), ErrFull)
+		succeed(t, s.topic().Republish(bodies(0, "b")))
+		wantError(t, s.topic().Obstacle(), ErrFull)
+		succeed(t, s.topic().Accept(bodies(1, "c", "d")))
+		s.Refuse(ErrBusy)
+		wantError(t, s.topic().Republish(bodies(0, "x")), ErrBusy)
+		s.wantLeft("a", "b", "c", "d")
+	})
+}

@@ -1,0 +1,68 @@
+package queue
+
+import (
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+)
+
+func TestBacklogStaysUntilItsJournalHasSyncedIt(t *testing.T) {
+	for _, inTopic := range []bool{true, false} {
+		for op, settings := range map[testdisk.Op]string{testdisk.Write: "durability=fsync", testdisk.Sync: "durability=disk"} {
+			inScene(t, "", func(t *testing.T, s *scene) {
+				s.topic().Pause(inTopic)
+				s.fill("a", "b", "c")
+				s.Suspend(true) // so that the journal is open before the move
+				s.setPolicy(settings)
+				s.disk.Fail(op, "*")
+				s.Suspend(false)
+				time.Sleep(2 * migrateRetry)
+				if n := s.topic().NotDurable(); n != 3 {
+					t.Errorf("%d originals are left although each %s fails, want 3", n, op)
+				}
+				s.disk.Mend()
+				time.Sleep(10 * migrateRetry)
+				s.kill()
+				s.topic().Pause(false)
+				wantBodies(t, slices.Compact(slices.Sorted(slices.Values(drain(t, s.channel())))), "a", "b", "c")
+			})
+		}
+	}
+}
+
+func TestNodeWithoutReplicasKeepsItsBacklogUntilAnotherTakesIt(t *testing.T) {
+	var accepts atomic.Bool
+	var sent []string
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.fill("a", "b")
+		s.topic().Pause(true)
+		s.fill("c", "d")
+		s.setPolicy("replicas=3")
+		if tp := s.topic(); !tp.SendsBacklog() || tp.IsReplicated() || tp.NotDurable() != 4 {
+			t.Error("the refused backlog looks safe")
+		}
+		wantError(t, s.topic().Put(bodies(0, "e")), ErrNotLeader)
+		wantError(t, s.topic().PutReplicated(bodies(0, "e"), 3), ErrNotLeader)
+		accepts.Store(true)
+		time.Sleep(2 * migrateRetry)
+		synctest.Wait()
+		wantBodies(t, sent, "t/[c d]", "t/c[a b]")
+		if s.topic().SendsBacklog() || !s.topic().IsReplicated() {
+			t.Error("a backlog is left")
+		}
+	}, func(o *Options) {
+		o.ReplicatesElsewhere = true
+		o.Republish = func(a Again) error {
+			if !accepts.Load() {
+				return errReceiverGone
+			}
+			sent = append(sent, fmt.Sprint(a.Topic, "/", a.Channel, bodiesOf(a.Messages)))
+			return nil
+		}
+	})
+}

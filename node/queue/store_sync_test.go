@@ -1,0 +1,48 @@
+package queue
+
+import (
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+func TestCopiesThatCannotBeSyncedAreNotConfirmed(t *testing.T) {
+	for name, store := range map[string]func(*scene, []message.Message) error{
+		"drained topic":   func(s *scene, batch []message.Message) error { return s.topic().Accept(batch) },
+		"drained channel": func(s *scene, batch []message.Message) error { return s.channel().Accept(batch) },
+		"letters":         func(s *scene, batch []message.Message) error { return s.topic().AcceptLetters(batch) },
+		"move":            func(s *scene, batch []message.Message) error { return s.Republish(Again{Topic: "t", Messages: batch}) },
+		"paused topic": func(s *scene, batch []message.Message) error {
+			s.topic().Pause(true)
+			return s.topic().Accept(batch)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inEveryScene(t, "", func(t *testing.T, s *scene) {
+				succeed(t, store(s, bodies(1, "a"))) // it creates the files
+				s.channel()
+				synctest.Wait()
+				s.disk.Fail(testdisk.Sync, "*")
+				inMemory := s.options.MemQueueSize > 0 && !s.limits.Load().Durable()
+				if err := store(s, bodies(2, "b", "c")); (err == nil) != inMemory {
+					t.Errorf("got the error %v", err)
+				}
+			})
+		})
+	}
+}
+
+func TestDurableOriginalsStayUntilTheirLettersAreSynced(t *testing.T) {
+	inScene(t, "durability=fsync max-attempts=1 dead-letter-topic=dead", func(t *testing.T, s *scene) {
+		sub, ids := s.run(Terms{}, "a", "b")
+		s.disk.Fail(testdisk.Sync, "dead.*")
+		requeueNow(t, sub, ids)
+		time.Sleep(3 * deadRetry)
+		s.setPolicy("durability=fsync") // so the letters return to their channel
+		time.Sleep(2 * deadRetry)
+		s.wantLeft("a", "b")
+	}, withoutMemory)
+}
