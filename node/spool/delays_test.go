@@ -15,12 +15,13 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // watchedDisk counts writes and open files, can be full, and skips syncs.
 type watchedDisk struct {
-	files.OS
+	testdisk.Disk
 	written, open atomic.Int64
 	full          atomic.Bool
 	beforeChange  func()
@@ -374,5 +375,62 @@ func TestNewerFormatOfDelaysIsRefused(t *testing.T) {
 	dirContent{"1.idx": appendDue(nil, 0, dueFormat+1)}.write(t, dir)
 	if err := CheckOn(nil, filepath.Dir(dir)); !errors.Is(err, files.ErrNewerFormat) {
 		t.Errorf("got %v, want a refusal", err)
+	}
+}
+
+// withFourDelays returns a channel's queue whose messages are due in a second. Their timestamps are their ids.
+func withFourDelays(t *testing.T) *Queue {
+	q, batch := openQueue(t, testOptions(t), func([]message.Message) {}), numbered(1, 4)
+	for i := range batch {
+		batch[i].Timestamp, batch[i].Due = int64(batch[i].ID), time.Now().Add(time.Second).UnixNano()+int64(i)
+	}
+	putOrFail(t, q, batch)
+	q.Delays().Start(func() {})
+	return q
+}
+
+func TestOnlyExpiredDelaysAreDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := withFourDelays(t)
+		selected := q.Delays().Select(anyMessage, 4)
+		for _, limit := range []int64{1, 2} {
+			if n := q.Delays().DropExpired(func(timestamp int64) bool { return timestamp <= limit }, 10); n != 1 {
+				t.Errorf("%d were dropped up to the time %d, want 1", n, limit)
+			}
+		}
+		batch, _ := selected.Scan()
+		wantIDs(t, batch, 3, 4)
+		time.Sleep(2 * time.Second)
+		wantIDs(t, takeFrom(t, q, 4), 3, 4)
+	})
+}
+
+func TestDelaysThatEndDuringAMoveAreNotAlsoDelivered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := withFourDelays(t)
+		release := q.Delays().Hold()
+		moved, remove, err := q.Delays().Select(func(m *message.Message) bool { return m.ID <= 2 }, 4).Peek(4, pullBytes)
+		time.Sleep(2 * time.Second)
+		succeed(t, errors.Join(err, remove()))
+		release()
+		time.Sleep(time.Second)
+		wantDepth(t, q, 2)
+		queued, _ := q.Scan()()
+		wantIDs(t, append(moved, queued...), 1, 2, 3, 4)
+	})
+}
+
+func TestDueMessagesOutlastAFailingDisk(t *testing.T) {
+	for _, op := range []testdisk.Op{testdisk.Read, testdisk.Write} {
+		synctest.Test(t, func(t *testing.T) {
+			q := withFourDelays(t)
+			diskOf(q.options()).Fail(op, "*")
+			time.Sleep(3 * time.Second)
+			diskOf(q.options()).Mend()
+			time.Sleep(2 * pullRetry)
+			wantDepth(t, q, 4)
+			queued, _ := q.Scan()()
+			wantIDs(t, queued, 1, 2, 3, 4)
+		})
 	}
 }

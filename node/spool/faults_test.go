@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
@@ -86,12 +87,12 @@ func TestFailedSyncIsMadeUpFor(t *testing.T) {
 }
 
 func TestMessagesAfterAFailedSyncBeginAnotherFile(t *testing.T) {
-	o, disk := testOptions(t), &syncFailure{err: syscall.EIO}
-	o.Disk = disk
+	o := testOptions(t)
+	diskOf(o).Fail(testdisk.Sync, "q.*")
 	q := openQueue(t, o, nil)
 	putOrFail(t, q, numbered(1, 1))
 	_ = q.Flush()
-	disk.err = nil
+	diskOf(o).Mend()
 	putOrFail(t, q, numbered(2, 1))
 	dirContent{file0: make([]byte, rawSize)}.write(t, o.Dir)
 	wantIDs(t, takeFrom(t, q, 2), 2)
@@ -150,7 +151,7 @@ func TestDamagedLengthIsNoOversizedMessage(t *testing.T) {
 
 func TestLentMessagesSurviveAKillUntilTheyAreReleased(t *testing.T) {
 	o := testOptions(t)
-	o.Disk, o.SyncEvery, o.MaxBytesPerFile = &syncFailure{}, 1, 3*rawSize
+	o.SyncEvery, o.MaxBytesPerFile = 1, 3*rawSize
 	q := openQueue(t, o, nil)
 	putOrFail(t, q, numbered(1, 5))
 	wantAfterKill := func(first message.ID) {

@@ -112,9 +112,12 @@ func TestFilesThatCannotGrow(t *testing.T) {
 		return
 	}
 	q := openQueue(t, testOptions(t), nil)
-	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 10_000, Max: 10_000}); err != nil {
+	var usual syscall.Rlimit
+	succeed(t, syscall.Getrlimit(syscall.RLIMIT_FSIZE, &usual))
+	if err := syscall.Setrlimit(syscall.RLIMIT_FSIZE, &syscall.Rlimit{Cur: 10_000, Max: usual.Max}); err != nil {
 		t.Skip(err)
 	}
+	defer func() { succeed(t, syscall.Setrlimit(syscall.RLIMIT_FSIZE, &usual)) }() // a coverage profile is larger
 	next := message.ID(1)
 	for range 5 {
 		for q.Put(numbered(next, 40)) == nil {

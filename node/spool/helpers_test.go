@@ -8,12 +8,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // testOptions returns generous limits; each test lowers those that it checks.
 func testOptions(t testing.TB) *Options {
-	return &Options{
+	o := &Options{
 		Dir:        t.TempDir(),
 		MaxMsgSize: 1 << 20,
 		MaxDefer:   24 * time.Hour,
@@ -21,7 +22,14 @@ func testOptions(t testing.TB) *Options {
 		Health:     &Health{},
 		Log:        slog.New(slog.DiscardHandler),
 	}
+	if _, isBenchmark := t.(*testing.B); !isBenchmark {
+		o.Disk = new(testdisk.Disk)
+	}
+	return o
 }
+
+// diskOf returns the disk that testOptions has chosen.
+func diskOf(o *Options) *testdisk.Disk { return o.Disk.(*testdisk.Disk) }
 
 // numbered returns n messages with the ids from first on.
 func numbered(first message.ID, n int) []message.Message {
@@ -30,6 +38,13 @@ func numbered(first message.ID, n int) []message.Message {
 		batch[i] = message.Message{ID: first + message.ID(i), Body: strconv.Itoa(i)}
 	}
 	return batch
+}
+
+func succeed(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
 }
 
 func wantIDs(t testing.TB, batch []message.Message, want ...message.ID) {

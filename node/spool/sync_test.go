@@ -2,29 +2,13 @@ package spool
 
 import (
 	"errors"
-	"syscall"
+	"slices"
 	"testing"
+	"testing/synctest"
+	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
-
-// syncFailure is a disk on which every sync of a file returns err.
-type syncFailure struct {
-	files.OS
-	err error
-}
-
-type unsyncedFile struct {
-	files.Handle
-	disk *syncFailure
-}
-
-func (f unsyncedFile) Sync() error { return f.disk.err }
-
-func (d *syncFailure) Open(path string, flags int) (files.Handle, error) {
-	f, err := d.OS.Open(path, flags)
-	return unsyncedFile{f, d}, err
-}
 
 func TestRetriesAddNoCopiesWhileSyncsFail(t *testing.T) {
 	for name, configure := range map[string]func(*Options){
@@ -32,19 +16,70 @@ func TestRetriesAddNoCopiesWhileSyncsFail(t *testing.T) {
 		"when a file is full": func(o *Options) { o.MaxBytesPerFile = 1000 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			o, disk := testOptions(t), &syncFailure{err: syscall.EIO}
-			o.Disk = disk
+			o := testOptions(t)
+			diskOf(o).Fail(testdisk.Sync, "q.*")
 			configure(o)
 			q, batch := openQueue(t, o, nil), numbered(1, 2)
 			batch[1].Body = string(make([]byte, 2000))
 			for range 10 {
-				if err := q.Put(batch); !errors.Is(err, syscall.EIO) || q.Depth() > 0 {
+				if err := q.Put(batch); !errors.Is(err, testdisk.Err) || q.Depth() > 0 {
 					t.Fatalf("got %v, with %d messages stored", err, q.Depth())
 				}
 			}
-			disk.err = nil
+			diskOf(o).Mend()
 			putOrFail(t, q, batch)
 			wantIDs(t, takeFrom(t, q, 10), 1, 2)
 		})
 	}
+}
+
+func TestIdleQueueRepeatsAFailedSync(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		o.SyncTimeout = time.Second
+		diskOf(o).Fail(testdisk.Sync, file0)
+		putOrFail(t, openQueue(t, o, nil), numbered(1, 2))
+		time.Sleep(10*time.Second + time.Millisecond)
+		var ops []testdisk.Op
+		diskOf(o).Before(func(op testdisk.Op, name string) error {
+			if name == file0 && op != testdisk.Read {
+				ops = append(ops, op)
+			}
+			return nil
+		})
+		time.Sleep(time.Second)
+		if synctest.Wait(); !slices.Equal(ops, []testdisk.Op{testdisk.Write, testdisk.Sync}) {
+			t.Errorf("got the operations %v, want the records written again and synced", ops)
+		}
+	})
+}
+
+func TestFlushReportsEachSyncThatFails(t *testing.T) {
+	for _, pattern := range []string{file0, "*.due.dat", metaName + "*"} {
+		o := testOptions(t)
+		q := openQueue(t, o, nil)
+		batch, _ := deferredBy(1, 2)
+		putOrFail(t, q, batch)
+		diskOf(o).Fail(testdisk.Sync, pattern)
+		for range 2 {
+			if q.Flush() == nil {
+				t.Errorf("Flush succeeded without a sync of %s", pattern)
+			}
+		}
+		diskOf(o).Mend()
+		succeed(t, q.Flush())
+	}
+}
+
+func TestStartKeepsDueTimesUntilItsRenamesAreSynced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := withFourDelays(t)
+		succeed(t, q.Close(nil))
+		diskOf(q.options()).Fail(testdisk.Sync, "q"+delayDirSuffix)
+		defer diskOf(q.options()).Mend()
+		openQueue(t, q.options(), q.deliver)
+		if file, err := q.files.disk.Stat(q.files.duePath()); err != nil || file.Size < 4*dueSize {
+			t.Errorf("the due file has %d bytes (%v)", file.Size, err)
+		}
+	})
 }

@@ -2,41 +2,25 @@ package spool
 
 import (
 	"errors"
-	"io/fs"
-	"path/filepath"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// forbiddingDisk refuses to open the files that match a pattern, until it is mended.
-type forbiddingDisk struct {
-	files.OS
-	pattern string
-	mended  atomic.Bool
-}
-
-func (d *forbiddingDisk) Open(path string, flags int) (files.Handle, error) {
-	if matches, _ := filepath.Match(d.pattern, filepath.Base(path)); matches && !d.mended.Load() {
-		return nil, fs.ErrPermission
-	}
-	return d.OS.Open(path, flags)
-}
-
 // reopenWithout opens a queue of two waiting messages and a deferred one, with some files forbidden.
 // Its first data file has been read.
-func reopenWithout(t *testing.T, pattern string) (*Queue, *forbiddingDisk) {
+func reopenWithout(t *testing.T, pattern string) (*Queue, *testdisk.Disk) {
 	o, ignore := testOptions(t), func([]message.Message) {}
 	o.MaxBytesPerFile, o.MaxDefer = 1, time.Hour
 	q, batch := Open("q", o, ignore), numbered(1, 6)
 	batch[5].Due = time.Now().Add(time.Hour).UnixNano()
 	putOrFail(t, q, batch)
 	takeFrom(t, q, 3)
-	disk := &forbiddingDisk{pattern: pattern}
+	disk := new(testdisk.Disk)
+	disk.Fail(testdisk.Open, pattern)
 	if err := errors.Join(q.Close(nil), CheckOn(disk, o.Dir)); err != nil {
 		t.Fatal(err)
 	}
@@ -52,10 +36,10 @@ func TestAQueueIsUnreadableUntilItsFilesOpen(t *testing.T) {
 			counted := make(chan int64, 1)
 			q.WhenReadable(func() { counted <- q.Depth() + q.Delays().Count() })
 			time.Sleep(time.Minute)
-			if err := q.Unreadable(); !errors.Is(err, fs.ErrPermission) {
+			if err := q.Unreadable(); !errors.Is(err, testdisk.Err) {
 				t.Fatalf("without %s, Unreadable returns %v", pattern, err)
 			}
-			disk.mended.Store(true)
+			disk.Mend()
 			if n := <-counted; n != 3 || q.Unreadable() != nil {
 				t.Fatalf("with %s back, it has %d messages, and Unreadable returns %v", pattern, n, q.Unreadable())
 			}
