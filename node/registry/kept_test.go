@@ -4,12 +4,14 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
 
 // resetBehindAHolder has author delete the topic t and create its channel again, which the node
 // with the data directory dir learns and holder does not.
 func resetBehindAHolder(t *testing.T, dir string) (r, author, holder *Registry) {
-	r, author, holder = New(Options{ID: id(1), Generation: 1, DataPath: dir}, &fakeMembership{}), newTest(2), newTest(3)
+	r, author, holder = New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, &fakeMembership{}), newTest(2), newTest(3)
 	runUntilCleanup(t, r)
 	holder.SetTopic("t", with("c"))
 	pull(t, author, holder)
@@ -99,7 +101,7 @@ func TestJournalOfACopyGetsTheStampOfTheOriginal(t *testing.T) {
 func TestDeleteIsKeptForAnAbsentNodeThatNeverHadTheQueue(t *testing.T) {
 	for _, sidecar := range []bool{false, true} {
 		dir, members := t.TempDir(), &fakeMembership{}
-		r, author, absent := New(Options{ID: id(1), Generation: 1, DataPath: dir}, members), newTest(2), newTest(3)
+		r, author, absent := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, members), newTest(2), newTest(3)
 		absent.SetNode(Node{Sidecar: sidecar})
 		pull(t, r, absent)
 		members.setDead(absent.ID(), true)
@@ -143,7 +145,7 @@ func TestDeletesAreKeptForAForgottenNodeUnlessItIsASidecar(t *testing.T) {
 	for _, sidecar := range []bool{false, true} {
 		dir := t.TempDir()
 		synctest.Test(t, func(t *testing.T) {
-			r, author, gone := New(Options{ID: id(1), Generation: 1, DataPath: dir}, &fakeMembership{}), newTest(2), newTest(3)
+			r, author, gone := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, &fakeMembership{}), newTest(2), newTest(3)
 			runUntilCleanup(t, r)
 			gone.SetNode(Node{Name: "gone", Sidecar: sidecar})
 			pull(t, author, gone)
@@ -170,7 +172,7 @@ func TestDeletesAreKeptForAForgottenNodeUnlessItIsASidecar(t *testing.T) {
 
 func TestGuessedStampIsNewerThanADeleteFromBeforeTheRestart(t *testing.T) {
 	dir := t.TempDir()
-	r, author := New(Options{ID: id(1), Generation: 1, DataPath: dir}, &fakeMembership{}), newTest(2)
+	r, author := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, &fakeMembership{}), newTest(2)
 	r.SetTopic("t", with("c"))
 	pull(t, author, r)
 	author.Intend(Intent{Kind: Delete, Topic: "t", Channel: "c"})

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
 
 func TestDeadNodeIsHiddenAndItsChannelsStay(t *testing.T) {
@@ -185,7 +186,7 @@ func TestIdentityKeepsIDAndRaisesGeneration(t *testing.T) {
 func TestStateOutlivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
+		r := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, nil)
 		runUntilCleanup(t, r)
 		r.SetTopic("t", with("c", "e#ephemeral"))
 		createTopic(r, "made")
@@ -198,7 +199,7 @@ func TestStateOutlivesRestart(t *testing.T) {
 		}
 		pauseTopic(r, "made", true)
 	})
-	again := New(Options{ID: id(1), Generation: 9, DataPath: dir}, nil)
+	again := New(Options{ID: id(1), Generation: 9, DataPath: dir, Disk: new(testdisk.Disk)}, nil)
 	if err := again.Load(); err != nil {
 		t.Fatal(err)
 	}
@@ -223,7 +224,7 @@ func TestStateOutlivesRestart(t *testing.T) {
 // reopened returns a registry that loads the files of another one, as after a crash of that one.
 func reopened(t *testing.T, dir string) *Registry {
 	t.Helper()
-	r := New(Options{ID: id(1), Generation: 9, DataPath: dir}, nil)
+	r := New(Options{ID: id(1), Generation: 9, DataPath: dir, Disk: new(testdisk.Disk)}, nil)
 	if err := r.Load(); err != nil {
 		t.Fatal(err)
 	}
@@ -233,7 +234,7 @@ func reopened(t *testing.T, dir string) *Registry {
 func TestOnlyPersistentEntriesAreSavedInTime(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
+		r := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, nil)
 		runUntilCleanup(t, r)
 		r.SetTopic("t#ephemeral", with("c"))
 		identifyNsqd(r, "a").Register("t", "c")
@@ -259,7 +260,7 @@ func TestOnlyPersistentEntriesAreSavedInTime(t *testing.T) {
 func TestACrashLosesNothingThatWasWritten(t *testing.T) {
 	dir := t.TempDir()
 	logPath := filepath.Join(dir, logFile)
-	r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
+	r := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, nil)
 	save := func() {
 		t.Helper()
 		if err := r.save(math.MaxInt64); err != nil {
@@ -306,7 +307,7 @@ func TestACrashLosesNothingThatWasWritten(t *testing.T) {
 func TestAStopLeavesOneFileForOlderReleases(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
+		r := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, nil)
 		runUntilCleanup(t, r)
 		createTopic(r, "a")
 		time.Sleep(time.Second)
@@ -333,7 +334,7 @@ func TestAStopLeavesOneFileForOlderReleases(t *testing.T) {
 
 func TestSaveSizeDoesNotGrowWithDeletes(t *testing.T) {
 	dir := t.TempDir()
-	r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
+	r := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, nil)
 	job := func(n int) {
 		topic := fmt.Sprint("job-", n)
 		r.SetTopic(topic, with())
@@ -379,7 +380,7 @@ func TestOlderFilesAreReadAndNewerRefused(t *testing.T) {
 		t.Errorf("the first release's state is %v, %v", r.unpublished, r.Policies())
 	}
 	for name, open := range map[string]func() error{
-		stateFile:    New(Options{ID: id(1), DataPath: dir}, nil).Load,
+		stateFile:    New(Options{ID: id(1), DataPath: dir, Disk: new(testdisk.Disk)}, nil).Load,
 		identityFile: func() error { _, err := OpenIdentity(dir); return err },
 	} {
 		newer := []byte(`{"format":99,"id":{},"created":"all of it different"}`)

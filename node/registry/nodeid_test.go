@@ -9,6 +9,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
 
 func newNumbered(n, nodeID int, origin NodeIDOrigin) *Registry {
@@ -105,7 +107,7 @@ func TestChangedNodeIDIsSaved(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := New(Options{ID: identity.ID, Generation: identity.Generation, DataPath: dir}, &fakeMembership{})
+	r := New(Options{ID: identity.ID, Generation: identity.Generation, DataPath: dir, Disk: new(testdisk.Disk)}, &fakeMembership{})
 	r.SetNode(Node{TCPPort: 1, NodeID: 7, NodeIDOrigin: ChosenNodeID})
 	pull(t, r, newNumbered(0, 7, GivenNodeID))
 	select {

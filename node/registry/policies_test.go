@@ -12,6 +12,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
 
 func wantPolicies(t *testing.T, r *Registry, want map[string]string) {
@@ -106,7 +108,7 @@ func TestPolicyVersionRisesOnlyWithAChange(t *testing.T) {
 }
 
 func TestPolicyOutlivesARestart(t *testing.T) {
-	o := Options{ID: id(1), Generation: 1, DataPath: t.TempDir()}
+	o := Options{ID: id(1), Generation: 1, DataPath: t.TempDir(), Disk: new(testdisk.Disk)}
 	r := New(o, nil)
 	r.SetPolicy("*", "kept")
 	r.SetPolicy("gone", "for now")
@@ -145,7 +147,7 @@ func TestNoPolicyIsIgnoredAmongManyRemovedOnes(t *testing.T) {
 func TestChangesAmongManyPoliciesShareAWriteOfTheirCopy(t *testing.T) {
 	dir := t.TempDir()
 	synctest.Test(t, func(t *testing.T) {
-		r := New(Options{ID: id(1), Generation: 1, DataPath: dir}, nil)
+		r := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, nil)
 		ctx, stop := context.WithCancel(t.Context())
 		go r.Run(ctx)
 		total := 0

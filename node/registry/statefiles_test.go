@@ -9,12 +9,13 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
 
 func TestDamagedFileNeverExposesATopicToAnEarlierDelete(t *testing.T) {
 	intact := t.TempDir()
 	identity, err := OpenIdentity(intact)
-	r := New(Options{ID: identity.ID, Generation: identity.Generation, DataPath: intact}, nil)
+	r := New(Options{ID: identity.ID, Generation: identity.Generation, DataPath: intact, Disk: new(testdisk.Disk)}, nil)
 	r.SetTopic("a", with())
 	err = errors.Join(err, r.Persist())
 	deleteTopic(r, "a")

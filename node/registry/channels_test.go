@@ -1,0 +1,73 @@
+package registry
+
+import (
+	"slices"
+	"testing"
+)
+
+// goDown has a registry notice that another node is dead.
+func goDown(r, other *Registry) {
+	r.members.(*fakeMembership).setDead(other.ID(), true)
+	r.MembersChanged()
+	r.tick()
+}
+
+// wantBeyond checks what a node without channels is told about the topic t.
+func wantBeyond(t *testing.T, r *Registry, want ...MeshChannel) {
+	t.Helper()
+	if got := r.ChannelsBeyond("t", nil); !slices.Equal(got, want) {
+		t.Errorf("got the channels %+v, want %+v", got, want)
+	}
+}
+
+func TestDeclinedChannelLivesOnUntilItsLastHolderIsForgotten(t *testing.T) {
+	r, holder := newRelaying(1), newRelaying(2)
+	holder.SetTopic("t", sharing("c"))
+	holder.SetChannels("t", with("c", "e#ephemeral").Channels, nil)
+	pull(t, r, holder)
+	wantBeyond(t, r, MeshChannel{Name: "c", Shared: true})
+	wantNames(t, r.Grown(), "t")
+
+	r.SetDeclined("t", "c", true)
+	goDown(r, holder)
+	wantBeyond(t, r, MeshChannel{Name: "c", Shared: true, Declined: true, LivesOn: true})
+	wantNames(t, r.Channels("t"), "c")
+	forgetNode(holder, r)
+	wantBeyond(t, r, MeshChannel{Name: "c", Declined: true})
+	wantNames(t, r.Channels("t"))
+
+	r.Grown()
+	r.SetDeclined("t", "c", false)
+	wantBeyond(t, r, MeshChannel{Name: "c", Shared: true})
+	wantNames(t, r.Grown(), "t")
+}
+
+func TestRenewedCreateOverrulesADecline(t *testing.T) {
+	r, other := newTest(1), newTest(2)
+	createChannel(r, "t", "c")
+	pull(t, other, r)
+	other.SetTopic("t", with())
+	other.SetDeclined("t", "c", true)
+	pull(t, r, other)
+	before := r.MayBeDeclined("t", "c")
+	r.RenewCreate("t", "c")
+	r.RenewCreate("t", "never-created")
+	pull(t, other, r)
+	wantBeyond(t, other, MeshChannel{Name: "c", Created: true})
+	after := r.MayBeDeclined("t", "c")
+	goDown(r, other)
+	if unknown := r.MayBeDeclined("t", "c"); !before || after || !unknown {
+		t.Errorf("MayBeDeclined returns %v, %v and %v, want true, false and true", before, after, unknown)
+	}
+}
+
+func TestKeptNamesOutliveTheirQueuesButNoDelete(t *testing.T) {
+	r := newRelaying(1)
+	r.SetTopic("t", sharing("c"))
+	r.SetChannels("t", with("d", "gone").Channels, nil)
+	r.SetChannels("t", nil, []string{"gone"})
+	deleteChannel(r, "t", "d")
+	r.KeepNames("t", true)
+	r.RemoveTopic("t")
+	wantBeyond(t, r, MeshChannel{Name: "c", Shared: true})
+}

@@ -1,0 +1,135 @@
+package registry
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+)
+
+func succeed(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// onTestDisk returns a registry whose files reopened can read, as after a kill.
+func onTestDisk(t *testing.T) (*Registry, *testdisk.Disk) {
+	disk := new(testdisk.Disk)
+	r := New(Options{ID: id(1), Generation: 1, DataPath: t.TempDir(), Disk: disk}, &fakeMembership{})
+	t.Cleanup(r.store.closeLog)
+	return r, disk
+}
+
+func TestQueueThatFollowsADeleteIsSavedOrRefused(t *testing.T) {
+	for _, hasLog := range []bool{false, true} {
+		for _, op := range []testdisk.Op{testdisk.Write, testdisk.Sync} {
+			for _, file := range []string{logFile + "*", "*"} {
+				r, disk := onTestDisk(t)
+				if r.SetTopic("t", with("c", "d")); hasLog {
+					succeed(t, r.Persist())
+				}
+				other := newTest(2)
+				pull(t, other, r)
+				deleteTopic(other, "t")
+				pull(t, r, other)
+				r.RemoveTopic("t")
+
+				disk.Fail(op, file)
+				succeed(t, r.PersistDeletes("never-deleted", ""))
+				for range 2 {
+					if r.PersistDeletes("t", "c") == nil {
+						t.Errorf("the delete counts as saved without a %s of %s", op, file)
+					}
+				}
+				disk.Mend()
+				succeed(t, r.PersistDeletes("t", "c"))
+
+				r = reopened(t, r.opts.DataPath)
+				r.SetTopics(map[string]Topic{"t": with("c", "d")}) // it was created again just before the kill
+				pull(t, r, other)
+				for _, channel := range []string{"", "c", "d"} {
+					wantDeleted(t, r, "t", channel, false)
+				}
+			}
+		}
+	}
+}
+
+func TestStopFailsOnlyIfChangesAreUnsaved(t *testing.T) {
+	for _, saved := range []bool{true, false} {
+		r, disk := onTestDisk(t)
+		for _, channel := range []string{"c", "d"} {
+			createChannel(r, "t", channel)
+			succeed(t, r.Persist())
+		}
+		if !saved {
+			createChannel(r, "t", "e")
+		}
+		disk.Fail(testdisk.Sync, "*")
+		if err := r.closeStore(); (err == nil) != saved {
+			t.Errorf("with all saved: %v, the stop returns %v", saved, err)
+		}
+		wantNames(t, reopened(t, r.opts.DataPath).Channels("t"), "c", "d")
+	}
+}
+
+func TestSaveDuringAStartKeepsTheAgeOfQueues(t *testing.T) {
+	r, _ := onTestDisk(t)
+	r.SetTopic("t", with("c"))
+	want := r.CreationCounter("t", "c")
+	succeed(t, r.Persist())
+	r = reopened(t, r.opts.DataPath)
+	createTopic(r, "other")
+	succeed(t, r.closeStore())
+	if got := reopened(t, r.opts.DataPath).CreationCounter("t", "c"); got != want {
+		t.Errorf("got the counter %d, want %d", got, want)
+	}
+}
+
+func TestLatestHomeWinsAndSurvivesAKill(t *testing.T) {
+	r, _ := onTestDisk(t)
+	other := newTest(2)
+	r.RaiseHome("t", "1")
+	other.RaiseHome("t", "2")
+	other.RaiseHome("u", "1")
+	pull(t, other, r)
+	pull(t, r, other)
+	wantNames(t, r.ChangedHomes(), "t", "u")
+	r.RaiseHome("t", "2")
+	wantNames(t, r.ChangedHomes())
+	succeed(t, r.Persist())
+	for _, r := range []*Registry{r, other, reopened(t, r.opts.DataPath)} {
+		wantNames(t, []string{r.Home("t"), r.Home("u")}, "2", "1")
+	}
+}
+
+func TestCutCatalogDoesNotReplaceAWholeOne(t *testing.T) {
+	r := newTest(1)
+	r.Catalog().Apply(propose(r, Delete, "t", "c", false))
+	r.Catalog().Apply(propose(r, Create, "t", "c", false))
+	whole := catalogBytes(t, r)
+	for n := range len(whole) {
+		if r.Catalog().Restore(strings.NewReader(whole[:n])) == nil || catalogBytes(t, r) != whole {
+			t.Fatalf("%d of %d bytes were accepted", n, len(whole))
+		}
+	}
+}
+
+func TestCommittedDeleteOfAnUnknownQueueSavesTheCounter(t *testing.T) {
+	r, _ := onTestDisk(t)
+	createTopic(r, "other")
+	succeed(t, r.Persist())
+	author := newTest(2)
+	succeed(t, author.JoinMesh(1<<40, false)) // far beyond the margin that a start adds
+	author.SetTopic("t", with("c"))
+	command := propose(author, Delete, "t", "", false)
+	r.Catalog().Apply(command)
+	succeed(t, r.PersistDeletes("t", ""))
+
+	r = reopened(t, r.opts.DataPath)
+	r.SetTopics(map[string]Topic{"t": with("c")}) // it was created just before the kill
+	r.Catalog().Apply(command)
+	wantDeleted(t, r, "t", "c", false)
+}
