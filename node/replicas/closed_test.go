@@ -97,3 +97,37 @@ func TestAJournalWithoutQuorumIsUncountedIfItHasMessages(t *testing.T) {
 		}
 	})
 }
+
+func TestJournalsAreUncountedUntilANodeDeliversThem(t *testing.T) {
+	if len(New(Options{}).Uncounted()) == 0 {
+		t.Error("a node that has not read its disk claims to count all")
+	}
+	withBacklog(t, func(_ *testing.T, w *testMesh, id string) {
+		w.change(w.rafts[id].depose)
+		wait(0)
+		w.wantUncounted("b", api.StoreInElection)
+
+		w.change(func() { w.messages[id] = 0 })
+		w.wantUncounted("b")
+		m := w.nodes["b"].replicas.group(id).currentState().member.(*fakeMember)
+		w.change(func() { m.applied = false }) // so it only looks empty
+		w.wantUncounted("b", api.StoreInElection)
+	})
+}
+
+func TestJournalThatABrokerRefusesIsDeliveredLater(t *testing.T) {
+	withBacklog(t, func(t *testing.T, w *testMesh, id string) {
+		b := w.nodes["b"]
+		w.change(func() { b.refusesJournals = true })
+		w.elect(id, "b")
+		wait(tick / 2)
+		if b.replicas.group(id).currentState().delivering {
+			t.Error("the journal counts as delivered")
+		}
+		w.change(func() { b.refusesJournals = false })
+		wait(retryOpen + 5*tick)
+		if w.wantHolders(id, "a", "b", "c"); w.leaders()[id] == "" {
+			t.Error("nobody delivers the journal")
+		}
+	})
+}

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
 
 // endAlone leaves a node's disk as after a crash between the record of a journal's end and its announcement.
@@ -126,5 +128,43 @@ func TestLeaderEndsAJournalOnlyWhenAMajorityWouldFollow(t *testing.T) {
 		w.grow(id, "b")
 		wait(2 * tick)
 		w.wantHolders(id)
+	})
+}
+
+func TestReplicaStaysUntilItsEndIsRecorded(t *testing.T) {
+	for failing, want := range map[string][]string{"abc": {"a", "b", "c"}, "c": {"c"}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestMesh(t, 3, "a", "b", "c")
+			wait(10 * time.Second)
+			id := w.journalOf("a")
+			for _, name := range failing {
+				w.nodes[string(name)].disk.Fail(testdisk.Sync, "group*")
+			}
+			w.change(func() { w.wanted = nil })
+			wait(15 * time.Second)
+			w.wantHolders(id, want...)
+			for _, h := range w.nodes {
+				h.disk.Mend()
+			}
+			wait(30 * time.Second)
+			w.wantHolders(id)
+		})
+	}
+}
+
+func TestJournalDoesNotEndWhileReplicasSeeMessages(t *testing.T) {
+	withBacklog(t, func(_ *testing.T, w *testMesh, id string) {
+		w.nodes["a"].replicas.group(id).currentState().end(errUnused) // as if they had come just after that decision
+		wait(5 * time.Second)
+		w.wantHolders(id, "a", "b", "c")
+
+		w.change(func() {
+			w.wanted, w.messages[id] = nil, 0
+			for server, m := range w.rafts[id].open {
+				m.behind = NodeOf(server) != "a"
+			}
+		})
+		wait(20 * time.Second)
+		w.wantHolders(id, "a", "b", "c")
 	})
 }

@@ -3,6 +3,7 @@ package replicas
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -23,7 +24,17 @@ func TestDrainNamesTheReplicaThatLacksTheMessages(t *testing.T) {
 		"the replica on b is catching up":  func(w *testMesh, id string) { w.grow(id, "c") }, // the draining node lags too
 		"the replica on c is gone":         func(w *testMesh, _ string) { w.discard("c") },
 		"the replica on c does not answer": func(w *testMesh, _ string) { w.kill("c") },
-		"a replica on another node":        func(w *testMesh, _ string) { w.kill("c"); w.forget("c") },
+		"c is on a node that is stopping":  func(w *testMesh, _ string) { w.change(func() { w.nodes["c"].node.Draining = true }) },
+		"the replica on c is closed": func(w *testMesh, id string) {
+			m := w.nodes["c"].replicas.group(id).currentState().member
+			w.change(w.rafts[id].depose) // or the leader would replace it
+			m.Fail(errSetBack)
+		},
+		"on c is catching up": func(w *testMesh, id string) { // the draining node only looks empty
+			w.change(func() { w.messages[id] = 0 })
+			w.grow(id, "b")
+		},
+		"a replica on another node": func(w *testMesh, _ string) { w.kill("c"); w.forget("c") },
 	} {
 		t.Run(want, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -110,4 +121,11 @@ func TestDrainOfAnEmptyJournalWaitsForItsLearner(t *testing.T) {
 			t.Errorf("got the obstacles %s", got)
 		}
 	})
+}
+
+func TestLogsOfAnOlderReleaseCountWithoutTermsAndVoters(t *testing.T) {
+	all := logs{"new": {Last: 7, LastTerm: 3}, "old": {Last: 9, Leads: true, Members: []string{"new/1", "old/2"}}}
+	if all.newest() != "old" || !slices.Equal(all.voters(), all["old"].Members) {
+		t.Errorf("%s has the newest log, and the voters are %q", all.newest(), all.voters())
+	}
 }

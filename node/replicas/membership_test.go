@@ -2,14 +2,17 @@ package replicas
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
+	"path/filepath"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
 
 func TestDamagedMembershipCostsNoMessagesAndNoOtherCopy(t *testing.T) {
@@ -76,5 +79,64 @@ func TestFailedCreationLeavesNoDirectory(t *testing.T) {
 	}
 	if _, err := os.Stat(replica.dir); !os.IsNotExist(err) {
 		t.Errorf("the directory stays: %v", err)
+	}
+}
+
+func TestStartRemovesOnlyReplicasThatCannotHaveMessages(t *testing.T) {
+	for name, c := range map[string]struct {
+		endedAgo time.Duration // 0 if the directory has no membership file
+		failing  testdisk.Op
+		stays    bool
+	}{
+		"created halfway":  {0, "", false},
+		"cannot be listed": {0, testdisk.List, true},
+		"cannot be opened": {0, testdisk.Open, true},
+		"ended lately":     {rememberEnded - time.Hour, "", true},
+		"ended long ago":   {rememberEnded + time.Hour, "", false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w, id := newTestMesh(t, 3, "a"), newID()
+			w.kill("a")
+			a := w.nodes["a"]
+			replica := a.replicas.dirOf(id)
+			err := a.disk.MakeDir(replica.dir)
+			if c.endedAgo > 0 {
+				err = replica.write(membership{Format: membershipFormat, ID: id, Server: "a/" + id, Ended: time.Now().Add(-c.endedAgo).Unix()})
+			}
+			if err != nil {
+				t.Fatal(err)
+			}
+			a.disk.Before(func(op testdisk.Op, file string) error {
+				if op == c.failing && file != filepath.Base(replicasDir) {
+					return testdisk.Err
+				}
+				return nil
+			})
+			w.boot("a")
+			wait(tick)
+			if _, err := os.Stat(replica.dir); (err == nil) != c.stays {
+				t.Errorf("%s: Stat returns %v", name, err)
+			}
+		})
+	}
+}
+
+func TestNodeDoesNotStartWithoutTheListOfItsReplicas(t *testing.T) {
+	disk := new(testdisk.Disk)
+	disk.Fail(testdisk.List, "*")
+	if err := New(Options{DataPath: t.TempDir(), Disk: disk}).Run(t.Context()); !errors.Is(err, testdisk.Err) {
+		t.Errorf("got %v", err)
+	}
+}
+
+func TestMarkThatIsNotStoredIsNotShown(t *testing.T) {
+	disk, s := new(testdisk.Disk), membership{Format: membershipFormat, ID: newID()}
+	r := New(Options{DataPath: t.TempDir(), Disk: disk})
+	if err := r.dirOf(s.ID).create(s); err != nil {
+		t.Fatal(err)
+	}
+	disk.Fail(testdisk.Sync, "*")
+	if got := r.withNewMark(s).Marks; len(got) > 0 {
+		t.Errorf("got the marks %v, so the replica would look restored from a backup after its next start", got)
 	}
 }

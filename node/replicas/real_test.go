@@ -52,7 +52,7 @@ func (r *realGroups) open(h *host, o Opening) (Member, Replica, error) {
 	machine := r.host(h.node.Name)
 	var member *raftstore.Member
 	replica, err := journal.OpenReplica(journal.ReplicaOptions{
-		Options: journal.Options{Dir: o.Dir, Overruled: o.Overruled, Log: h.log()},
+		Options: journal.Options{Dir: o.Dir, Disk: o.Disk, Overruled: o.Overruled, Log: h.log()},
 		Member: func(state *journal.Replica, files *wal.Store) (journal.Member, error) {
 			listener, err := machine.Listen(r.address(o.Server))
 			if err != nil {

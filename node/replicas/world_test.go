@@ -15,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
@@ -65,6 +66,7 @@ type host struct {
 	w          *testMesh
 	node       Node
 	dir        string
+	disk       testdisk.Disk
 	replicas   *Replicas
 	stop       context.CancelFunc
 	stopped    chan struct{}
@@ -76,7 +78,8 @@ type host struct {
 	busy     bool                        // its consumers do not answer
 	paused   map[string]bool
 
-	removalTime atomic.Int64 // how long RemoveJournal takes
+	refusesJournals bool         // AddJournal fails
+	removalTime     atomic.Int64 // how long RemoveJournal takes
 }
 
 func (w *testMesh) boot(name string) *host {
@@ -89,7 +92,7 @@ func (w *testMesh) boot(name string) *host {
 	h.node = Node{ID: name, Name: cmp.Or(w.names[name], name), Zone: h.node.Zone, Instance: h.node.Instance + 1, Alive: true, Note: h.node.Note, Sidecar: h.node.Sidecar}
 	h.journals, h.targets, h.paused = map[string]*journal.Journal{}, nil, map[string]bool{}
 	h.replicas = New(Options{
-		DataPath: h.dir, Node: name, Mesh: w, Nodes: h.view, Open: h.open, Broker: h, Grace: 10 * time.Minute,
+		DataPath: h.dir, Disk: &h.disk, Node: name, Mesh: w, Nodes: h.view, Open: h.open, Broker: h, Grace: 10 * time.Minute,
 		InUse: func() bool { return !h.unused.Load() }, Sidecar: h.node.Sidecar,
 		Announce: func(note string) { w.change(func() { h.node.Note = note }) },
 		Forgotten: func(node string) bool {
@@ -236,6 +239,9 @@ func (w *testMesh) members(id string) (all []string) {
 func (h *host) AddJournal(id string, j *journal.Journal, _ int, _ bool) error {
 	h.w.mu.Lock()
 	defer h.w.mu.Unlock()
+	if h.refusesJournals {
+		return errors.New("the broker refuses it")
+	}
 	h.journals[id] = j
 	return nil
 }
@@ -297,6 +303,7 @@ type fakeMember struct {
 	lost    chan struct{}
 	broken  error
 	onClose func()
+	behind  bool // it has yet to learn that the last message is finished
 	applied bool // it has applied its log, which requires a leader
 }
 
@@ -510,7 +517,7 @@ func (m *fakeMember) Unfinished() (all map[string]int64) {
 }
 
 func (m *fakeMember) Idle() (idle bool) {
-	m.locked(func() { idle = m.w.messages[m.id] == 0 })
+	m.locked(func() { idle = m.w.messages[m.id] == 0 && !m.behind })
 	return idle
 }
 
