@@ -1,9 +1,13 @@
 package tools
 
 import (
+	"io"
 	"slices"
+	"strings"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
 func countFirstChoices(d *destinations, now time.Time, times int) map[string]int {
@@ -127,5 +131,29 @@ func TestSetKeepsBackoffOfKnownDestinations(t *testing.T) {
 	}
 	if !slices.Equal(names, []string{"c", "a"}) {
 		t.Errorf("got %v, want [c a]", names)
+	}
+}
+
+func TestMessageGoesToOneDestinationOrBack(t *testing.T) {
+	results := map[string]error{"down": io.EOF, "rejects": rejected{io.EOF}, "busy": busy{io.EOF, time.Second}}
+	for destinations, want := range map[string]string{
+		"":                        "REQ m",
+		"down rejects ok another": "down rejects ok FIN m",
+		"down rejects":            "down rejects REQ m",
+		"busy down":               "busy down REQ m postponed",
+		"busy rejects":            "busy rejects REQ m",
+	} {
+		var got answers
+		d := delivery{destinations: newDestinations(inOrder, strings.Fields(destinations)), console: cli.NewConsole(silent)}
+		send := func(name string, _ []byte) error {
+			got.add(name)
+			return results[name]
+		}
+		if d.deliver(got.message("m"), nil, send) {
+			got.add("postponed")
+		}
+		if line := strings.Join(got.all(), " "); line != want {
+			t.Errorf("got %q, want %q", line, want)
+		}
 	}
 }

@@ -1,6 +1,8 @@
 package tools
 
-import "testing"
+import (
+	"testing"
+)
 
 func TestJSONFilter(t *testing.T) {
 	keep := []string{"id", "n", "none"}
@@ -35,4 +37,25 @@ func TestJSONFilter(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestMirrorFinishesOnlyWhatIsCopiedOrFilteredOut(t *testing.T) {
+	const copied, filtered, refused = `{"k":1,"secret":1}`, `{}`, `{"k":2}`
+	for _, refusal := range []string{"E_PUB_FAILED full", "E_BAD_MESSAGE too big", killed} {
+		from, to := startNsqd(t, nil, copied, filtered, refused), startNsqd(t, map[string]string{refused: refusal})
+		mirror := start(t, Mirror(), silent, "t", from.flag(), "--destination-nsqd-tcp-address="+to.address, "--destination-topic=u",
+			"--require-json-field=k", "--whitelist-json-field=k", "--max-in-flight=1")
+		from.await(t, "FIN "+copied, "FIN "+filtered, "REQ "+refused)
+		to.want(t, `u {"k":1}`)
+		mirror.interrupt()
+		mirror.wantSuccess(t, true)
+	}
+}
+
+func TestMirrorCopiesNoTopicIntoItself(t *testing.T) {
+	node := startNsqd(t, nil, "a")
+	for _, flag := range []string{"--verbose", "--destination-topic=u"} {
+		start(t, Mirror(), silent, "--topic=t", "--topic=u", flag, node.flag(), "--destination-nsqd-tcp-address="+node.address).wantSuccess(t, false)
+	}
+	node.want(t)
 }

@@ -155,3 +155,28 @@ func TestAMessageIsFoundInARedirect(t *testing.T) {
 		}
 	}
 }
+
+func TestToHTTPFinishesOnlyWhatAServerHasAccepted(t *testing.T) {
+	app := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		body, _ := io.ReadAll(req.Body)
+		message := cmp.Or(string(body), req.FormValue("m"), "200")
+		status, err := strconv.Atoi(strings.TrimSuffix(message, " cut"))
+		if err != nil {
+			panic(http.ErrAbortHandler)
+		}
+		if strings.HasSuffix(message, " cut") {
+			w.Header().Set("Content-Length", "9")
+		}
+		w.Header().Set("Location", "/login")
+		w.WriteHeader(status)
+	}))
+	defer app.Close()
+	for flag, noContent := range map[string]string{"--post=" + app.URL: "FIN 204", "--get=" + app.URL + "?m=%s": "REQ 204"} {
+		want := []string{"FIN 200", "FIN 200 cut", noContent, "REQ 302", "REQ 400", "REQ 500", "REQ 500 cut", "REQ " + killed}
+		for _, answer := range want { // each alone, because a consumer returns messages untried after a failure
+			node := startNsqd(t, nil, answer[len("FIN "):])
+			start(t, ToHTTP(), silent, "t", flag, node.flag())
+			node.await(t, answer)
+		}
+	}
+}

@@ -1,0 +1,108 @@
+package tools
+
+import (
+	"bytes"
+	"encoding/json"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// lettersOn returns the result of a search for dead letters that wait on one node.
+func lettersOn(node string, ids ...string) api.Found {
+	return api.Found{Messages: cli.Map(ids, func(id string) api.FoundMessage {
+		return api.FoundMessage{
+			Topic: "dead", ID: id, Letter: &api.Letter{Topic: "t", Channel: "c"},
+			Places: []api.Location{{Node: node, Channel: "kept", State: api.Waiting}, {Node: node, Channel: "e#ephemeral", State: api.Waiting}},
+		}
+	})}
+}
+
+func taking(kind admin.Kind, node string, ids ...string) string {
+	return describeAction(admin.Action{Kind: kind, Topic: "dead", Channel: "kept", Nodes: []string{node}, IDs: ids})
+}
+
+func TestOnlyChosenLettersThatCanBeTakenAreTaken(t *testing.T) {
+	asFound := func(*api.Found) {}
+	noOrigin := func(f *api.Found) { f.Messages[1].Letter = nil }
+	for name, c := range map[string]struct {
+		args     string
+		change   func(*api.Found)
+		taken    string
+		succeeds bool
+	}{
+		"send back":           {"send-back t --all", asFound, "1 2", true},
+		"drop without origin": {"drop t --all", noOrigin, "1 2", true},
+		"unknown origin":      {"send-back t --all", noOrigin, "1", false},
+		"ephemeral origin":    {"send-back t --all", func(f *api.Found) { f.Messages[1].Letter.Channel = "c#ephemeral" }, "1", false},
+		"in flight":           {"drop t --all", func(f *api.Found) { f.Messages[1].Places[0].State = api.InFlight }, "1", false},
+		"several channels":    {"drop t --all", func(f *api.Found) { f.Messages[1].Places[1].Channel = "audit" }, "", false},
+		"node is down":        {"drop t --all", func(f *api.Found) { f.Missing = []api.Unsearched{{Node: "b"}} }, "1 2", false},
+		"unknown id":          {"drop t --id=3", func(f *api.Found) { f.Messages = nil }, "", false},
+		"preview":             {"drop t --all --preview", asFound, "", true},
+		"list":                {"list t", asFound, "", true},
+		"no choice":           {"drop t", asFound, "", false},
+		"two choices":         {"drop t --all --text=x", asFound, "", false},
+		"empty id":            {"drop t --id=", asFound, "", false},
+		"empty text":          {"drop t --id=1 --text=", asFound, "", false},
+		"empty topic":         {"drop  --all", asFound, "", false},
+		"empty channel":       {"drop t --all --channel=", asFound, "", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			found, ids, args := lettersOn("a", "1", "2"), strings.Fields(c.taken), strings.Split(c.args, " ")
+			c.change(&found)
+			m := startMesh(t, map[string][]any{"find": {found}, "actions": {took(int64(len(ids)))}})
+			start(t, DeadLetters(), silent, append(args, m.flag())...).wantSuccess(t, c.succeeds)
+			var want []string
+			if len(ids) > 0 {
+				want = append(want, taking(map[string]admin.Kind{"drop": admin.DropWaiting, "send-back": admin.SendBack}[args[0]], "a", ids...))
+			}
+			m.want(t, want...)
+		})
+	}
+}
+
+func TestLettersAreSoughtAgainOnlyAfterAChangeOfLeader(t *testing.T) {
+	noQuorum, moved := failedWith("answered 503 NO_QUORUM"), lettersOn("b", "2", "3", "given up meanwhile")
+	for name, c := range map[string]struct {
+		results []any
+		again   api.Found
+		repeats int
+		sent    int64
+	}{
+		"letters have moved":   {[]any{took(1), took(2)}, moved, 1, 3},
+		"leader is killed":     {[]any{failedWith("connection reset"), took(2)}, moved, 1, 3},
+		"leader stops":         {[]any{failedWith("answered 409 BUSY"), took(2)}, moved, 1, 3},
+		"quorum stays lost":    {[]any{noQuorum}, moved, 6, 1},
+		"target refuses":       {[]any{failedWith("answered 429 TOPIC_FULL")}, moved, 0, 0},
+		"search is incomplete": {[]any{noQuorum}, api.Found{Missing: []api.Unsearched{{Node: "a"}}}, 0, 0},
+		"letters are gone":     {[]any{took(1)}, api.Found{}, 0, 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			firstPage := lettersOn("a", "1", "2")
+			firstPage.Next = "more"
+			m := startMesh(t, map[string][]any{"find": {firstPage, lettersOn("a", "2", "3"), c.again}, "actions": c.results})
+			m.onVirtualTime(t, func(t *testing.T, mesh *cluster.Cluster) {
+				flags := cli.NewFlags("dead-letter", func(*cli.Flags) cli.Run { return nil })
+				tool := lettersTool{finder: finder{topic: "t"}, all: true, flags: flags, review: cli.NewReview(flags)}
+				tool.queues = queuearg.New(flags)
+				var out bytes.Buffer
+				err := tool.sendBackOrDrop(t.Context(), mesh, "send-back", cli.Stdio{Out: &out, Err: io.Discard, JSON: true})
+				var got lettersResult
+				succeed(t, json.Unmarshal(out.Bytes(), &got))
+				if got.Letters != c.sent || (err == nil) != (c.sent == 3) {
+					t.Errorf("%d letters count as sent back, want %d; the error is %v", got.Letters, c.sent, err)
+				}
+			})
+			repeats := slices.Repeat([]string{taking(admin.SendBack, "b", "2", "3")}, c.repeats)
+			m.want(t, append([]string{taking(admin.SendBack, "a", "1", "2", "3")}, repeats...)...)
+		})
+	}
+}
