@@ -5,17 +5,29 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// loan counts the records that Lend has returned.
+// loan counts the records that Lend has returned. A nil one has none.
 type loan struct {
-	records, bytes uint32
+	records, bytes int64
 
 	// traced holds the messages while a simulation listens, and is otherwise nil.
 	traced []message.Message
 }
 
-func (l *loan) add(m *message.Message) {
+func (l *loan) size() (records, bytes int64) {
+	if l == nil {
+		return 0, 0
+	}
+	return l.records, l.bytes
+}
+
+// addToLoan notes that a message was lent. q.mu is held.
+func (q *Queue) addToLoan(m *message.Message) {
+	if q.lent == nil {
+		q.lent = new(loan)
+	}
+	l := q.lent
 	l.records++
-	l.bytes += recordHead + uint32(len(m.Body))
+	l.bytes += recordHead + int64(len(m.Body))
 	if invariants.Listening() {
 		l.traced = append(l.traced, *m)
 	}
@@ -23,11 +35,13 @@ func (l *loan) add(m *message.Message) {
 
 // endLoan lets the files forget the lent messages. q.mu is held.
 func (q *Queue) endLoan() {
-	q.report(invariants.Unspooled, q.lent.traced)
-	q.lent = loan{}
+	if q.isLending() {
+		q.report(invariants.Unspooled, q.lent.traced)
+		q.lent = nil
+	}
 }
 
-func (q *Queue) isLending() bool { return q.lent.records > 0 }
+func (q *Queue) isLending() bool { return q.lent != nil }
 
 // Lend is like Take for the queue of a topic, but a crash brings the messages back until Release is
 // called, or the queue is read further. Unlike Peek, it reads them only once.
@@ -44,7 +58,7 @@ func (q *Queue) Release() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.isLending() && q.markUsed() == nil {
-		q.unsynced += int64(q.lent.records)
+		q.unsynced += q.lent.records
 		q.endLoan()
 		q.endRead()
 	}
@@ -64,7 +78,7 @@ func (q *Queue) Return(batch []message.Message) bool {
 			q.due.remember(&batch[i], now)
 		}
 	}
-	q.read, q.lent = s.read, loan{}
+	q.read, q.lent = s.read, nil
 	q.setUnread(s.depth)
 	return true
 }

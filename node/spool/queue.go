@@ -101,8 +101,9 @@ type Queue struct {
 	// unread counts the records between read and write.
 	unread int64
 
-	// lent counts the records just before read that the files still have to keep; see Lend.
-	lent loan
+	// lent counts the records just before read that the files still have to keep; see Lend. It is nil
+	// without any, which keeps idle channels small.
+	lent *loan
 
 	// engine reads the current data file. It is nil until a read needs it.
 	engine *engine
@@ -270,7 +271,8 @@ func (q *Queue) readOldestTime() {
 
 // state returns the current content for the meta file.
 func (q *Queue) state() state {
-	return state{q.unread + int64(q.lent.records), position{q.read.file, q.read.offset - int64(q.lent.bytes)}, q.write}
+	records, bytes := q.lent.size()
+	return state{q.unread + records, position{q.read.file, q.read.offset - bytes}, q.write}
 }
 
 // Put appends a batch, but for the messages that go to Delays. After an error none of it is stored, so the caller can keep
@@ -642,7 +644,7 @@ func (q *Queue) clear() error {
 	q.closeFile()
 	err := q.files.remove(q.read.file, q.write.file)
 	q.write = q.write.nextFile()
-	q.read, q.lent, q.dataSync = q.write, loan{}, syncer{}
+	q.read, q.lent, q.dataSync = q.write, nil, syncer{}
 	q.setUnread(0)
 	q.unsynced = 0
 	return err

@@ -166,7 +166,7 @@ func (q *Queue) readBatch(into []message.Message, n int, lends bool) (batch []me
 			q.report(invariants.Unspooled, into[len(into)-1:])
 			continue
 		}
-		q.lent.add(&m)
+		q.addToLoan(&m)
 		if q.engine.left == 0 {
 			break
 		}
@@ -175,7 +175,9 @@ func (q *Queue) readBatch(into []message.Message, n int, lends bool) (batch []me
 	if read > 0 {
 		q.oldest.Store(into[len(into)-1].Timestamp)
 	}
-	q.unsynced += read - int64(q.lent.records)
+	if !lends {
+		q.unsynced += read
+	}
 	q.due.forgetPassed(now)
 	return into, deferred, nil
 }
