@@ -75,6 +75,33 @@ func TestCatalogWithSlowDisksElectsALeader(t *testing.T) {
 	}
 }
 
+func TestSnapshotOfADeadLeaderDoesNotBlockElections(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		all := c.formed(3)
+		leader, other, late := all[0], all[1], all[2]
+		late.close()
+		for i := range 4 {
+			leader.append(numbers(10*i, 10*i+10)...)
+			if err := leader.Save(); err != nil {
+				t.Fatal(err)
+			}
+		}
+		leader.append("40") // so only the other follower can win
+		late.delay = 5 * memberTimeout
+		late.open()
+		testkit.WaitWithin(c.t, time.Minute, "the snapshot is fetched", func() bool {
+			late.state.mu.Lock()
+			defer late.state.mu.Unlock()
+			return late.state.fetched > 0
+		})
+		leader.crash()
+		other.close()
+		testkit.WaitWithin(c.t, time.Minute, "a candidate installs it", func() bool { return len(late.state.entries()) == 40 })
+		other.open()
+		testkit.WaitWithin(c.t, time.Minute, "a new leader commits", c.commits)
+	})
+}
+
 func TestOneStallDoesNotLengthenElections(t *testing.T) {
 	const sync, stall, syncsPerVote = 10 * time.Millisecond, 5 * time.Second, 4
 	for synced := range time.Duration(syncsPerVote) {

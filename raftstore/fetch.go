@@ -192,15 +192,13 @@ func (g *group) adopt(d *dataStream, req raft.InstallSnapshotRequest, offered io
 	err = g.o.Machine.Adopt(req.LastLogIndex, offered, fetch, func(localSnapshot []byte) error {
 		req.Size = int64(len(localSnapshot))
 		answers := make(chan raft.RPCResponse, 1)
-		for requests := g.transport.requests; ; requests = nil { // nil, so that the request is sent once
-			select {
-			case requests <- raft.RPC{Command: &req, Reader: bytes.NewReader(localSnapshot), RespChan: answers}:
-			case answer := <-answers:
-				resp, _ = answer.Response.(*raft.InstallSnapshotResponse)
-				return answer.Error
-			case <-g.ctx.Done():
-				return fmt.Errorf("install a snapshot: %w", raft.ErrRaftShutdown)
-			}
+		g.transport.admit(raft.RPC{Command: &req, Reader: bytes.NewReader(localSnapshot), RespChan: answers})
+		select {
+		case answer := <-answers:
+			resp, _ = answer.Response.(*raft.InstallSnapshotResponse)
+			return answer.Error
+		case <-g.ctx.Done():
+			return fmt.Errorf("install a snapshot: %w", raft.ErrRaftShutdown)
 		}
 	})
 	return resp, err

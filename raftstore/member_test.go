@@ -30,7 +30,7 @@ import (
 // listMachine is a LogMachine that stores its entries. Its snapshots hold them all, and yet it fetches them when it adopts one.
 type listMachine struct {
 	files *wal.Store
-	delay time.Duration // of each Apply
+	delay time.Duration // of each Apply, and between fetching and installing a snapshot
 
 	mu sync.Mutex
 	listState
@@ -102,6 +102,7 @@ func (l *listMachine) Adopt(_ uint64, offered io.Reader, fetch func([]byte) (io.
 	if l.mu.Unlock(); err != nil {
 		return err
 	}
+	time.Sleep(l.delay)
 	return install(own)
 }
 

@@ -129,7 +129,17 @@ func (t *transport) admit(rpc raft.RPC) {
 		}
 		t.skipCompacted(entries)
 	}
+	if snapshot, is := rpc.Command.(*raft.InstallSnapshotRequest); is {
+		t.follow(snapshot)
+	}
 	t.pass(rpc)
+}
+
+// follow gives raft a heartbeat from the sender of a snapshot. The snapshot alone makes a candidate note that leader
+// without following it. If the leader has died, the candidate would never forget it, and refuse all votes.
+func (t *transport) follow(snapshot *raft.InstallSnapshotRequest) {
+	heartbeat := &raft.AppendEntriesRequest{RPCHeader: snapshot.RPCHeader, Term: snapshot.Term}
+	t.pass(raft.RPC{Command: heartbeat, RespChan: make(chan raft.RPCResponse, 1)})
 }
 
 // pass gives a request to raft's main loop, unless the group ends first.
