@@ -114,6 +114,9 @@ func (r bareReader) Read(b []byte) (int, error) {
 		n, err = r.conn.Read(b)
 	}
 	r.received += n
+	if r.layered && r.upload.isArriving() {
+		r.upload.counted.Received(n)
+	}
 	return n, err
 }
 

@@ -1,6 +1,8 @@
 package nsqd
 
 import (
+	"math/rand/v2"
+	"net"
 	"slices"
 	"strings"
 	"testing"
@@ -73,6 +75,43 @@ func TestAStallBeforeTheLastByteMakesWay(t *testing.T) {
 				h.expectWaitingUploads(1)
 				healthy.expect("response OK")
 				stalled.expectClosed()
+			})
+		})
+	}
+}
+
+// slowLink sends 3 KiB a second.
+type slowLink struct{ net.Conn }
+
+func (l slowLink) Write(b []byte) (int, error) {
+	for piece := range slices.Chunk(b, 256) {
+		time.Sleep(time.Second / 12)
+		if _, err := l.Conn.Write(piece); err != nil {
+			return 0, err
+		}
+	}
+	return len(b), nil
+}
+
+// Layers yield their input only in large blocks.
+func TestASlowLinkIsNoStall(t *testing.T) {
+	noise := make([]byte, 170_000)
+	rand.NewChaCha8([32]byte{}).Read(noise)
+	for _, layers := range []string{"", "tls", "snappy", "deflate"} {
+		t.Run(layers, func(t *testing.T) {
+			inBubble(t, tlsOptions(t), func(t *testing.T, h *harness) {
+				h.useUpAllowance().End()
+				c := h.open()
+				c.Conn = slowLink{c.Conn}
+				c.Out = c.Conn
+				c.upgrade(layers)
+				time.AfterFunc(45*time.Second, func() { // the body counts by now
+					if other := h.server.Uploads.Begin(100, nil); other.MayRead(100) || other.Wait(t.Context()) == nil {
+						other.End()
+					}
+				})
+				c.Send("PUB t#ephemeral\n" + sized(string(noise)))
+				c.expect("response _heartbeat_", "response OK")
 			})
 		})
 	}

@@ -105,9 +105,9 @@ type Upload struct {
 	admitted chan struct{}
 
 	// silence is how long the node had waited for the client since its last progress, when the stall
-	// clock was last paused. progressAt is the value of arrived at that progress.
-	silence    time.Duration
-	progressAt int64
+	// clock was last paused. trickled counts the bytes since that progress.
+	silence  time.Duration
+	trickled int64
 
 	// resumed is since when the stall clock runs. It is zero while the clock is paused.
 	resumed time.Time
@@ -128,12 +128,8 @@ func (a *Uploads) Begin(most int64, abort func()) *Upload {
 func (u *Upload) MayRead(arrived int64) bool {
 	u.of.mu.Lock()
 	defer u.of.mu.Unlock()
-	if u.arrived = arrived; arrived-u.progressAt >= leastProgress {
-		u.progressAt, u.silence = arrived, 0
-		if !u.resumed.IsZero() {
-			u.resumed = time.Now()
-		}
-	}
+	u.addProgress(arrived - u.arrived)
+	u.arrived = arrived
 	switch {
 	case u.hasTurn:
 		u.hold(u.half, max(u.held, arrived))
@@ -143,6 +139,13 @@ func (u *Upload) MayRead(arrived int64) bool {
 		return false
 	}
 	return true
+}
+
+// Received counts bytes as progress that TLS or compression holds back until their block is complete.
+func (u *Upload) Received(bytes int) {
+	u.of.mu.Lock()
+	defer u.of.mu.Unlock()
+	u.addProgress(int64(bytes))
 }
 
 // Wait pauses the stall clock, and blocks until another piece may be read. It fails with ErrStalled or the error of
@@ -297,7 +300,21 @@ func (a *Uploads) checkLater() {
 	})
 }
 
-func (u *Upload) fitsShared() bool   { return u.fits(&u.of.shared, u.arrived) }
+func (u *Upload) addProgress(bytes int64) {
+	if u.trickled += bytes; u.trickled < leastProgress {
+		return
+	}
+	u.trickled, u.silence = 0, 0
+	if !u.resumed.IsZero() {
+		u.resumed = time.Now()
+	}
+}
+
+// fitsShared leaves room for smaller uploads, because large batches may be held up for long by their own topic.
+func (u *Upload) fitsShared() bool {
+	return u.fits(&u.of.shared, u.arrived+min(u.most, u.of.half/4))
+}
+
 func (u *Upload) fitsReserved() bool { return u.fits(&u.of.reserved, max(u.most, u.arrived)) }
 
 // fits reports whether a half has room for the upload to hold the given bytes in all.

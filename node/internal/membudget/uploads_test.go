@@ -144,6 +144,21 @@ func TestACrowdDelaysAQuickUploadByOneStallAtMost(t *testing.T) {
 	}
 }
 
+func TestBatchesThatAreHeldUpLeaveRoomForSmallerUploads(t *testing.T) {
+	withCrowd(t, func(t *testing.T, c *crowd) {
+		for range 60 {
+			c.Go(func() { _ = c.send(testBody, every(3*time.Second)) })
+		}
+		for range 20 {
+			time.Sleep(time.Second)
+			began := time.Now()
+			if err := c.send(testBody/4, every(time.Millisecond)); err != nil || time.Since(began) >= stallCheck {
+				t.Fatalf("got %v after %v", err, time.Since(began))
+			}
+		}
+	})
+}
+
 func TestAStalledUploadIsAbortedOnlyForItsMemory(t *testing.T) {
 	for holds, want := range map[int64]error{2 * SmallBody: nil, testAllowance/2 - 1: ErrStalled} {
 		withCrowd(t, func(t *testing.T, c *crowd) {
