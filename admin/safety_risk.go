@@ -304,7 +304,7 @@ func (r *Risk) advise() (all []string) {
 	if len(r.Stopped) > 0 && len(restarts) > 0 {
 		all = append(all, "Only if the missing nodes can never return, run `nsqmesh journal recover` where `nsqmesh journal status` says. That may lose the latest messages.")
 	} else if len(r.Stopped) > 0 {
-		all = append(all, "Only if most replicas of a journal are damaged, run `nsqmesh journal recover` where `nsqmesh journal status` says. That may lose the latest messages.")
+		all = append(all, "Only if most replicas of a journal are damaged or lost, run `nsqmesh journal recover` where `nsqmesh journal status` says. That may lose the latest messages.")
 	}
 	if len(r.Homeless) > 0 {
 		all = append(all, "Only if a home can never return, choose another one with `nsqmesh policy change PATTERN home=auto`. `nsqmesh policy list` shows the patterns.")
