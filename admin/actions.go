@@ -201,14 +201,15 @@ func (a *Admin) empty(ctx context.Context, mesh memberList, act Action) ([]NodeR
 func (a *Admin) reportsDrops(m *member) bool { return !m.Stock && a.InNode() }
 
 // postAndCountDrops posts a delete or an empty to a member, and stores in r how many messages that has dropped. After a
-// timeout or an unreadable report, the member is listed as uncounted.
+// timeout, a misdirected call or an unreadable report, the member is listed as uncounted.
 func (a *Admin) postAndCountDrops(ctx context.Context, m *member, to caller, target string, r *NodeResult) error {
 	if !a.reportsDrops(m) {
 		return to.post(ctx, target, nil, nil)
 	}
 	var answer nodehttp.Raw
 	err := to.post(ctx, target+"&report=true", nil, &answer)
-	if errors.Is(err, errTimeout) || (err == nil && json.Unmarshal(answer.Body, &r.dropped) != nil) {
+	mayApply := errors.Is(err, errTimeout) || errors.Is(err, nodehttp.ErrWrongNode)
+	if mayApply || (err == nil && json.Unmarshal(answer.Body, &r.dropped) != nil) {
 		r.dropped.Uncounted = []string{m.Name}
 	}
 	return err
@@ -239,7 +240,7 @@ func (a *Admin) onOneNode(ctx context.Context, mesh memberList, act Action) ([]N
 // gossip addresses and all former members. It takes no HTTP address, so that is replaced with the id.
 func (a *Admin) forgetNode(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	name := act.Nodes[0]
-	if m := mesh.named(name); m != nil && m.Address == name {
+	if m := mesh.toForget(name); m != nil && m.Address == name {
 		name = m.ID
 	}
 	return a.onLookupd(ctx, mesh, act, "", "node", name), nil

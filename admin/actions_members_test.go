@@ -41,3 +41,14 @@ func TestActionsOfAnApplyShareAListOfProducers(t *testing.T) {
 		check(Action{Kind: CreateTopic, Topic: "late"}, 0, 4)
 	})
 }
+
+func TestAnAddressNamesTheMemberThatCanBeForgotten(t *testing.T) {
+	const address = "10.0.0.3:4151"
+	successor := &member{NodeRow: NodeRow{Name: "n4", Address: address, Status: "alive"}}
+	lost := &member{NodeRow: NodeRow{Name: "n3", Address: address, Status: "dead"}}
+	mesh := memberList{successor, lost}
+	mesh.markSharedAddresses()
+	if mesh.toForget(address) != lost || mesh.named(address) != successor || mesh.toForget("n4") != successor {
+		t.Errorf("%s names %v for a forget, and otherwise %v", address, mesh.toForget(address), mesh.named(address))
+	}
+}

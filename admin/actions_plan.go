@@ -447,7 +447,7 @@ func (p *planner) planForget(ctx context.Context) {
 		p.plan.Uncounted = p.act.Nodes
 		return
 	}
-	m := s.members.named(p.act.Nodes[0])
+	m := s.members.toForget(p.act.Nodes[0])
 	if m == nil { // a node that left without messages is not listed
 		return
 	}
@@ -487,8 +487,12 @@ func (r *Result) Account() string {
 	return strings.Join(all, "; ")
 }
 
-// Err returns the reasons for which nodes have failed, or nil. It leaves out the nodes that are down.
+// Err returns the reasons for which nodes have failed, or nil. It leaves out the nodes that are down, or that get the
+// change from others.
 func (r *Result) Err() (failed error) {
+	if r.Complete && r.Action.isPropagated() {
+		return nil
+	}
 	for _, n := range r.Nodes {
 		if !n.OK && !n.Away {
 			failed = errors.Join(failed, fmt.Errorf("%s: %s", n.Node, n.Text))

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 // This file sums up the results of an action's nodes. A node that is down clears Result.OK, although
@@ -99,7 +100,7 @@ func (r *Result) weighFailures(failed []NodeResult, messages int64, reachedAll b
 	case onMessages && len(act.IDs) > 0:
 		chosen := slices.Compact(slices.Sorted(slices.Values(act.IDs)))
 		r.Complete = messages >= int64(len(chosen))
-	case slices.ContainsFunc(failed, func(n NodeResult) bool { return !n.isDown() }):
+	case slices.ContainsFunc(failed, func(n NodeResult) bool { return !n.isDown() && !n.getsByGossip(act) }):
 	case onMessages:
 		r.Complete, r.Partial = reachedAll, !reachedAll
 	default:
@@ -114,6 +115,11 @@ func (act *Action) isPropagated() bool {
 
 // isDown reports whether the node is a member that has died or stopped. One with an outdated release goes on working.
 func (n *NodeResult) isDown() bool { return n.Away && !n.stock && !errors.Is(n.err, errOutdated) }
+
+// getsByGossip reports whether the call has missed a node that learns of the action from any that has performed it.
+func (n *NodeResult) getsByGossip(act *Action) bool {
+	return act.isPropagated() && errors.Is(n.err, nodehttp.ErrWrongNode)
+}
 
 // describe returns the text for the node's result.
 func (n *NodeResult) describe(act *Action) string {

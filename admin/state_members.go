@@ -127,6 +127,14 @@ func (l memberList) named(name string) *member {
 	return nil
 }
 
+// toForget is like named, but an address means the member that is down rather than its successor.
+func (l memberList) toForget(name string) *member {
+	if down := filter(l, func(m *member) bool { return name != "" && m.Address == name && !m.reachable() }); len(down) == 1 {
+		return down[0]
+	}
+	return l.named(name)
+}
+
 // withoutStock returns the members that are not stock nsqds.
 func (l memberList) withoutStock() memberList {
 	return filter(l, func(m *member) bool { return !m.Stock })

@@ -39,9 +39,13 @@ func TestCallForOneNodeIsNotCarriedOutByAnother(t *testing.T) {
 			o.await(1, "node1 is not draining", "node", "drain", "node1", "--cancel")
 			o.await(1, "node2.*"+cause, "topic", "empty", "orders")
 			o.await(0, `^(there ..\n){4}$`, "peek", "orders", "--raw")
+			o.await(0, "paused", "topic", "pause", "orders")
+			o.await(0, `"uncounted":\["node2"\]`, "topic", "delete", "orders", "-o", "json")
 			o.await(1, cause, "mesh", "--check")
 			if host == "127.0.0.1" {
 				o.await(1, "means several nodes", "node", "drain", first.String())
+			} else {
+				o.await(1, cause, "topic", "pause", "logs") // only node2 is called
 			}
 			o.await(1, cause, "journal", "status")
 
