@@ -91,6 +91,9 @@ func (r *Replica) keptRuns(id string, limit func(string, Retention) int64) (all 
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for name, t := range r.state.topics {
+		if t.stage.Hidden() { // a moving log is in two journals, and counts only where it is in use
+			continue
+		}
 		if bytes := limit(ParseName(name).Topic, t.recorded); t.retains && bytes > 0 {
 			all = append(all, &keptRuns{
 				header: t.header, journal: id, name: name, limit: bytes, future: r.o.Clock.Now() + int64(message.Tolerance),

@@ -13,7 +13,7 @@ func (r *Replicas) Excess(limit func(topic string, recorded journal.Retention) i
 	for _, g := range r.all() {
 		s := g.currentState()
 		replica, open := s.replica.(*journal.Replica)
-		if !open {
+		if !open || !s.hasCaughtUp() { // one that catches up may still have a log that has moved to another journal
 			continue
 		}
 		if byReplicaCount[s.Replicas] == nil {
@@ -26,6 +26,11 @@ func (r *Replicas) Excess(limit func(topic string, recorded journal.Retention) i
 		maps.Copy(cuts, journal.Excess(replicas, limit))
 	}
 	return cuts
+}
+
+// hasCaughtUp reports whether the replica leads, or has had all of its leader's entries since it was opened.
+func (s state) hasCaughtUp() bool {
+	return s.member != nil && (s.member.Leads() || s.member.Status().CaughtUp)
 }
 
 // Cut removes the retained messages that Excess found over the size limit, in the journals that this node leads.
