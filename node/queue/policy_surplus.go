@@ -58,8 +58,8 @@ func (s *surplus) limit(name string, maxDepth int64) int64 {
 	return maxDepth + min(max(s.load().of(name), 0), math.MaxInt64-maxDepth)
 }
 
-// MakeRoom calls store, which adds the messages of a draining node to the topic or its channels. If
-// the topic has drop-oldest, each queue may then exceed max-depth by as many as it has got.
+// MakeRoom calls store, which adds the messages of a drain or handover to the topic or its channels.
+// If the topic has drop-oldest, each queue may then exceed max-depth by as many as it has got.
 func (t *Topic) MakeRoom(store func() error) error {
 	if !dropsOldest(t.Policy()) {
 		return store()
@@ -81,6 +81,35 @@ func (t *Topic) MakeRoom(store func() error) error {
 	}
 	t.changed("", true)
 	return err
+}
+
+// KeepBacklog raises the limit of drop-oldest to what waits in each queue, where that is more.
+// inherited selects the Foreign backlogs that are about to count. Unlike MakeRoom it adds no free
+// room, or a full queue would grow by max-depth with every failover.
+func (t *Topic) KeepBacklog(inherited func(Backlog) bool) {
+	r := t.route.Load()
+	if !dropsOldest(r.policy) {
+		return
+	}
+	counts := func(b Backlog) bool { return inherited(b) || !b.Standing().Foreign }
+	waiting := byQueue{"": t.queue.depth()}
+	for _, s := range r.streams {
+		if counts(s) {
+			waiting[""] += s.Count().Waiting
+		}
+	}
+	for _, c := range r.consuming {
+		c.mu.Lock()
+		waiting[c.name] = c.contents.count(selection{states: isWaiting, from: counts})
+		c.mu.Unlock()
+	}
+	for s, done := &t.surplus, false; !done; {
+		old, raised := s.counts.Load(), byQueue{}
+		for name, n := range waiting {
+			raised[name] = max(s.load().of(name), max(n, waiting[""])-r.policy.MaxDepth) // a channel will get the topic's too
+		}
+		done = s.counts.CompareAndSwap(old, &raised)
+	}
 }
 
 // awaitTrims returns when drop-oldest has ended wherever it began with an earlier limit.

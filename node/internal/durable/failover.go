@@ -28,7 +28,7 @@ func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own 
 		return err
 	}
 	js.readNotesOf(j) // the journal records where its topics have their homes, and gossip may lag behind that
-	js.add(id, j, policy.Safety(replicas), own)
+	added := js.add(id, j, policy.Safety(replicas), own)
 	defer func() {
 		if err != nil {
 			js.RemoveJournal(id)
@@ -40,6 +40,7 @@ func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own 
 		}
 	}
 	js.broker.Enforce()
+	js.keepBacklogsOfHomes(added)
 	sleep.Signal(js.added)
 	// Further deletes may have come before the topics were connected to the journal.
 	return js.removeAllDeleted(j)

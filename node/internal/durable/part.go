@@ -193,6 +193,18 @@ func (p Part) Show(note string) error {
 			return err
 		}
 	}
+	if t := p.js.broker.FindTopic(p.topic); t != nil && markIn(p.host.Journal, p.topic) == Copy {
+		return t.MakeRoom(func() error { // the messages were within the limit of the old home
+			p.unhide(note)
+			return nil
+		})
+	}
+	p.unhide(note)
+	return nil
+}
+
+// unhide stores note, and connects the topic to its messages in this journal.
+func (p Part) unhide(note string) {
 	p.SetNote(Shown, note)
 	p.js.moves.Add(1)
 	p.js.showing.Store(p.topic, true) // CheckShown keeps failing until Enforce has attached the streams
@@ -201,7 +213,6 @@ func (p Part) Show(note string) error {
 	if t := p.js.broker.FindTopic(p.topic); t != nil {
 		t.Enforce()
 	}
-	return nil
 }
 
 // InTransit reports whether one of the topic's logs in this journal is being moved, as by a drain. A handover must

@@ -1,6 +1,9 @@
 package durable
 
-import "github.com/nsqmesh/nsqmesh/node/journal"
+import (
+	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
 
 // A node that leads no journal of its own publishes into one that it has taken over. This file implements queue.Mixed, so that max-depth
 // tells its messages from those that it found there.
@@ -12,6 +15,25 @@ func endsIn(j *journal.Journal) map[*journal.Topic]uint64 {
 		ends[t] = t.End()
 	}
 	return ends
+}
+
+// keepBacklogsOfHomes keeps drop-oldest from cutting the homes in a journal down to max-depth when this node begins to
+// lead it. Only the last leader knew by how much drains had raised their limits.
+func (js *Journals) keepBacklogsOfHomes(j *openJournal) {
+	inHome := func(b queue.Backlog) bool {
+		switch b := b.(type) {
+		case *stream:
+			return b.journal == j
+		case *cursor:
+			return b.stream.journal == j
+		}
+		return false
+	}
+	for _, t := range js.usersOf(j) {
+		if p := t.queue.Policy(); p != nil && p.Home.ID == j.name {
+			t.queue.KeepBacklog(inHome)
+		}
+	}
 }
 
 // firstAdded returns the number of the first message that this node has published into a journal that it has taken

@@ -94,7 +94,7 @@ func (m *Mover) executeStep(s step, name journal.Name) (reply, error) {
 		return reply{}, log.Publish(s.Messages)
 	case s.Do == doComplete && arriving && len(s.Outlines) == 1:
 		t := m.o.Broker.FindTopic(name.Topic)
-		if t != nil && s.targetChoosesJournal() { // the log comes from another node, as in a drain
+		if t != nil && (s.targetChoosesJournal() || isHome(t)) { // the log comes from a drain, or is evicted before a handover
 			return reply{}, t.MakeRoom(func() error { return complete(log, s.Outlines) })
 		}
 		return reply{}, complete(log, s.Outlines)
@@ -108,6 +108,12 @@ func (m *Mover) executeStep(s step, name journal.Name) (reply, error) {
 		return reply{}, nil
 	}
 	return reply{}, errNoCopy
+}
+
+// isHome reports whether the topic has a home, and this node leads it.
+func isHome(t *queue.Topic) bool {
+	p := t.Policy()
+	return p != nil && p.Homed() && !t.Away()
 }
 
 // acceptOffer begins a move on its target. It chooses a journal that is safe enough, unless the source has named one,

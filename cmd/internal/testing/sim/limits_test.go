@@ -245,3 +245,66 @@ func TestDrainDropsNothingWithDropOldest(t *testing.T) {
 		})
 	}
 }
+
+func TestHomeMovesWithoutLossToDropOldest(t *testing.T) {
+	const limited = "policy node=3 topic=orders max-depth=20 when-full=drop-oldest "
+	const fsync, replicated = "durability=fsync", "replicas=3"
+	drain := func(node int) string { return fmt.Sprintf("drain node=%d wait=0s\nawait-drain\n", node) }
+	pin := func(storage string) string { return limited + storage + " dedupe=/id home=node2\nwait for=10s\n" }
+	for name, c := range map[string]struct {
+		storage, move string
+		nodes         int
+		dropped       int64
+	}{
+		"drained twice": {fsync, drain(1) + drain(2), 3, 0},
+		"pinned":        {fsync, pin(fsync), 3, 0},
+		"paused":        {fsync, drain(1), 3, 0},
+		"replicated":    {replicated, pin(replicated), 3, 0},
+		// The next leader keeps the backlog as a full queue, so the last publish takes the place of one message.
+		"next leader":         {replicated, pin(replicated) + drain(1) + drain(2), 4, 1},
+		"paused, next leader": {replicated, pin(replicated) + drain(1) + drain(2), 4, 1},
+	} {
+		first := fmt.Sprintf("mesh nodes=%d\n%s\ncreate topic=orders channel=jobs\nwait for=12s", c.nodes, limited+c.storage)
+		byHand(t, first, func(w *world, take func(string)) {
+			publish := func(node, count int) {
+				w.call(node, nsqdPort, "POST /mpub", strings.Repeat("job\n", count), "topic", "orders")
+			}
+			if strings.HasPrefix(name, "paused") {
+				take("pause topic=orders\nwait")
+			}
+			for node := 1; node <= 3; node++ {
+				publish(node, 18)
+			}
+			take(limited + c.storage + " dedupe=/id home=node1\nwait\n" + c.move + "wait")
+			publish(3, 1)
+			take("unpause node=3 topic=orders\nwait")
+			if got, want := w.waitingJobs(), 3*18+1-c.dropped; got != want {
+				t.Errorf("%s: %d of %d messages are left", name, got, want)
+			}
+			w.withJobs(0, nil, []int{3}, 0, func(*jobLog) { take("wait") })
+			take("wait")
+			publish(3, 30)
+			if got := w.waitingJobs(); got != 20 {
+				t.Errorf("%s: after the consumer has caught up, the home keeps %d messages", name, got)
+			}
+		})
+	}
+}
+
+func TestHomeMakesRoomForTheBacklogOfItsSuccessor(t *testing.T) {
+	const limited = "policy topic=orders durability=fsync max-depth=100 when-full=drop-oldest"
+	byHand(t, "mesh nodes=2 delay=2ms\n"+limited+"\ncreate topic=orders channel=jobs\nwait", func(w *world, take func(string)) {
+		for node := 1; node <= 2; node++ {
+			w.call(node, nsqdPort, "POST /mpub", strings.Repeat("job\n", 60), "topic", "orders")
+		}
+		take(limited + " dedupe=/id home=node1\nwait\n" + limited + " dedupe=/id home=node2")
+		for range 40 { // some arrive while the old home has both backlogs
+			w.call(1, nsqdPort, "POST /pub", "job", "topic", "orders")
+			take("wait for=5ms")
+		}
+		take("wait")
+		if got := w.waitingJobs(); got != 160 {
+			t.Errorf("%d of 160 messages are left", got)
+		}
+	})
+}
