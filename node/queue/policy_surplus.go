@@ -58,7 +58,7 @@ func (s *surplus) limit(name string, maxDepth int64) int64 {
 	return maxDepth + min(max(s.load().of(name), 0), math.MaxInt64-maxDepth)
 }
 
-// MakeRoom calls store, which adds the messages of a drain or handover to the topic or its channels.
+// MakeRoom calls store, which adds the messages of another node to the topic or its channels.
 // If the topic has drop-oldest, each queue may then exceed max-depth by as many as it has got.
 func (t *Topic) MakeRoom(store func() error) error {
 	if !dropsOldest(t.Policy()) {
@@ -83,6 +83,25 @@ func (t *Topic) MakeRoom(store func() error) error {
 	return err
 }
 
+// MakeRoomForHome is like MakeRoom for the messages of a handover. If they fit, the limit stays as it
+// is, or a full queue would grow by max-depth whenever its home moves.
+func (t *Topic) MakeRoomForHome(store func() error) error {
+	err := t.MakeRoom(store)
+	p, raised := t.Policy(), t.surplus.counts.Load()
+	if !dropsOldest(p) || t.surplus.arriving.Load() > 0 {
+		return err
+	}
+	for _, n := range t.waitingIn(func(Backlog) bool { return true }) {
+		if n > p.MaxDepth {
+			return err
+		}
+	}
+	if t.surplus.counts.CompareAndSwap(raised, nil) {
+		t.changed("", true)
+	}
+	return err
+}
+
 // KeepBacklog raises the limit of drop-oldest to what waits in each queue, where that is more.
 // inherited selects the Foreign backlogs that are about to count. Unlike MakeRoom it adds no free
 // room, or a full queue would grow by max-depth with every failover.
@@ -91,7 +110,19 @@ func (t *Topic) KeepBacklog(inherited func(Backlog) bool) {
 	if !dropsOldest(r.policy) {
 		return
 	}
-	counts := func(b Backlog) bool { return inherited(b) || !b.Standing().Foreign }
+	waiting := t.waitingIn(func(b Backlog) bool { return inherited(b) || !b.Standing().Foreign })
+	for s, done := &t.surplus, false; !done; {
+		old, raised := s.counts.Load(), byQueue{}
+		for name, n := range waiting {
+			raised[name] = max(s.load().of(name), max(n, waiting[""])-r.policy.MaxDepth) // a channel will get the topic's too
+		}
+		done = s.counts.CompareAndSwap(old, &raised)
+	}
+}
+
+// waitingIn counts the waiting messages of each queue, with those of the selected backlogs.
+func (t *Topic) waitingIn(counts func(Backlog) bool) byQueue {
+	r := t.route.Load()
 	waiting := byQueue{"": t.queue.depth()}
 	for _, s := range r.streams {
 		if counts(s) {
@@ -103,13 +134,7 @@ func (t *Topic) KeepBacklog(inherited func(Backlog) bool) {
 		waiting[c.name] = c.contents.count(selection{states: isWaiting, from: counts})
 		c.mu.Unlock()
 	}
-	for s, done := &t.surplus, false; !done; {
-		old, raised := s.counts.Load(), byQueue{}
-		for name, n := range waiting {
-			raised[name] = max(s.load().of(name), max(n, waiting[""])-r.policy.MaxDepth) // a channel will get the topic's too
-		}
-		done = s.counts.CompareAndSwap(old, &raised)
-	}
+	return waiting
 }
 
 // awaitTrims returns when drop-oldest has ended wherever it began with an earlier limit.

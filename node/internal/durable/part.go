@@ -194,7 +194,7 @@ func (p Part) Show(note string) error {
 		}
 	}
 	if t := p.js.broker.FindTopic(p.topic); t != nil && markIn(p.host.Journal, p.topic) == Copy {
-		return t.MakeRoom(func() error { // the messages were within the limit of the old home
+		return t.MakeRoomForHome(func() error { // the messages were within the limit of the old home
 			p.unhide(note)
 			return nil
 		})

@@ -308,3 +308,18 @@ func TestHomeMakesRoomForTheBacklogOfItsSuccessor(t *testing.T) {
 		}
 	})
 }
+
+func TestFullHomeKeepsItsLimitWhenItMoves(t *testing.T) {
+	for _, storage := range []string{"durability=fsync", "replicas=3"} {
+		limited := "policy topic=orders max-depth=20 when-full=drop-oldest dedupe=/id " + storage
+		byHand(t, "mesh nodes=3\n"+limited+" home=node1\ncreate topic=orders channel=jobs\nwait for=12s", func(w *world, take func(string)) {
+			for node := 1; node <= 3; node++ {
+				take(fmt.Sprintf("%s home=node%d\nwait", limited, node))
+				w.call(node, nsqdPort, "POST /mpub", strings.Repeat("job\n", 30), "topic", "orders")
+				if got := w.waitingJobs(); got != 20 {
+					t.Errorf("%s: home %d keeps %d messages", storage, node, got)
+				}
+			}
+		})
+	}
+}
