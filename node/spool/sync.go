@@ -1,6 +1,12 @@
 package spool
 
-import "github.com/nsqmesh/nsqmesh/node/files"
+import (
+	"errors"
+	"io/fs"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
+)
 
 // syncer syncs one file, and makes up for a sync that has failed.
 type syncer struct {
@@ -21,4 +27,31 @@ func (s *syncer) sync(file files.Handle, from, to int64) error {
 		_ = files.Rewrite(file, from, to) // the next attempt reports an error
 	}
 	return err
+}
+
+// syncRecoveredSoon has the records of a killed process synced within SyncTimeout. It does not wait,
+// because a start opens thousands of queues in turn. q.mu is held.
+func (q *Queue) syncRecoveredSoon() {
+	q.recovered = true
+	time.AfterFunc(q.interval(), func() {
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		q.syncRecovered()
+	})
+}
+
+// syncRecovered syncs the records of a killed process, once. It runs before the queue's first use,
+// because a new meta file would hide from the next start that they are unsynced. q.mu is held.
+func (q *Queue) syncRecovered() {
+	if !q.recovered || q.closed {
+		return
+	}
+	q.recovered = false
+	var failed error
+	for _, path := range []string{q.files.duePath(), q.files.dataPath(q.write.file - 1)} { // load has begun a new file
+		if err := q.files.disk.Sync(path); !errors.Is(err, fs.ErrNotExist) {
+			failed = errors.Join(failed, err)
+		}
+	}
+	q.logFailure("failed to sync disk queue", errors.Join(failed, q.files.disk.SyncDir(q.files.dir)))
 }
