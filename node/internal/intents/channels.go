@@ -342,6 +342,7 @@ func (k *ChannelKeeper) ForRelay(topic, channel string) (*queue.Channel, error) 
 func (k *ChannelKeeper) beginCopy(topic string) (end func()) {
 	lock := k.copyLock(topic)
 	lock.Lock()
+	k.local.Refresh(topic) // a queue that a client has just created is no copy, and its log has a new time already
 	endInherit := k.registry.Inherit(topic)
 	return func() {
 		k.local.Register(topic)
