@@ -132,7 +132,7 @@ type Queue struct {
 	// loaded is set once the positions are known. Nothing is written before that.
 	loaded bool
 
-	// recovered is set while the last data file has records that a killed process may not have synced.
+	// recovered is set while the files have records that a killed process may not have synced.
 	recovered bool
 
 	// dataSync syncs the data file at the write position.
@@ -174,7 +174,7 @@ func (q *Queue) load() error {
 	}
 	if recounted {
 		q.o.Log.Warn("disk queue was not closed properly, its messages were counted", "queue", q.files.name, "depth", s.depth)
-		q.syncRecoveredSoon()
+		q.syncRecoveredSoon(s.write.file)
 	}
 	q.read, q.write = s.read, s.write
 	q.savedFile = noFile
@@ -662,7 +662,6 @@ func (q *Queue) markUsed() error {
 	if err := q.load(); err != nil {
 		return err
 	}
-	q.syncRecovered()
 	q.used = true
 	if q.timer == nil {
 		q.timer = time.AfterFunc(q.interval(), q.syncOrCloseIdle)
@@ -765,7 +764,7 @@ func (q *Queue) Close(remaining []message.Message) error {
 	q.Halt()
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.syncRecovered()
+	q.syncRecovered(q.write.file)
 	_, err := q.saveLocked(remaining)
 	if q.belongsToChannel() && q.loaded && !q.closed {
 		err = errors.Join(err, q.joinAndSeal())

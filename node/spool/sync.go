@@ -29,26 +29,34 @@ func (s *syncer) sync(file files.Handle, from, to int64) error {
 	return err
 }
 
-// syncRecoveredSoon has the records of a killed process synced within SyncTimeout. It does not wait,
-// because a start opens thousands of queues in turn. q.mu is held.
-func (q *Queue) syncRecoveredSoon() {
+// recoveredFiles is how many of the newest data files are synced after a kill. Each start begins a
+// file, so a process that is killed again and again leaves several unsynced.
+const recoveredFiles = 8
+
+// syncRecoveredSoon has the data files before the number end synced after SyncTimeout, as the killed
+// process would have done. Neither the start nor a publish does it, because both visit many queues
+// in turn. q.mu is held.
+func (q *Queue) syncRecoveredSoon(end int64) {
 	q.recovered = true
 	time.AfterFunc(q.interval(), func() {
 		q.mu.Lock()
 		defer q.mu.Unlock()
-		q.syncRecovered()
+		q.syncRecovered(end)
 	})
 }
 
-// syncRecovered syncs the records of a killed process, once. It runs before the queue's first use,
-// because a new meta file would hide from the next start that they are unsynced. q.mu is held.
-func (q *Queue) syncRecovered() {
-	if !q.recovered || q.closed {
+// syncRecovered syncs the unread records of a killed process in the files before end, once. q.mu is held.
+func (q *Queue) syncRecovered(end int64) {
+	if !q.recovered || q.closed || end <= q.read.file {
 		return
 	}
 	q.recovered = false
+	paths := []string{q.files.duePath()}
+	for n := max(q.read.file, end-recoveredFiles); n < end; n++ {
+		paths = append(paths, q.files.dataPath(n))
+	}
 	var failed error
-	for _, path := range []string{q.files.duePath(), q.files.dataPath(q.write.file - 1)} { // load has begun a new file
+	for _, path := range paths {
 		if err := q.files.disk.Sync(path); !errors.Is(err, fs.ErrNotExist) {
 			failed = errors.Join(failed, err)
 		}

@@ -3,6 +3,7 @@ package spool
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -82,4 +83,34 @@ func TestStartKeepsDueTimesUntilItsRenamesAreSynced(t *testing.T) {
 			t.Errorf("the due file has %d bytes (%v)", file.Size, err)
 		}
 	})
+}
+
+func TestRecordsOfAKilledProcessAreSyncedButNotByAPublish(t *testing.T) {
+	for name, next := range map[string]func(*Queue) error{
+		"by the timer": func(*Queue) error { time.Sleep(idleAfter + time.Second); return nil },
+		"by a stop":    func(q *Queue) error { return q.Close(nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := testOptions(t)
+				killed := Open("q", o, nil)
+				putOrFail(t, killed, numbered(1, 2))
+				killed.closeAll()
+				var synced atomic.Bool
+				diskOf(o).Before(func(op testdisk.Op, name string) error {
+					if op == testdisk.Sync && name == file0 {
+						synced.Store(true)
+					}
+					return nil
+				})
+				q := openQueue(t, o, nil)
+				if putOrFail(t, q, numbered(3, 1)); synced.Load() {
+					t.Error("the start or a publish has waited for the sync")
+				}
+				if succeed(t, next(q)); !synced.Load() {
+					t.Error("the records were not synced")
+				}
+			})
+		})
+	}
 }
