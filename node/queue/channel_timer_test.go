@@ -216,28 +216,32 @@ func TestIdleChannelIsSmall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const n, limit = 1000, 3072
 		o := testOptions(t)
-		var channels [n]*Channel
+		channels := make([]*Channel, 0, 3*n)
+		addQuietChannels := func() (bytesEach int64) {
+			before := heapInUse()
+			for i := range n {
+				c := newChannel("t", strconv.Itoa(i), o, &spool.Health{}, func() {}, nil)
+				s, err := c.Subscribe(nopConsumer{}, Terms{})
+				if err != nil {
+					t.Fatal(err)
+				}
+				s.SetReady(100)
+				burst(t, c, s, 50)
+				channels = append(channels, c)
+			}
+			time.Sleep(time.Hour)
+			synctest.Wait()
+			return (heapInUse() - before) / n
+		}
 		for range n { // the timers fire together, and the runtime never frees what it allocates for their goroutines
 			go time.Sleep(time.Second)
 		}
 		time.Sleep(time.Minute)
-		before := heapInUse()
-		for i := range channels {
-			c := newChannel("t", strconv.Itoa(i), o, &spool.Health{}, func() {}, nil)
-			s, err := c.Subscribe(nopConsumer{}, Terms{})
-			if err != nil {
-				t.Fatal(err)
-			}
-			s.SetReady(100)
-			burst(t, c, s, 50)
-			channels[i] = c
-		}
-		time.Sleep(time.Hour)
-		synctest.Wait()
-		if each := (heapInUse() - before) / n; each > limit {
+		// The runtime may still add threads in some round, whereas the channels cost the same in each.
+		if each := min(addQuietChannels(), addQuietChannels(), addQuietChannels()); each > limit {
 			t.Errorf("a quiet channel with a consumer takes %d bytes, more than %d", each, limit)
 		}
-		runtime.KeepAlive(&channels)
+		runtime.KeepAlive(channels)
 	})
 }
 
