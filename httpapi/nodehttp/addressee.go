@@ -8,7 +8,7 @@ import (
 
 // An address may lead to another node than its owner, as a loopback address does on another host. So a
 // request for one member names that member's id, and any other node refuses it with the status 421.
-// Stock daemons and nodes of 0.11.0 ignore the header.
+// Stock daemons ignore the header.
 
 // NodeHeader holds the id of the only node that may carry out a request.
 const NodeHeader = "Nsqmesh-Node"

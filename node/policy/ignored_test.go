@@ -21,17 +21,17 @@ func TestSettingsOfALaterReleaseAreNamedAndCanBeUnset(t *testing.T) {
 }
 
 func TestNewSettingIsRefusedUntilAllNodesKnowIt(t *testing.T) {
-	const ofProtocol11 = 36
-	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 11 }); len(old) != ofProtocol11 {
-		t.Errorf("%d settings lack the mark of a later protocol, but 0.11.0 knows %d", len(old), ofProtocol11)
+	const ofProtocol12 = 36
+	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 12 }); len(old) != ofProtocol12 {
+		t.Errorf("%d settings lack the mark of a later protocol, but 0.12.0 knows %d", len(old), ofProtocol12)
 	}
 	defer func(before []Setting) { settings = before }(settings)
-	settings = append(Settings(), Setting{Name: "new", marks: protocol12})
+	settings = append(Settings(), Setting{Name: "new", marks: protocol13})
 	for _, c := range []struct {
 		setting  string
 		protocol int
 		want     error
-	}{{"new", 11, ErrInvalid}, {"new", 12, nil}, {ReplaceSetting, 11, nil}} {
+	}{{"new", 12, ErrInvalid}, {"new", 13, nil}, {ReplaceSetting, 12, nil}} {
 		if err := CheckProtocol(Policy{c.setting: "/id"}, c.protocol); !errors.Is(err, c.want) {
 			t.Errorf("%s with protocol %d: got %v, want %v", c.setting, c.protocol, err, c.want)
 		}

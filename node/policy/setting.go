@@ -238,8 +238,8 @@ const (
 	// guarantees.go.
 	kept
 
-	// protocol12 means that a node with an older protocol would ignore the setting.
-	protocol12
+	// protocol13 means that a node with an older protocol would ignore the setting.
+	protocol13
 
 	// harmless means that the setting removes no message, whatever its value and whatever other
 	// policies set.
@@ -258,8 +258,8 @@ const (
 
 // Protocol returns the version of the protocol that all nodes must speak before the mesh may have the setting, or 0.
 func (s Setting) Protocol() int {
-	if s.marks&protocol12 != 0 {
-		return 12
+	if s.marks&protocol13 != 0 {
+		return 13
 	}
 	return 0
 }

@@ -3,7 +3,6 @@ package replicas
 import (
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -121,11 +120,4 @@ func TestDrainOfAnEmptyJournalWaitsForItsLearner(t *testing.T) {
 			t.Errorf("got the obstacles %s", got)
 		}
 	})
-}
-
-func TestLogsOfAnOlderReleaseCountWithoutTermsAndVoters(t *testing.T) {
-	all := logs{"new": {Last: 7, LastTerm: 3}, "old": {Last: 9, Leads: true, Members: []string{"new/1", "old/2"}}}
-	if all.newest() != "old" || !slices.Equal(all.voters(), all["old"].Members) {
-		t.Errorf("%s has the newest log, and the voters are %q", all.newest(), all.voters())
-	}
 }

@@ -22,9 +22,6 @@ func (g *group) askForLogs(ctx context.Context) logs {
 
 // compareLogs orders two logs as raft does in an election. The newer one has every committed entry of the other.
 func compareLogs(a, b answer) int {
-	if a.isOfOlderRelease() || b.isOfOlderRelease() {
-		return cmp.Compare(a.Last, b.Last)
-	}
 	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.Last, b.Last))
 }
 
@@ -39,11 +36,6 @@ func (l logs) voters() []string {
 	for _, a := range l {
 		if len(a.Voters) > 0 && compareLogs(a, newest) >= 0 {
 			newest = a
-		}
-	}
-	for _, a := range l {
-		if len(newest.Voters) == 0 && a.Leads && a.isOfOlderRelease() {
-			return a.Members
 		}
 	}
 	return newest.Voters

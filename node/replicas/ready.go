@@ -87,11 +87,11 @@ func (r *Replicas) fillsVacancy() bool {
 	}
 	if !v.listed.Load() && r.isSynced() && len(r.o.Nodes()) > 1 {
 		v.listing.Do(func() {
-			for id, others := range r.possibleVacancies() {
+			for _, id := range r.possibleVacancies() {
 				v.open.Add(1)
 				r.background(func(ctx context.Context) {
 					defer v.open.Add(-1)
-					r.awaitVote(ctx, id, others < fewestReplicas)
+					r.awaitVote(ctx, id)
 				})
 			}
 			v.listed.Store(true)
@@ -100,9 +100,8 @@ func (r *Replicas) fillsVacancy() bool {
 	return v.open.Load() > 0
 }
 
-// possibleVacancies returns the journals that may lack this node, judging by gossip alone. Each has the number of
-// its replicas on nodes of other names, up or down.
-func (r *Replicas) possibleVacancies() map[string]int {
+// possibleVacancies returns the journals that may lack this node, judging by gossip alone.
+func (r *Replicas) possibleVacancies() []string {
 	nodes, found, live := r.nodes(), map[string]int{}, map[string]int{}
 	for _, n := range nodes {
 		if n.Name == nodes[r.o.Node].Name {
@@ -121,19 +120,18 @@ func (r *Replicas) possibleVacancies() map[string]int {
 			delete(found, s.ID)
 		}
 	}
-	return found
+	return slices.Collect(maps.Keys(found))
 }
 
 // awaitVote returns when this node votes in a journal, or turns out to have no seat there, or cannot hope for a vote.
-// Nodes of release 0.11.0 name no seats, so beside them it counts as having one if the journal is short of replicas.
-func (r *Replicas) awaitVote(ctx context.Context, id string, isShort bool) {
+func (r *Replicas) awaitVote(ctx context.Context, id string) {
 	since, replicas := raftstore.Times{}, fewestReplicas
 	for {
 		holders := r.usableHolders(id)
 		answers := r.answersOf(ctx, askTimeout, holders, request{Do: doAsk, ID: id})
 		name, hasSeat := r.nodes()[r.o.Node].Name, false
 		for _, a := range answers {
-			hasSeat = hasSeat || slices.Contains(a.Seats, name) || (isShort && a.isOfOlderRelease())
+			hasSeat = hasSeat || slices.Contains(a.Seats, name)
 			replicas = max(replicas, len(a.Seats))
 		}
 		var own answer
