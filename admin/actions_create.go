@@ -21,10 +21,14 @@ func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]Node
 	}
 	createOn := func(ctx context.Context, m *member, _ *NodeResult) error {
 		topic := Action{Kind: CreateTopic, Topic: act.Topic}
-		if err := a.nsqd(m).post(ctx, topic.requestURI(), nil, nil); err != nil || act.Kind == CreateTopic {
-			return err
+		err := a.nsqd(m).post(ctx, topic.requestURI(), nil, nil)
+		if err == nil && act.Kind == CreateChannel {
+			err = a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
 		}
-		return a.nsqd(m).post(ctx, act.requestURI(), nil, nil)
+		if err == nil {
+			a.awaitNewTopic(m, act.Topic)
+		}
+		return err
 	}
 	topicIsOnNode := slices.ContainsFunc(mesh, func(m *member) bool { return m.hasTopic(act.Topic) && !m.lacksHTTPPort() })
 	if len(act.Nodes) > 0 || (act.Kind == CreateChannel && topicIsOnNode) {
@@ -39,6 +43,14 @@ func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]Node
 		}
 	}
 	return all, nil
+}
+
+// awaitNewTopic waits until this node knows of a topic that an action may have created on another member. The next
+// action chooses its nodes by that, and may come sooner than gossip.
+func (a *Admin) awaitNewTopic(m *member, topic string) {
+	if a.CatchUp != nil && !m.Self && !m.Stock && !m.hasTopic(topic) {
+		a.CatchUp(m.ID, topic)
+	}
 }
 
 // firstNode returns the permanent node on which a create puts its topic, or nil if it needs none. A consumer whose

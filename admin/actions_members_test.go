@@ -52,3 +52,26 @@ func TestAnAddressNamesTheMemberThatCanBeForgotten(t *testing.T) {
 		t.Errorf("%s names %v for a forget, and otherwise %v", address, mesh.toForget(address), mesh.named(address))
 	}
 }
+
+// The fake lookups get no gossip, so they learn of the topic only if the first action asks for it.
+func TestAnActionFindsTheTopicThatTheLastOneCreatedElsewhere(t *testing.T) {
+	const topic = "topic-0000"
+	for _, kind := range []Kind{CreateTopic, Publish} {
+		f := newFakeFleet(2, fakeStats(0))
+		a := f.patientAdmin()
+		a.CatchUp = func(id, name string) {
+			if id == "id-n2" && name == topic {
+				f.set(1, func(n *fakeNode) { n.stats = fakeStats(1) })
+			}
+		}
+		first := Action{Kind: kind, Topic: topic, Body: "hello", Nodes: []string{"n2"}}
+		for _, act := range []Action{first, {Kind: CreateChannel, Topic: topic, Channel: "c"}} {
+			if r, err := a.Do(WithUser(t.Context(), anAdmin), act); err != nil || !r.OK {
+				t.Fatalf("%s: got %+v and %v", act.Kind, r, err)
+			}
+		}
+		if own, other := f.nodes[0].posts, f.nodes[1].posts; len(own) > 0 || len(other) != 3 {
+			t.Errorf("after %s, n1 got %v and n2 %v; want the channel on n2 alone", kind, own, other)
+		}
+	}
+}

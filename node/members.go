@@ -39,6 +39,9 @@ func (n *Node) Advertise() {
 	n.intents.PushDocument()
 }
 
+// CatchUpWith returns when the registry shows a topic as another member has it now, or that member has failed to answer.
+func (n *Node) CatchUpWith(id, topic string) { n.intents.PullDocument(id, topic) }
+
 // AwaitStarters waits up to a second for the registry entries of nodes that are starting too. They publish those only
 // after their own first sync, so this node's first sync has missed their deletes and pauses.
 func (n *Node) AwaitStarters(ctx context.Context) {

@@ -81,6 +81,11 @@ func (in *Intents) deleteTopicLocally(ctx context.Context, topic string) error {
 // PushDocument returns when the linked nodes have this node's registry document, or have failed to answer.
 func (in *Intents) PushDocument() { in.neighbours.notify(in.peers.Near(), changedQueue{}) }
 
+// PullDocument returns when this node has another's current registration of a topic, or that node has failed to answer.
+func (in *Intents) PullDocument(id, topic string) {
+	in.neighbours.catchUp(in.peers.Others().Where(func(m peers.Member) bool { return m.ID == id }), topic)
+}
+
 // endPauses ends the pauses of a topic that no node has any more. An nsqadmin that asks stock nsqlookupds deletes a topic node by node,
 // and the next topic of that name must not begin paused.
 func (in *Intents) endPauses(ctx context.Context, topic string) {
