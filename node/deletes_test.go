@@ -109,7 +109,7 @@ func TestDrainedBatchOfADeletedQueueStaysOutOfItsSuccessor(t *testing.T) {
 			a, b := newNode(t, 1), newNode(t, 2)
 			a.reach(b)
 			a.channel(t, "t", "c")
-			move := a.sender.Mover(t.Context(), transfer.Batch{Topic: "t", Channel: "c"})
+			move := a.sender.Mover(t.Context(), transfer.Batch{Topic: "t", Channel: "c"}, time.Now())
 			a.resetUnseenBy(t, b, what)
 			move([]message.Message{{ID: 1, Body: "old"}})
 			b.wantAfterGossip(t, a)

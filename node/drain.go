@@ -12,7 +12,7 @@ import (
 func (n *Node) NewDrainer(defaults DrainOptions) *Drainer {
 	return drain.New(drain.Node{
 		Broker: n.broker, Registry: n.registry, Homes: n.homes, Mover: n.mover, Sender: n.sender,
-		Refuse: n.refuse, Obstacles: n.obstaclesToLeaving(),
+		Refuse: n.refuse, Obstacles: n.obstaclesToLeaving(), Sidecar: n.o.Sidecar, MaxMsgSize: n.o.MaxMsgSize,
 	}, defaults, n.o.Log)
 }
 

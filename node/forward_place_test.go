@@ -33,7 +33,7 @@ func TestForwarderIsForgottenAfterTenMinutes(t *testing.T) {
 }
 
 func TestStopPassesOverANodeWhoseOwnPolicyBindsTheTopic(t *testing.T) {
-	for name, p := range map[string]policy.Policy{"drop-oldest": dropOldest, "no relay": noRelay} {
+	for name, p := range map[string]policy.Policy{"drop-oldest": {"max-depth": "9", "when-full": "drop-oldest"}, "no relay": noRelay} {
 		runInBubble(t, name, func(t *testing.T) {
 			all := meshOf(t, nil, with("a"), with("a"), holder{})
 			all[1].configure(p)
@@ -94,4 +94,30 @@ func TestOnlyBoundReplicatedTopicsNeedTheOwnJournal(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestStopFillsATenthOfTheTargetsMaxDepth(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := meshOf(t, dropOldest, with("a"), with("a"))
+		all[1].put(t, "t", "1", "2", "3", "4", "5", "6")
+		noError(t, all[0].broker.Save())
+		duringHandover := func() error { return all[0].Forward("t", []message.Message{{Body: "x"}}, queue.ErrNotLeader) }
+		noError(t, duringHandover())
+		all[0].beginStop(t)
+		all[0].put(t, "t", "8", "9@1m", "10@1m")
+		all[0].wantExiting(t, "t")
+		if err := duringHandover(); !errors.Is(err, queue.ErrExiting) {
+			t.Errorf("got %v, want %v", err, queue.ErrExiting)
+		}
+		all[1].wantContents(t, "t:a 8+2")
+	})
+}
+
+func TestStopForwardsATopicThatRetainsBySize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := meshOf(t, policy.Policy{"retain-bytes": "1GB"}, with("a"), with("a"))
+		all[0].beginStop(t)
+		all[0].put(t, "t", "x")
+		all[1].wantContents(t, "t:a 1+0")
+	})
 }

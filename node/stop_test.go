@@ -56,8 +56,6 @@ func TestStoppingNodeRefusesWhereThePlaceMatters(t *testing.T) {
 			n.configure(policy.Policy{"max-depth": "1"})
 			n.put(t, "t", "x")
 		},
-		"the topic drops its oldest": func(_ *testing.T, n *testNode) { n.configure(dropOldest) },
-		"the topic retains by size":  func(_ *testing.T, n *testNode) { n.configure(policy.Policy{"retain-bytes": "1GB"}) },
 		"the stop has sent a forwarder away": func(t *testing.T, n *testNode) {
 			s := n.forwarder(t)
 			n.beginStop(t)

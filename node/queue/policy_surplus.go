@@ -180,3 +180,11 @@ func (t *Topic) unfinished() byQueue {
 	}
 	return all
 }
+
+// MostUnfinished returns the number of waiting, deferred and in-flight messages of the queue that has most.
+func (t *Topic) MostUnfinished() (most int64) {
+	for _, n := range t.unfinished() {
+		most = max(most, n)
+	}
+	return most
+}

@@ -28,3 +28,12 @@ func (d *Drainer) awaitBorrowedJobs(ctx context.Context) {
 		sleep.For(ctx, Poll)
 	}
 }
+
+// consumersHaveWork reports whether consumers may yet finish some of this node's messages.
+func (d *Drainer) consumersHaveWork() bool {
+	remaining := measure(d.node.Broker, d.node.Mover)
+	if d.node.Sidecar {
+		remaining.inFlight -= d.node.Broker.AbandonedJobs()
+	}
+	return remaining.consuming || remaining.inFlight > 0
+}

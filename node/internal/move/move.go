@@ -31,6 +31,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -54,6 +55,10 @@ type Options struct {
 
 	// Targets returns the other nodes that may take a log of a topic, the best first.
 	Targets func(topic string) peers.Members
+
+	// Pacer and Stalls regulate the logs that go to those nodes, together with other backlogs.
+	Pacer  *transfer.Pacer
+	Stalls *transfer.Stalls
 
 	// Admit returns an error if this node must not take messages that need some safety.
 	Admit func(topic string, safety policy.Safety, batch []message.Message) error

@@ -63,7 +63,7 @@ func (m *Mover) reconcile(ctx context.Context, topic string, s *state) {
 		}
 		m.sweep(t)
 		which, to := m.taskOf(t, s)
-		err := m.moveAll(ctx, t, which, to, func(Moved) {})
+		err := m.moveAll(ctx, t, which, to, time.Now(), func(Moved) {})
 		if err != nil {
 			s.progress.Store(Obstacle(err))
 			if failures++; failures == warnAfter {

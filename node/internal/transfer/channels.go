@@ -130,6 +130,7 @@ func (s *Sender) takesRelayed(topic, channel string) bool {
 // channelShipment returns the empty shipment that creates a channel ahead of sh.
 func (s *Sender) channelShipment(sh *shipment, channel string) *shipment {
 	empty := &shipment{Batch: Batch{Topic: sh.Topic, Channel: channel}, kind: Forwarded, timeout: targetTimeout, repeatable: true}
+	empty.backlogSince = sh.backlogSince
 	if !s.hasFixedRoute(sh) {
 		// The other node must create the topic only if it would for the messages, and in the same way.
 		empty.kind, empty.timeout, empty.Safety, empty.Diverted = sh.kind, sh.timeout, sh.Safety, sh.Diverted

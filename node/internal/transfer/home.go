@@ -1,6 +1,7 @@
 package transfer
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"time"
@@ -100,11 +101,18 @@ func (s *Sender) storeAtHome(t *queue.Topic, sh *shipment, localErr error, store
 		if s.failsAtOwnHome(sh.home, localErr) {
 			break
 		}
-		r := s.sendHome(sh)
+		var r Result
+		if s.isSidecarBacklog(sh) {
+			r = s.sendBacklog(sh, s.sendHome)
+		} else {
+			r = s.sendHome(s.contextOf(sh), sh)
+		}
 		switch {
 		case sh.endsSearch(r):
 			sh.detail = r.Detail
 			return finalError(r)
+		case sh.isCalledOff():
+			return queue.ErrExiting
 		case sh.duringStop && len(s.MayLead(sh.home, sh.Topic)) == 0:
 			return localErr
 		case time.Now().After(deadline):
@@ -130,10 +138,10 @@ func (s *Sender) failsAtOwnHome(home policy.Home, err error) bool {
 }
 
 // sendHome offers a shipment to the node that has last led its home. Only if that fails does it list the others.
-func (s *Sender) sendHome(sh *shipment) Result {
+func (s *Sender) sendHome(ctx context.Context, sh *shipment) Result {
 	remembered, known := s.leaders.Load(sh.home)
 	last, _ := remembered.(Target)
-	r := s.send(s.contextOf(sh), sh, func(yield func(peers.Member) bool) {
+	r := s.send(ctx, sh, func(yield func(peers.Member) bool) {
 		if known && !yield(peers.Member{ID: last.ID, Node: registry.Node{Name: last.Name}}) {
 			return
 		}

@@ -90,7 +90,7 @@ func (or *Origins) Pass(ctx context.Context, to peers.Member, topic string, batc
 	if to.Self {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
+	ctx, cancel := context.WithTimeout(ctx, backlogTimeout)
 	defer cancel()
 	return or.send(ctx, to, letters)
 }

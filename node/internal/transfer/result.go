@@ -5,12 +5,16 @@
 //	sender.go      offers a batch to nodes in turn
 //	streams.go     the connections that all topics share; frames.go has what travels on them
 //	receive.go     the other end
+//	place.go       the table that says whether a publish is forwarded
 //	forward.go     chooses the nodes for forwarded publishes and drains
 //	channels.go    gives them the channels that a batch needs
 //	uplink.go      chooses the nodes for a sidecar
 //	home.go        finds the one node that takes a topic with a home
 //	batchgroup.go  sends the batches of many topics there together
 //	cancel.go      sends a cancel there
+//	backlog.go     sends the messages of a drain, and those that a sidecar has stored
+//	pacer.go       limits how many of their bytes are under way
+//	stalls.go      gives up on a node that does not store them
 //	stop.go        what a stopping node still forwards
 //	forecast.go    asks the same nodes whether they would take a publish
 //	origins.go     where dead letters come from

@@ -274,7 +274,7 @@ func (st *stream) await(ctx context.Context, c <-chan struct{}) error {
 	case <-c:
 		return nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	case <-st.life.Done():
 		return context.Cause(st.life)
 	}

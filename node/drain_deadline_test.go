@@ -1,0 +1,163 @@
+package node
+
+import (
+	"fmt"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
+)
+
+// timeDrain returns the virtual time in which a drain succeeds.
+func timeDrain(t *testing.T, d *Drainer, wait time.Duration) time.Duration {
+	t.Helper()
+	began := time.Now()
+	noError(t, d.Drain(DrainOptions{Wait: wait, Timeout: 5 * time.Minute, Stay: true}))
+	testkit.WaitWithin(t, 10*time.Minute, "the drain", func() bool { return d.Status().State == Drained })
+	return time.Since(began)
+}
+
+// delayAnswers makes each write of another node to this one's streams take some time.
+func (n *testNode) delayAnswers(t *testing.T, d time.Duration) {
+	n.mesh.streams.after = func(string) error {
+		sleep.For(t.Context(), d)
+		return nil
+	}
+}
+
+func TestOnlyASidecarMovesAbandonedJobsAtOnce(t *testing.T) {
+	for name, c := range map[string]struct{ sidecar, disconnects, waits bool }{
+		"a sidecar":          {sidecar: true, disconnects: true},
+		"a connected worker": {sidecar: true, waits: true},
+		"a permanent node":   {disconnects: true, waits: true},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			from, to := newNode(t, 1, func(o *Options) { o.Sidecar = c.sidecar }), newNode(t, 2)
+			worker := subscribe(t, from.channel(t, "t", "a"))
+			from.put(t, "t", "x")
+			take(worker)
+			if c.disconnects {
+				worker.Close()
+			}
+			d, _ := startDrainer(t, from, to)
+			const wait = 10 * time.Second
+			if took := timeDrain(t, d, wait); (c.waits && took < 2*wait) || (!c.waits && took >= wait) {
+				t.Errorf("the drain took %v", took)
+			}
+			to.wantContents(t, "t:a 1+0")
+		})
+	}
+}
+
+func TestAbandonedJobWithAKeyStaysUntilItsTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, home, _ := awayAndHome(t, policy.Policy{"key": "topic"})
+		c := home.channel(t, "t", "a")
+		worker := subscribe(t, c)
+		home.put(t, "t", "x")
+		testkit.Wait(t, "the job", func() bool { return len(take(worker)) > 0 })
+		worker.Close()
+		if n := home.broker.AbandonedJobs(); n != 0 {
+			t.Errorf("%d jobs count as abandoned", n)
+		}
+		if n, err := c.TransferAbandoned(home.channel(t, "other", "a").Accept); n != 0 || err != nil {
+			t.Errorf("%d jobs were sent: %v", n, err)
+		}
+	})
+}
+
+// manyQueues are the ways in which a node has a message in each of n queues.
+var manyQueues = map[string]func(t *testing.T, all []*testNode, n int){
+	"channels": func(t *testing.T, all []*testNode, n int) {
+		for i := range n {
+			all[0].channel(t, "t", fmt.Sprint(i))
+		}
+		all[0].put(t, "t", "x")
+	},
+	"topics": fillTopics,
+	"logs": func(t *testing.T, all []*testNode, n int) {
+		for _, node := range all {
+			node.configure(onDisk)
+		}
+		fillTopics(t, all, n)
+	},
+}
+
+func fillTopics(t *testing.T, all []*testNode, n int) {
+	for i := range n {
+		all[0].put(t, fmt.Sprint("t", i), "x")
+	}
+}
+
+func TestDrainSendsSeveralQueuesAtOnce(t *testing.T) {
+	for name, fill := range manyQueues {
+		took := map[int]time.Duration{}
+		for _, n := range []int{1, 16} {
+			synctest.Test(t, func(t *testing.T) {
+				all := meshOf(t, nil, holder{}, holder{})
+				fill(t, all, n)
+				d, _ := startDrainer(t, all...)
+				all[0].delayAnswers(t, 300*time.Millisecond)
+				took[n] = timeDrain(t, d, 0)
+			})
+		}
+		if took[16] > 8*took[1] {
+			t.Errorf("16 %s took %v, and one %v", name, took[16], took[1])
+		}
+	}
+}
+
+func TestStalledTargetCostsADrainOneTimeout(t *testing.T) {
+	for name, fill := range manyQueues {
+		runInBubble(t, name, func(t *testing.T) {
+			all := meshOf(t, nil, holder{}, holder{}, holder{})
+			fill(t, all, 40)
+			d, streams := startDrainer(t, all...)
+			streams.after = func(target string) error {
+				if target == all[1].registry.ID() {
+					<-t.Context().Done()
+				}
+				return nil
+			}
+			if took := timeDrain(t, d, 0); took > 40*time.Second {
+				t.Errorf("the drain took %v", took)
+			}
+		})
+	}
+}
+
+func TestDrainFailsInTimeIfItsOnlyTargetStalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := meshOf(t, nil, holder{}, holder{})
+		fillTopics(t, all, 40)
+		d, _ := startDrainer(t, all...)
+		all[0].delayAnswers(t, time.Hour)
+		noError(t, d.Drain(DrainOptions{}))
+		testkit.WaitWithin(t, 40*time.Second, "the failure", func() bool { return d.Status().State == Failed })
+	})
+}
+
+func TestSidecarWaitsLongForABatchUnlessItStops(t *testing.T) {
+	const answerTime = 15 * time.Second
+	for _, stops := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			from, to := sidecarAndNode(t, policy.Policy{"replicas": "3"})
+			to.lead(t, true)
+			noError(t, from.publish("first"))
+			syncRegistries(t, from, to)
+			from.delayAnswers(t, answerTime)
+			if stops {
+				time.AfterFunc(time.Second, func() { from.beginStop(t) })
+			}
+			began := time.Now()
+			err := from.republish(queue.Again{Topic: "t", Messages: from.batchOf("x")})
+			if took := time.Since(began); (err != nil) != stops || (took < answerTime/3) != stops {
+				t.Errorf("with a stop: %t; got %v after %v", stops, err, took)
+			}
+		})
+	}
+}
