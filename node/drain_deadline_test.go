@@ -1,6 +1,7 @@
 package node
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -125,6 +126,39 @@ func TestStalledTargetCostsADrainOneTimeout(t *testing.T) {
 			}
 			if took := timeDrain(t, d, 0); took > 40*time.Second {
 				t.Errorf("the drain took %v", took)
+			}
+		})
+	}
+}
+
+// Probes also fail if the drain fills its own link, so the last node gets the whole timeout.
+func TestDrainLeavesASilentTargetOnlyForAnother(t *testing.T) {
+	const answerTime = 20 * time.Second
+	for name, c := range map[string]struct {
+		nodes, receiver int
+		refusal         error // of the last node
+	}{
+		"no other":          {nodes: 2, receiver: 1},
+		"another":           {nodes: 3, receiver: 2},
+		"the other is full": {nodes: 3, receiver: 1, refusal: queue.ErrFull},
+	} {
+		runInBubble(t, name, func(t *testing.T) {
+			all := meshOf(t, nil, []holder{with("a"), with("a"), {}}[:c.nodes]...)
+			all[c.nodes-1].broker.Refuse(c.refusal)
+			all[0].put(t, "t", "x")
+			d, streams := startDrainer(t, all...)
+			silent := all[1].registry.ID()
+			all[0].mesh.hung.set(silent)
+			all[0].silent.set(context.DeadlineExceeded)
+			streams.after = func(target string) error {
+				if target == silent {
+					sleep.For(t.Context(), answerTime)
+				}
+				return nil
+			}
+			took, moved := timeDrain(t, d, 0), d.Status().MovedTo
+			if (took < answerTime) != (c.receiver == 2) || moved[fmt.Sprint(1+c.receiver)] != 1 {
+				t.Errorf("the drain took %v, and moved %v", took, moved)
 			}
 		})
 	}

@@ -115,6 +115,9 @@ func (m *testMesh) Call(ctx context.Context, id, kind string, body []byte) ([]by
 
 func (m *testMesh) CatchUp(ctx context.Context, id string) error {
 	m.pulls.Add(1)
+	if id == m.hung.get() {
+		return m.of.silent.get()
+	}
 	caller, _ := ctx.Value(callerKey{}).(*testNode)
 	if other := cmp.Or(caller, m.of.neighbour.get()); other != nil && other.registry.ID() == id {
 		syncRegistries(m.t, m.of, other)

@@ -59,7 +59,7 @@ func (s *Stalls) Watch(ctx context.Context, node string, since time.Time) (_ con
 	}
 	timeout := time.AfterFunc(backlogTimeout, func() { cancel(errStalled) })
 	probes := s.peers.OnSilence(ctx, node, backlogSilence, func() {
-		if ctx.Err() == nil && s.hasAlternative(node) {
+		if ctx.Err() == nil && s.shouldLeaveSilent(node) {
 			s.giveUp(node)
 		}
 	})
@@ -76,9 +76,13 @@ func (s *Stalls) Watch(ctx context.Context, node string, since time.Time) (_ con
 	}
 }
 
-// hasAlternative reports whether a further node is up, and has not stalled. If all seem silent, this node's
-// own link may be full, and only the whole timeout lets a batch through.
-func (s *Stalls) hasAlternative(node string) bool {
+// shouldLeaveSilent reports whether to give up on a node that answers no probe. The backlog itself may be
+// filling the link, so the last resort gets the whole timeout.
+func (s *Stalls) shouldLeaveSilent(node string) bool {
+	isTriedAgain := !s.stalledAt(node).IsZero() // so the others have failed too
+	if isTriedAgain && s.peers.Alive(node) {
+		return false
+	}
 	return slices.ContainsFunc(s.peers.Others().Permanent(), func(m peers.Member) bool {
 		return m.ID != node && !m.Draining && s.stalledAt(m.ID).IsZero()
 	})
