@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -31,6 +32,14 @@ type departure struct {
 	age time.Duration
 
 	stopped bool
+
+	// permanent is set if the member is known to have been no sidecar. Only kindAbsences carries it.
+	permanent bool
+
+	// saved is set for a forget from a members' file. The member may have returned while the file's node was off, so
+	// the forget counts only where generations show that it has not. Only kindAbsences carries such forgets, because
+	// 0.12.0 would apply them unchecked.
+	saved bool
 }
 
 // encodeDepartures encodes as many departures as fit into a call.
@@ -68,11 +77,20 @@ type departureSync struct {
 	// hasFullList is set once a peer has sent its whole list of departed members, with at least one
 	// forgotten member in it. Later peers are asked only about particular members.
 	hasFullList bool
+
+	// firstAsked is when this node first asked a peer for its absences, or nil.
+	firstAsked atomic.Pointer[time.Time]
 }
 
-// learnFrom asks a newly linked peer which members left while this node was away. It asks for the whole list until a
-// peer has supplied one, and afterwards only about absent members that the state does not mention.
+// learnFrom asks a newly linked peer what it knows of the members that are not there.
 func (h *departureSync) learnFrom(l *link) {
+	h.learnDepartures(l)
+	h.learnAbsences(l)
+}
+
+// learnDepartures asks a peer which members left while this node was away. It asks for the whole list until a
+// peer has supplied one, and afterwards only about absent members that the state does not mention.
+func (h *departureSync) learnDepartures(l *link) {
 	h.mu.Lock()
 	if !h.hasFullList {
 		defer h.mu.Unlock()
@@ -130,7 +148,7 @@ func (t *table) departures() (list []departure) {
 	defer t.mu.Unlock()
 	now := time.Now()
 	for id, f := range t.forgotten {
-		if t.forgottenLocked(id) { // false while the member counts as alive
+		if !f.saved && t.forgottenLocked(id) { // the latter is false while the member counts as alive
 			list = append(list, departure{id: id, generation: f.generation, age: now.Sub(f.at)})
 		}
 	}

@@ -135,6 +135,7 @@ func New(cfg Config) *Mesh {
 	m.Handle(kindHeard, m.answerHeard)
 	departureSync := &departureSync{node: n}
 	m.Handle(kindDepartures, departureSync.answer)
+	m.Handle(kindAbsences, departureSync.answerAbsences)
 	m.linker = &linker{node: n, departureSync: departureSync, prober: m.prober, services: m.services, replicator: m.replicator,
 		handshakes: make(chan struct{}, maxHandshakes), reach: reach{byID: map[string]*dialRecord{}}, tests: make(chan struct{}, maxTests)}
 	return m
@@ -288,6 +289,7 @@ func (m *Mesh) Member(id string) (_ Member, found bool) {
 
 func (m *Mesh) self() Member {
 	self := Member{ID: m.cfg.ID, Name: m.cfg.Name, Addr: m.Addr(), LinkAddr: m.LinkAddr(), Status: Alive, Since: m.started, Self: true}
+	self.Sidecar = m.cfg.Sidecar
 	if ms := m.membership.Load(); ms != nil {
 		self.Instance = ms.instance
 	}

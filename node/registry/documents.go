@@ -31,8 +31,8 @@ type documents struct {
 	// all holds the documents by the id of their owner, including this node's own.
 	all map[string]*document
 
-	// unchecked holds, by owner, the documents that arrived or changed while their node counted as
-	// dead. Run asks gossip about those nodes again.
+	// unchecked holds, by owner, the documents that have a new generation, or changed while their node
+	// counted as dead. Run asks gossip about those nodes again.
 	unchecked map[string]*document
 
 	// sum is the XOR of the hashes of all visible documents. It is written with Registry.mu held,
@@ -186,9 +186,7 @@ func (ds *documents) add(owner string, generation uint64) *document {
 	d.generation, d.updatedAt = generation, time.Now()
 	ds.all[owner] = d
 	ds.setAlive(d, ds.registry.members != nil && ds.registry.members.Alive(owner))
-	if !d.alive {
-		ds.recheckLiveness(d)
-	}
+	ds.recheckLiveness(d)
 	return d
 }
 
@@ -269,6 +267,7 @@ func (ds *documents) replace(d *document, s *staging) {
 	if !sameGeneration {
 		// Even unchanged entries are affected, because a tombstone hides a registration only within one generation.
 		ds.registry.documentChanged(d)
+		ds.recheckLiveness(d)
 	}
 	ds.rehash(d)
 }

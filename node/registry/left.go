@@ -43,7 +43,8 @@ func (d *document) leftEmpty() bool {
 	return empty
 }
 
-// reportLastRun tells gossip how an absent node stopped, which decides how long it is looked for. r.mu is held.
+// reportLastRun tells gossip a node's generation and, if it is absent, how it stopped. That decides how long it is
+// looked for, and whether a forget concerns it. r.mu is held.
 func (r *Registry) reportLastRun(d *document) {
 	if runs, ok := r.members.(lastRuns); ok {
 		left, empty := d.left()

@@ -48,7 +48,7 @@ func (r *Registry) markMembersStale() {
 	r.clock.schedule(r.clock.now())
 }
 
-// recheckLiveness makes Run ask gossip again whether a node is alive, because its document changed while it counted as dead.
+// recheckLiveness makes Run ask gossip again whether a node is alive, and report its last run.
 func (ds *documents) recheckLiveness(d *document) {
 	ds.unchecked[d.owner] = d
 	ds.registry.clock.schedule(ds.registry.clock.now())
@@ -74,8 +74,8 @@ func (r *Registry) updateLiveness() {
 			r.docs.setAlive(d, alive)
 			if !alive {
 				r.members.Expect(owner, time.Now()) // gossip counts the node as missing, even if it has never met it
-				r.reportLastRun(d)
 			}
+			r.reportLastRun(d)
 		}
 	}
 	for _, d := range due { // which node takes over a stopped node's entries depends on who is alive, so do it last
