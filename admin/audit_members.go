@@ -45,7 +45,7 @@ type watcher struct {
 	// known holds the state of each member at the last check, by id.
 	known map[string]memberState
 
-	// addresses holds the members' HTTP addresses at the last check.
+	// addresses holds the members' HTTP addresses and ids at the last check.
 	addresses map[string]bool
 
 	// version is the value of MeshVersion at the last check.
@@ -61,8 +61,6 @@ type watcher struct {
 
 // memberState is what the watcher remembers of a member from one check to the next.
 type memberState struct {
-	address string
-
 	// status is that of gossip, except that a suspect member keeps its previous one.
 	status string
 
@@ -107,6 +105,7 @@ func (w *watcher) checkMembers(ctx context.Context) {
 func (w *watcher) chooseNeighbours(view *api.Mesh) {
 	all := membersOf(view)
 	slices.SortFunc(all, func(x, y *member) int { return cmp.Compare(x.ID, y.ID) }) // nodes with similar names tend to fail together
+	w.a.saveLastCounts(w.neighbours(), all)
 	followed := all.neighbours()
 	known := make(map[string]memberState, len(all))
 	for _, m := range all {
@@ -134,7 +133,6 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 		m := &view.Members[i]
 		before, known := w.known[m.ID]
 		now := before
-		now.address = joinPort(m.BroadcastAddress, m.HTTPPort)
 		now.status = m.Status
 		now.generation = m.Generation
 		if now.status == "suspect" {
@@ -154,7 +152,7 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 		case !known && !m.Self:
 			w.record(Joined, name, "joined the mesh")
 		case restarted && !stoppedCleanly:
-			w.record(Crashed, name, w.crashText(before))
+			w.record(Crashed, name, w.crashText(m.ID, before))
 		case first && w.a.events.lacksCleanStop(m.Name): // m is this node, which has just started
 			w.record(Crashed, name, crashSummary)
 		case cameBack && !restarted && before.status == "dead": // it has hung, or was cut off
@@ -226,9 +224,9 @@ const crashSummary = "crashed and started again"
 
 // crashText returns the text of a Crashed event. It says how many messages were lost from memory only if this node
 // polls the crashed one, because otherwise its counters may be hours old.
-func (w *watcher) crashText(m memberState) string {
+func (w *watcher) crashText(id string, m memberState) string {
 	text := crashSummary
-	if n := w.a.lastKnown.lostInCrash(m.address); n > 0 && m.followed {
+	if n := w.a.lastKnown.lostInCrash(id); n > 0 && m.followed {
 		text += "; it has lost about " + Plural(n, "message") + " that it had only in memory"
 	}
 	return text

@@ -114,7 +114,7 @@ func TestNothingIsRememberedOfAForgottenNode(t *testing.T) {
 		a.lastKnown.histories[cacheKey{gone, "/history"}] = &storedHistory{}
 		f.nodes = f.nodes[:1]
 		w.checkMembers(t.Context())
-		if _, timed := a.cache.timedOut[gone]; timed || a.lastKnown.get(gone) != nil || len(a.lastKnown.histories) > 0 {
+		if _, timed := a.cache.timedOut[gone]; timed || a.RememberedJSON(gone) != nil || len(a.lastKnown.histories) > 0 {
 			t.Errorf("kept %v, %v and %v", a.cache.timedOut, a.lastKnown.stats, a.lastKnown.histories)
 		}
 	})

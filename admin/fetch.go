@@ -275,7 +275,7 @@ func (r replies[T]) noteUnchecked(part string, required bool) {
 func (r replies[T]) coverage(on404 string) Coverage {
 	c := Coverage{At: time.Now(), Missing: []Missing{}}
 	for _, one := range r {
-		if one.member.Status == "left" {
+		if one.member.Standing().IsStopped() {
 			continue
 		}
 		c.Asked++

@@ -120,7 +120,7 @@ const maxHistories, maxHistoryBytes = 300, 16 << 20
 
 // storeHistory stores and returns the history in r. If the request failed, it returns the last stored one, or nil.
 func (c *lastKnown) storeHistory(r reply[api.History], target string) *storedHistory {
-	key := cacheKey{r.member.key(), target}
+	key := cacheKey{r.member.identity(), target}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if r.err != nil {

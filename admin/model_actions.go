@@ -189,6 +189,7 @@ type Result struct {
 	Complete bool `json:"complete,omitempty"`
 
 	// Partial is set instead if only nodes that are down were left out, and may have further messages.
+	// If all of those were stopped cleanly, OK is set too.
 	Partial bool `json:"partial,omitempty"`
 
 	// Summary describes the result in words.

@@ -263,3 +263,6 @@ type RaftNode struct {
 	// Error says why the node's state is unknown. It is empty if the node answered.
 	Error string `json:"error"`
 }
+
+// Standing returns the node's standing. Nodes that stopped empty have no row.
+func (n *NodeRow) Standing() api.Standing { return api.StandingOf(n.Status, false) }

@@ -32,8 +32,8 @@ func (s *Stakes) add(t Stakes) {
 // exposureOf divides a member's messages of a topic into those that are replicated, only on its disk, and only in its
 // memory. To count each message once, it takes the maximum over the channels, not their sum.
 func (s *statsAnswer) exposureOf(m *member, t *api.Topic) Stakes {
-	volatile := t.Volatile > 0 || (m.Stock && s.Cursor == "") // a stock nsqd, which sends no Cursor, does not report Volatile
-	flushed := m.Status == "left" && !names.Ephemeral(t.Name) // a clean stop writes memory to disk
+	volatile := t.Volatile > 0 || (m.Stock && s.Cursor == "")       // a stock nsqd, which sends no Cursor, does not report Volatile
+	flushed := m.Standing().IsStopped() && !names.Ephemeral(t.Name) // a clean stop writes memory to disk
 	// Each count includes the next.
 	var all, unreplicated, memory int64
 	for i := range t.Channels {

@@ -80,6 +80,8 @@ type NodeRisk struct {
 	replaced bool
 }
 
+func (n NodeRisk) standing() api.Standing { return api.StandingOf(n.Status, false) }
+
 // TopicStakes divides the messages of one topic on one node.
 type TopicStakes struct {
 	Topic string `json:"topic"`
@@ -258,6 +260,9 @@ func theTopics(names []string) string {
 
 // Summary says in one sentence what has become of the messages of a node that is down.
 func (n NodeRisk) Summary() string {
+	if n.SeenMs < 0 && n.IdleSidecar {
+		return "it had no messages of its own when it was last seen, but may have taken some after that"
+	}
 	if n.SeenMs < 0 {
 		return "no node remembers how many messages it had"
 	}
@@ -285,7 +290,7 @@ func (n NodeRisk) Summary() string {
 // Fates names what has become of the replicated messages of a node that is down, of those on its disk, and of those in its memory. A
 // node that the others take for dead may only hang or be cut off, and then loses nothing.
 func (n NodeRisk) Fates() [3]string {
-	if n.Status == "left" {
+	if n.standing().IsStopped() {
 		return [3]string{"safe on other nodes", "waiting on its disk", "lost with ephemeral queues"}
 	}
 	return [3]string{"safe on other nodes", "waiting on its disk", "lost from memory if it crashed"}
@@ -306,6 +311,9 @@ func (r *Risk) advise() (all []string) {
 	} else if len(r.Stopped) > 0 {
 		all = append(all, "Only if most replicas of a journal are damaged or lost, run `nsqmesh journal recover` where `nsqmesh journal status` says. That may lose the latest messages.")
 	}
+	if len(r.Stopped) == 0 { // otherwise the advice above covers it
+		all = append(all, r.leftoverAdvice()...)
+	}
 	if len(r.Homeless) > 0 {
 		all = append(all, "Only if a home can never return, choose another one with `nsqmesh policy change PATTERN home=auto`. `nsqmesh policy list` shows the patterns.")
 	}
@@ -320,11 +328,23 @@ func (r *Risk) advise() (all []string) {
 	return all
 }
 
+// leftoverAdvice returns how to end each journal that has no quorum.
+func (r *Risk) leftoverAdvice() (all []string) {
+	for _, s := range r.Uncounted {
+		text := fmt.Sprintf("Journal %s has no quorum. If its other nodes are gone for good, stop the node that `nsqmesh journal status` names, "+
+			"run `nsqmesh journal recover --data-path=DIR %[1]s` there, and start it again. That may repeat messages.", s.Journal)
+		if s.Cause == api.StoreNoQuorum && !slices.Contains(all, text) {
+			all = append(all, text)
+		}
+	}
+	return all
+}
+
 // classifyDownNodes returns the advice for each node that must be started again, the names of the
 // nodes that gossip but do not answer, and the topics that had messages in a dead node's memory.
 func (r *Risk) classifyDownNodes() (restarts, silent, volatile []string) {
 	for _, n := range r.Down() {
-		if n.Status == "alive" || n.Status == "suspect" {
+		if n.standing() == api.MemberUp {
 			silent = append(silent, n.Node)
 			continue
 		}
@@ -333,12 +353,12 @@ func (r *Risk) classifyDownNodes() (restarts, silent, volatile []string) {
 			continue
 		}
 		start := "Start " + n.Node + " again on its data directory"
-		if n.Status != "left" {
+		if n.standing() == api.MemberLost {
 			start += ", or fix its network"
 		}
 		restarts = append(restarts, start+". If its disk is lost, run `nsqmesh mesh forget "+n.Node+"` and add an empty node.")
 		for _, t := range n.Topics {
-			if t.InMemory > 0 && n.Status != "left" {
+			if t.InMemory > 0 && n.standing() == api.MemberLost {
 				volatile = append(volatile, t.Topic)
 			}
 		}

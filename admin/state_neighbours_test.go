@@ -45,7 +45,7 @@ func TestIdleNeighbourIsRarelyAskedForItsMemory(t *testing.T) {
 			if got := readings.Load() - before; got != step.want {
 				t.Errorf("%s: the memory was read %d times, want %d", step.name, got, step.want)
 			}
-			if m := a.lastKnown.get(f.address(1)).Memory; m == nil || m.HeapObjects != readings.Load() {
+			if m := a.lastKnown.get("id-n2").Memory; m == nil || m.HeapObjects != readings.Load() {
 				t.Errorf("%s: remembered %v, want the last reading", step.name, m)
 			}
 		}

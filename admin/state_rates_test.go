@@ -29,9 +29,9 @@ func TestRates(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			seen := lastKnown{stats: map[string]statsPair{}}
 			if c.first != nil {
-				seen.store("n", c.first)
+				seen.store(new(member), c.first)
 			}
-			all, each := seen.store("n", c.second).countsOf(&c.second.Topics[1])
+			all, each := seen.store(new(member), c.second).countsOf(&c.second.Topics[1])
 			in, out := all.Rates.In, each[0].Rates.Out
 			if !same(float64(in), c.in) || !same(float64(out), c.out) {
 				t.Errorf("in %v and out %v, want %v and %v", in, out, c.in, c.out)

@@ -89,3 +89,14 @@ func TestTheLastCountOfANodeIsNotComplete(t *testing.T) {
 		})
 	}
 }
+
+func TestRiskNamesTheCommandThatEndsALeftoverJournal(t *testing.T) {
+	a := fleetLacking(api.UncountedStore{Cause: api.StoreNoQuorum, Journal: "j"}).patientAdmin()
+	s, err := a.State(WithUser(t.Context(), anAdmin))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if advice := strings.Join(s.Risk().Advice, " "); !strings.Contains(advice, "`nsqmesh journal recover --data-path=DIR j`") {
+		t.Errorf("got the advice %q", advice)
+	}
+}

@@ -142,7 +142,7 @@ var (
 	opGetRemembered = openapi.Operation{
 		ID: "getRemembered", Route: "GET /remembered", Tag: openapi.Internal,
 		Summary: "The last counters that this node has of another",
-		Args:    []openapi.Arg{openapi.Text("node", "its HTTP address").Required()},
+		Args:    []openapi.Arg{openapi.Text("node", "its HTTP address").Required(), openapi.Text("id", "its id, which takes precedence")},
 		Answer:  map[string]any{},
 		Errors:  openapi.Errors{404: "NODE_NOT_FOUND"},
 	}

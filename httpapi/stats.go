@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"cmp"
 	"net/http"
 	"slices"
 	"time"
@@ -74,7 +75,7 @@ func (a *Nsqd) readStats(q *params) *api.Stats {
 
 // remembered answers with what another node held when this one last heard of it.
 func (a *Nsqd) remembered(_ *http.Request, q *params) (any, error) {
-	node := q.required("node")
+	node := cmp.Or(q.Get("id"), q.required("node"))
 	if q.err != nil {
 		return nil, q.err
 	}

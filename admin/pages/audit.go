@@ -105,7 +105,7 @@ func eventRow(e admin.AuditEntry) event {
 	if e.Who != "" {
 		row.Summary += " by " + e.Who
 	}
-	if !succeeded(&e.Result) {
+	if !succeeded(&e.Result) || e.Result.Partial {
 		row.Class, row.Label = "bad", "failed"
 		if e.Result.Partial {
 			row.Class, row.Label = "warn", "partly done"

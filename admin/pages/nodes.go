@@ -30,10 +30,10 @@ func (p *Pages) members(v *visit, nodes []*admin.NodeRow) []member {
 // nodeTags returns a node's badges. The first is always its state.
 func (p *Pages) nodeTags(n *admin.NodeRow) (tags []tag) {
 	switch {
-	case n.Status == "left":
+	case n.Standing().IsStopped():
 		tags = append(tags, tag{"left", "", "it was stopped " + formatMs(n.StatusFor) + " ago"})
-	case n.Status == "dead":
-		tags = append(tags, tag{"dead", "bad", n.Why})
+	case n.Standing() == api.MemberLost:
+		tags = append(tags, tag{n.Status, "bad", n.Why})
 	case !n.Answers:
 		tags = append(tags, tag{"no answer", "bad", n.Why})
 	case n.Stopping:
@@ -104,7 +104,7 @@ func (p *Pages) node(v *visit) error {
 func (p *Pages) nodeBar(n *admin.NodeDetail) (bar []link) {
 	switch {
 	case n.Stock:
-	case n.Status == "dead" || n.Status == "left":
+	case n.Standing() != api.MemberUp:
 		bar = append(bar, link{Label: "Forget", Path: p.actionLink(admin.ForgetNode, "node", n.Name), Danger: true})
 	case !n.Answers:
 	case n.Vitals != nil && n.Vitals.Drain != nil:

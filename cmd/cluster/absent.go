@@ -33,6 +33,7 @@ type Absent struct {
 	Empty   bool   `json:"empty,omitempty"` // it was stopped and holds nothing, so nothing is missing
 	Sidecar bool   `json:"sidecar,omitempty"`
 
+	id          string
 	idleSidecar bool // see admin.Missing
 }
 
@@ -41,11 +42,11 @@ func AbsentOf(members []api.Member) []Absent {
 	all := []Absent{}
 	for i := range members {
 		m := &members[i]
-		deadWithoutPorts := m.Status == "dead" && m.TCPPort+m.HTTPPort <= 0 // not known to have served as an nsqd
-		if !m.Present() && !deadWithoutPorts {
+		wasNoNsqd := m.Version != "" && m.TCPPort+m.HTTPPort <= 0 // without a version, its ports are merely unknown
+		if standing := m.Standing(); standing.IsStopped() || (standing == api.MemberLost && !wasNoNsqd) {
 			all = append(all, Absent{
 				Name: label(m), Status: m.Status, ForMs: m.StatusForMs, TCP: joinPort(m.BroadcastAddress, m.TCPPort),
-				HTTP: HTTPOf(m), Host: m.Hostname, Empty: m.Empty, Sidecar: m.Sidecar,
+				HTTP: HTTPOf(m), Host: m.Hostname, Empty: m.Empty, Sidecar: m.Sidecar, id: m.ID,
 			})
 		}
 	}
@@ -56,10 +57,22 @@ func AbsentOf(members []api.Member) []Absent {
 func HTTPOf(m *api.Member) string { return joinPort(m.BroadcastAddress, m.HTTPPort) }
 
 // Stopped reports whether somebody stopped the node.
-func (a Absent) Stopped() bool { return a.Status == "left" }
+func (a Absent) Stopped() bool { return api.StandingOf(a.Status, a.Empty).IsStopped() }
+
+// Effects returns what the node's absence means.
+func (a Absent) Effects() api.Effects {
+	standing := api.StandingOf(a.Status, a.Empty)
+	if a.idleSidecar {
+		return standing.EffectsOfIdleSidecar()
+	}
+	return standing.Effects(a.Sidecar)
+}
+
+// goesBy reports whether the admin API calls the node so. It uses the id if nodes share both name and address.
+func (a Absent) goesBy(name string) bool { return name == a.Name || name == a.id }
 
 // Harmless reports whether commands succeed without the node: it was stopped, or is a sidecar that was last seen empty.
-func (a Absent) Harmless() bool { return a.Stopped() || a.idleSidecar }
+func (a Absent) Harmless() bool { return !a.Effects().Has(api.FailsCounts) }
 
 // Error says which node is missing, and since when.
 func (a Absent) Error() string {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // Missing returns an error for each node that is left out of a mesh-wide answer. The error is an Absent if gossip knows
@@ -25,7 +26,7 @@ func (c *Cluster) Missing(ctx context.Context, covered admin.Coverage) (missing 
 		}
 	}
 	for _, m := range covered.Missing {
-		switch i := slices.IndexFunc(absent, func(a Absent) bool { return a.Name == m.Node }); {
+		switch i := slices.IndexFunc(absent, func(a Absent) bool { return a.goesBy(m.Node) }); {
 		case i < 0:
 			missing = append(missing, fmt.Errorf("node %s does not answer: %s", m.Node, m.Reason))
 		case !absent[i].Stopped(): // the first loop has added the stopped ones
@@ -62,8 +63,8 @@ func NoteLimited(covered admin.Coverage, std cli.Stdio) {
 func Incomplete(std cli.Stdio, missing []error) error {
 	var failed []string
 	for _, err := range missing {
-		switch absent, _ := errors.AsType[Absent](err); {
-		case absent.Empty:
+		switch absent, _ := errors.AsType[Absent](err); { // any other error counts as a lost node
+		case !absent.Effects().Has(api.MayHoldMessages):
 		case absent.Harmless():
 			fmt.Fprintf(std.Err, "note: %v, and could not be asked (nsqmesh node risk says what it holds)\n", absent)
 		default:

@@ -65,6 +65,9 @@ func (s *Server) newAdmin() error {
 		Alerts: admin.Thresholds{Depth: s.opts.AdminAlertDepth, Behind: s.opts.AdminAlertBehind},
 		Users:  s.users, UserKeeper: s.node.Users, Gate: s.gate, Proxy: s.proxy(), Log: s.log,
 	}
+	if s.mesh != nil {
+		o.LastCounts = s.mesh
+	}
 	if !s.hasPages() {
 		o.AuditFile, o.EventFile, o.CopyFile = "", "", ""
 	}

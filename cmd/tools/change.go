@@ -155,10 +155,10 @@ func (t changeTool) changeAll(ctx context.Context, mesh *cluster.Cluster, verb s
 func reportAbsentNodes(ctx context.Context, mesh *cluster.Cluster, verb string, std cli.Stdio) (failed error) {
 	for _, a := range cluster.AbsentOf(mesh.Members(ctx)) {
 		switch {
-		case verb == "create", a.Empty:
+		case verb == "create", !a.Effects().Has(api.MayHoldMessages):
 		case verb != "empty":
 			fmt.Fprintf(std.Err, "note: %v; it applies this when it returns\n", a)
-		case a.Stopped():
+		case !a.Effects().Has(api.FailsActions):
 			fmt.Fprintf(std.Err, "note: %v, and keeps any messages that it has\n", a)
 		default:
 			failed = errors.Join(failed, fmt.Errorf("%w, and keeps any messages that it has", a))

@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	nodemessage "github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -156,7 +157,9 @@ func takeAll(ctx context.Context, mesh *cluster.Cluster, parts []admin.Action, k
 
 // mayBeOnAbsentNode returns an error for messages that an action has not found, if it has skipped nodes that are down.
 func mayBeOnAbsentNode(ctx context.Context, mesh *cluster.Cluster, messages string) error {
-	absent := slices.DeleteFunc(cluster.AbsentOf(mesh.Members(ctx)), func(a cluster.Absent) bool { return a.Empty })
+	absent := slices.DeleteFunc(cluster.AbsentOf(mesh.Members(ctx)), func(a cluster.Absent) bool {
+		return !a.Effects().Has(api.MayHoldMessages)
+	})
 	if len(absent) == 0 {
 		return nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 const nodesManual = `nsqmesh node list lists all nodes with their health, stock nsqds and nodes that
@@ -78,7 +79,7 @@ func listNodes(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdi
 func nodeRows(nodes []admin.NodeRow) []NodeRow {
 	rows := []NodeRow{}
 	for _, n := range nodes {
-		if n.Status != "alive" && n.Status != "suspect" {
+		if n.Standing() != api.MemberUp {
 			continue
 		}
 		row := NodeRow{

@@ -127,7 +127,7 @@ func (t *statusTool) printNodes(nodes []admin.NodeRow, out io.Writer, p cli.Pain
 
 func statusCell(n *admin.NodeRow, p cli.Paint) string {
 	switch {
-	case n.Status == "left":
+	case n.Standing().IsStopped():
 		return p.Warn(n.Status)
 	case !n.Answers && n.Status == "alive":
 		return p.Bad("no answer")

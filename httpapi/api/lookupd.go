@@ -90,7 +90,7 @@ type Member struct {
 	Address string `json:"address"`
 
 	// Status is "alive", "suspect", "dead" or "left". It is "unknown" if gossip has not met the
-	// member since the answering node started.
+	// member since the answering node started, which counts like "dead".
 	Status string `json:"status"`
 
 	// StatusForMs says for how many milliseconds the member has had that status.
@@ -161,7 +161,7 @@ type Member struct {
 }
 
 // Present reports whether the member takes part in the mesh. A suspect does until it is declared dead.
-func (m *Member) Present() bool { return m.Status == "alive" || m.Status == "suspect" }
+func (m *Member) Present() bool { return m.Standing() == MemberUp }
 
 // Raft is the answer of /raft: a node's view of the catalog group of its mesh.
 type Raft struct {

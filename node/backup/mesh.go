@@ -249,7 +249,7 @@ func (m *Mesh) surveyWith(ctx context.Context, query url.Values) (*survey, error
 			member.HTTP = node.HTTP
 			s.nodes = append(s.nodes, surveyed{member, node.State})
 			m.Addresses = append(m.Addresses, node.HTTP)
-		case member.Sidecar:
+		case !api.MemberLost.Effects(member.Sidecar).Has(api.DelaysBackups): // without an answer, assume the worst
 			s.skippedSidecars = append(s.skippedSidecars, member)
 		case !member.Alive:
 			s.absent = append(s.absent, member)

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -39,6 +40,17 @@ type Member struct {
 
 	// hangs is set if the member has left a question unanswered, and has been silent since (Peers.hangs).
 	hangs bool
+}
+
+// Effects returns what the member's absence means. It is empty while the member is up.
+func (m Member) Effects() api.Effects {
+	standing := api.MemberLost
+	if g := m.Gossip; g != nil {
+		standing = api.StandingOf(g.Status.String(), g.Empty)
+	} else if m.Alive { // as a node without gossip is
+		standing = api.MemberUp
+	}
+	return standing.Effects(m.Sidecar)
 }
 
 // HTTPAddress returns the address of the member's nsqd API, or nothing if it has none.
@@ -98,7 +110,7 @@ func (p *Peers) WithLeavers() Members {
 	}
 	for _, g := range p.mesh.Members() {
 		if !listed[g.ID] {
-			all = append(all, Member{Node: registry.Node{Name: g.Name}, ID: g.ID, Alive: g.Status.Alive(), Gossip: new(g)})
+			all = append(all, Member{Node: registry.Node{Name: g.Name, Sidecar: g.Sidecar}, ID: g.ID, Alive: g.Status.Alive(), Gossip: new(g)})
 		}
 	}
 	order := func(m Member) string {
