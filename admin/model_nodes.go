@@ -7,6 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // NodeRow is a node in a list: a member of the mesh, or a stock nsqd that registered with one.
@@ -265,4 +266,4 @@ type RaftNode struct {
 }
 
 // Standing returns the node's standing. Nodes that stopped empty have no row.
-func (n *NodeRow) Standing() api.Standing { return api.StandingOf(n.Status, false) }
+func (n *NodeRow) Standing() standing.Standing { return standing.Of(n.Status, false) }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // Risk says what the nodes that are down mean for messages, and what the failure of each other node would.
@@ -80,7 +81,7 @@ type NodeRisk struct {
 	replaced bool
 }
 
-func (n NodeRisk) standing() api.Standing { return api.StandingOf(n.Status, false) }
+func (n NodeRisk) standing() standing.Standing { return standing.Of(n.Status, false) }
 
 // TopicStakes divides the messages of one topic on one node.
 type TopicStakes struct {
@@ -344,7 +345,7 @@ func (r *Risk) leftoverAdvice() (all []string) {
 // nodes that gossip but do not answer, and the topics that had messages in a dead node's memory.
 func (r *Risk) classifyDownNodes() (restarts, silent, volatile []string) {
 	for _, n := range r.Down() {
-		if n.standing() == api.MemberUp {
+		if n.standing() == standing.Up {
 			silent = append(silent, n.Node)
 			continue
 		}
@@ -353,12 +354,12 @@ func (r *Risk) classifyDownNodes() (restarts, silent, volatile []string) {
 			continue
 		}
 		start := "Start " + n.Node + " again on its data directory"
-		if n.standing() == api.MemberLost {
+		if n.standing() == standing.Lost {
 			start += ", or fix its network"
 		}
 		restarts = append(restarts, start+". If its disk is lost, run `nsqmesh mesh forget "+n.Node+"` and add an empty node.")
 		for _, t := range n.Topics {
-			if t.InMemory > 0 && n.standing() == api.MemberLost {
+			if t.InMemory > 0 && n.standing() == standing.Lost {
 				volatile = append(volatile, t.Topic)
 			}
 		}

@@ -135,10 +135,12 @@ func TestTheLatestCountOfALostSidecarWins(t *testing.T) {
 		a.SetLastCount("x", earlier, !empty)
 		b.SetLastCount("x", earlier, !empty)
 		b.learnFrom(a.restartAfter(0).learnFrom(b, true), false)
-		if a.LastSeenEmpty("x") != empty || b.LastSeenEmpty("x") != empty {
-			t.Errorf("an earlier count has replaced one with empty=%v", empty)
+		for _, n := range []*savingNode{a, b} {
+			if got, known := n.LastCount("x"); !known || got != empty {
+				t.Errorf("%s lacks the latest count, with empty=%v", n.cfg.Name, empty)
+			}
 		}
-		if a.meet(2, true).seeDeath().LastSeenEmpty("x") {
+		if _, known := a.meet(2, true).seeDeath().LastCount("x"); known {
 			t.Error("a count holds for the next run")
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 func (p *Pages) nodes(v *visit) error {
@@ -32,7 +33,7 @@ func (p *Pages) nodeTags(n *admin.NodeRow) (tags []tag) {
 	switch {
 	case n.Standing().IsStopped():
 		tags = append(tags, tag{"left", "", "it was stopped " + formatMs(n.StatusFor) + " ago"})
-	case n.Standing() == api.MemberLost:
+	case n.Standing() == standing.Lost:
 		tags = append(tags, tag{n.Status, "bad", n.Why})
 	case !n.Answers:
 		tags = append(tags, tag{"no answer", "bad", n.Why})
@@ -104,7 +105,7 @@ func (p *Pages) node(v *visit) error {
 func (p *Pages) nodeBar(n *admin.NodeDetail) (bar []link) {
 	switch {
 	case n.Stock:
-	case n.Standing() != api.MemberUp:
+	case n.Standing() != standing.Up:
 		bar = append(bar, link{Label: "Forget", Path: p.actionLink(admin.ForgetNode, "node", n.Name), Danger: true})
 	case !n.Answers:
 	case n.Vitals != nil && n.Vitals.Drain != nil:

@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // Lookups list only the nodes that are up. A command that relies on them alone would show less than there is, and not say so.
@@ -43,7 +44,7 @@ func AbsentOf(members []api.Member) []Absent {
 	for i := range members {
 		m := &members[i]
 		wasNoNsqd := m.Version != "" && m.TCPPort+m.HTTPPort <= 0 // without a version, its ports are merely unknown
-		if standing := m.Standing(); standing.IsStopped() || (standing == api.MemberLost && !wasNoNsqd) {
+		if s := standing.Of(m.Status, m.Empty); s.IsStopped() || (s == standing.Lost && !wasNoNsqd) {
 			all = append(all, Absent{
 				Name: label(m), Status: m.Status, ForMs: m.StatusForMs, TCP: joinPort(m.BroadcastAddress, m.TCPPort),
 				HTTP: HTTPOf(m), Host: m.Hostname, Empty: m.Empty, Sidecar: m.Sidecar, id: m.ID,
@@ -57,22 +58,22 @@ func AbsentOf(members []api.Member) []Absent {
 func HTTPOf(m *api.Member) string { return joinPort(m.BroadcastAddress, m.HTTPPort) }
 
 // Stopped reports whether somebody stopped the node.
-func (a Absent) Stopped() bool { return api.StandingOf(a.Status, a.Empty).IsStopped() }
+func (a Absent) Stopped() bool { return standing.Of(a.Status, a.Empty).IsStopped() }
 
 // Effects returns what the node's absence means.
-func (a Absent) Effects() api.Effects {
-	standing := api.StandingOf(a.Status, a.Empty)
+func (a Absent) Effects() standing.Effects {
+	s := standing.Of(a.Status, a.Empty)
 	if a.idleSidecar {
-		return standing.EffectsOfIdleSidecar()
+		return s.EffectsOfIdleSidecar()
 	}
-	return standing.Effects(a.Sidecar)
+	return s.Effects(a.Sidecar)
 }
 
 // goesBy reports whether the admin API calls the node so. It uses the id if nodes share both name and address.
 func (a Absent) goesBy(name string) bool { return name == a.Name || name == a.id }
 
 // Harmless reports whether commands succeed without the node: it was stopped, or is a sidecar that was last seen empty.
-func (a Absent) Harmless() bool { return !a.Effects().Has(api.FailsCounts) }
+func (a Absent) Harmless() bool { return !a.Effects().Has(standing.FailsCounts) }
 
 // Error says which node is missing, and since when.
 func (a Absent) Error() string {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // Missing returns an error for each node that is left out of a mesh-wide answer. The error is an Absent if gossip knows
@@ -64,7 +64,7 @@ func Incomplete(std cli.Stdio, missing []error) error {
 	var failed []string
 	for _, err := range missing {
 		switch absent, _ := errors.AsType[Absent](err); { // any other error counts as a lost node
-		case !absent.Effects().Has(api.MayHoldMessages):
+		case !absent.Effects().Has(standing.MayHoldMessages):
 		case absent.Harmless():
 			fmt.Fprintf(std.Err, "note: %v, and could not be asked (nsqmesh node risk says what it holds)\n", absent)
 		default:

@@ -28,7 +28,7 @@ func TestRestartsChangeNoAnswerAboutAnAbsentMember(t *testing.T) {
 		t.Skip("it restarts many meshes")
 	}
 	t.Parallel()
-	// Each row lists the commands that fail, the flags of an action's result, and the alert.
+	// Each row lists the commands that fail, whether status has a finding about x, the flags of an action's result, and the alert.
 	for name, row := range map[string]struct {
 		sidecar, empty bool
 		steps, want    string
@@ -39,15 +39,15 @@ func TestRestartsChangeNoAnswerAboutAnAbsentMember(t *testing.T) {
 		"drained":                   {steps: "drain", want: "expect3 ok", idleGoes: true},
 		"forgotten":                 {steps: "crash forget", want: "expect3 ok", idleGoes: true},
 		"stopped empty":             {empty: true, steps: "stop", want: "expect3 ok"},
-		"stopped":                   {steps: "stop", want: "expect3 strict backup ok partial stopped"},
-		"dead":                      {steps: "crash", want: "check expect3 strict status lag list backup empty partial dead"},
-		"dead, with a successor":    {steps: "crash y", want: "check strict status lag list backup empty partial dead"},
+		"stopped":                   {steps: "stop", want: "expect3 strict backup named ok partial stopped"},
+		"dead":                      {steps: "crash", want: "check expect3 strict status lag list backup empty named partial dead"},
+		"dead, with a successor":    {steps: "crash y", want: "check strict status lag list backup empty named partial dead"},
 		"sidecar, stopped empty":    {sidecar: true, empty: true, steps: "stop", want: "expect3 ok", idleGoes: true},
-		"sidecar, stopped":          {sidecar: true, steps: "stop", want: "expect3 ok partial stopped"},
-		"sidecar, dead and empty":   {sidecar: true, empty: true, steps: "crash", want: "expect3 empty partial dead"},
-		"sidecar, dead":             {sidecar: true, steps: "crash", want: "expect3 status lag list empty partial dead"},
-		"empty sidecar's successor": {sidecar: true, empty: true, steps: "crash y", want: "empty partial dead"},
-		"sidecar's successor":       {sidecar: true, steps: "crash y", want: "status lag list empty partial dead"},
+		"sidecar, stopped":          {sidecar: true, steps: "stop", want: "expect3 named ok partial stopped"},
+		"sidecar, dead and empty":   {sidecar: true, empty: true, steps: "crash", want: "expect3 empty named partial dead"},
+		"sidecar, dead":             {sidecar: true, steps: "crash", want: "expect3 status lag list empty named partial dead"},
+		"empty sidecar's successor": {sidecar: true, empty: true, steps: "crash y", want: "empty named partial dead"},
+		"sidecar's successor":       {sidecar: true, steps: "crash y", want: "status lag list empty named partial dead"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -118,7 +118,7 @@ func (m *absentMesh) perform(step string) {
 		for _, dir := range m.dirs[:2] { // no command has asked for these facts
 			testkit.Wait(m, "the death in the members' file", func() bool {
 				text, _ := os.ReadFile(filepath.Join(dir, "nsqmesh.members"))
-				return strings.Contains(string(text), "seen_dead") && (!m.sidecar || strings.Contains(string(text), "counted_at"))
+				return strings.Contains(string(text), "seen_dead") && strings.Contains(string(text), "counted_at")
 			})
 		}
 	case "drain":
@@ -163,6 +163,8 @@ func (m *absentMesh) answers() string {
 			got = append(got, word)
 		}
 	}
+	_, status, _ := m.try("status")
+	add("named", strings.Contains(status, "node x: "))
 	add("ok", flags.OK)
 	add("partial", flags.Partial)
 	add("stopped", strings.Contains(metrics, "nsqmesh_mesh_stopped_member{"))

@@ -62,7 +62,7 @@ func TestNodeThatStartsAloneNamesTheOthersAsMissing(t *testing.T) {
 	mustPost(t, "", a.Addresses().HTTP+"/pub?topic=orders", "x")
 	listsB := func() bool {
 		text, _ := os.ReadFile(a.file(membersFile))
-		return strings.Contains(string(text), b.id)
+		return strings.Contains(string(text), ` # {"id":"`+b.id) // as a member, after its address
 	}
 	testkit.Wait(t, "the members to be saved", listsB)
 	a.stop()

@@ -13,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 const topicManual = `nsqmesh topic shows, creates, deletes, pauses and empties topics, on all nodes.
@@ -155,10 +156,10 @@ func (t changeTool) changeAll(ctx context.Context, mesh *cluster.Cluster, verb s
 func reportAbsentNodes(ctx context.Context, mesh *cluster.Cluster, verb string, std cli.Stdio) (failed error) {
 	for _, a := range cluster.AbsentOf(mesh.Members(ctx)) {
 		switch {
-		case verb == "create", !a.Effects().Has(api.MayHoldMessages):
+		case verb == "create", !a.Effects().Has(standing.MayHoldMessages):
 		case verb != "empty":
 			fmt.Fprintf(std.Err, "note: %v; it applies this when it returns\n", a)
-		case !a.Effects().Has(api.FailsActions):
+		case !a.Effects().Has(standing.FailsActions):
 			fmt.Fprintf(std.Err, "note: %v, and keeps any messages that it has\n", a)
 		default:
 			failed = errors.Join(failed, fmt.Errorf("%w, and keeps any messages that it has", a))

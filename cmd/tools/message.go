@@ -12,8 +12,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	nodemessage "github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 const messageManual = `nsqmesh message changes single messages of a channel, on whichever node.
@@ -158,7 +158,7 @@ func takeAll(ctx context.Context, mesh *cluster.Cluster, parts []admin.Action, k
 // mayBeOnAbsentNode returns an error for messages that an action has not found, if it has skipped nodes that are down.
 func mayBeOnAbsentNode(ctx context.Context, mesh *cluster.Cluster, messages string) error {
 	absent := slices.DeleteFunc(cluster.AbsentOf(mesh.Members(ctx)), func(a cluster.Absent) bool {
-		return !a.Effects().Has(api.MayHoldMessages)
+		return !a.Effects().Has(standing.MayHoldMessages)
 	})
 	if len(absent) == 0 {
 		return nil

@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 const nodesManual = `nsqmesh node list lists all nodes with their health, stock nsqds and nodes that
@@ -79,7 +79,7 @@ func listNodes(ctx context.Context, c *cluster.Cluster, _ []string, std cli.Stdi
 func nodeRows(nodes []admin.NodeRow) []NodeRow {
 	rows := []NodeRow{}
 	for _, n := range nodes {
-		if n.Standing() != api.MemberUp {
+		if n.Standing() != standing.Up {
 			continue
 		}
 		row := NodeRow{

@@ -1,5 +1,7 @@
 package api
 
+import "github.com/nsqmesh/nsqmesh/node/standing"
+
 // Lookup is the answer of /lookup, /nodes, /topics and /channels of an nsqlookupd; each sends a part of it.
 type Lookup struct {
 	Topics    []string   `json:"topics,omitempty"`
@@ -161,7 +163,7 @@ type Member struct {
 }
 
 // Present reports whether the member takes part in the mesh. A suspect does until it is declared dead.
-func (m *Member) Present() bool { return m.Standing() == MemberUp }
+func (m *Member) Present() bool { return standing.Of(m.Status, m.Empty) == standing.Up }
 
 // Raft is the answer of /raft: a node's view of the catalog group of its mesh.
 type Raft struct {

@@ -16,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // State is a node's answer to GET /backup.
@@ -249,7 +250,7 @@ func (m *Mesh) surveyWith(ctx context.Context, query url.Values) (*survey, error
 			member.HTTP = node.HTTP
 			s.nodes = append(s.nodes, surveyed{member, node.State})
 			m.Addresses = append(m.Addresses, node.HTTP)
-		case !api.MemberLost.Effects(member.Sidecar).Has(api.DelaysBackups): // without an answer, assume the worst
+		case !standing.Lost.Effects(member.Sidecar).Has(standing.DelaysBackups): // without an answer, assume the worst
 			s.skippedSidecars = append(s.skippedSidecars, member)
 		case !member.Alive:
 			s.absent = append(s.absent, member)

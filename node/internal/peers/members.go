@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // Member is a node of the mesh, whether it is up or not.
@@ -43,14 +43,14 @@ type Member struct {
 }
 
 // Effects returns what the member's absence means. It is empty while the member is up.
-func (m Member) Effects() api.Effects {
-	standing := api.MemberLost
+func (m Member) Effects() standing.Effects {
+	s := standing.Lost
 	if g := m.Gossip; g != nil {
-		standing = api.StandingOf(g.Status.String(), g.Empty)
+		s = standing.Of(g.Status.String(), g.Empty)
 	} else if m.Alive { // as a node without gossip is
-		standing = api.MemberUp
+		s = standing.Up
 	}
-	return standing.Effects(m.Sidecar)
+	return s.Effects(m.Sidecar)
 }
 
 // HTTPAddress returns the address of the member's nsqd API, or nothing if it has none.

@@ -1,41 +1,40 @@
-package api
+// Package standing says what an absent member of the mesh means. Nodes and commands decide by its one table, so that
+// they agree. It is not meant for other programs.
+package standing
 
 // Standing says whether a member is there and, if it is not, how it went. Unlike the status, it does not depend on
 // which nodes have restarted since. A node that was drained, forgotten or replaced under its name is no member.
 type Standing int
 
 const (
-	// MemberLost means that the member is away without having said goodbye, whether or not the answering node saw it go.
-	MemberLost Standing = iota
+	// Lost means that the member is away without having said goodbye, whether or not the answering node saw it go.
+	Lost Standing = iota
 
-	// MemberStopped means that the member was stopped cleanly with messages, replicas, a home or a vote.
-	MemberStopped
+	// Stopped means that the member was stopped cleanly with messages, replicas, a home or a vote.
+	Stopped
 
-	// MemberStoppedEmpty means that the member was stopped cleanly, and holds nothing.
-	MemberStoppedEmpty
+	// StoppedEmpty means that the member was stopped cleanly, and holds nothing.
+	StoppedEmpty
 
-	// MemberUp means that the member is alive, or has been silent for only a short time.
-	MemberUp
+	// Up means that the member is alive, or has been silent for only a short time.
+	Up
 )
 
-// StandingOf returns the standing of a member with the given Member.Status and Member.Empty.
-func StandingOf(status string, empty bool) Standing {
+// Of returns the standing of a member with the given fields status and empty in /mesh.
+func Of(status string, empty bool) Standing {
 	switch {
 	case status == "alive", status == "suspect":
-		return MemberUp
+		return Up
 	case status == "left" && empty:
-		return MemberStoppedEmpty
+		return StoppedEmpty
 	case status == "left":
-		return MemberStopped
+		return Stopped
 	}
-	return MemberLost
+	return Lost
 }
 
-// Standing returns the member's standing.
-func (m *Member) Standing() Standing { return StandingOf(m.Status, m.Empty) }
-
 // IsStopped reports whether the member was stopped cleanly, empty or not.
-func (s Standing) IsStopped() bool { return s == MemberStopped || s == MemberStoppedEmpty }
+func (s Standing) IsStopped() bool { return s == Stopped || s == StoppedEmpty }
 
 // Effects is a set of the things that a member's absence causes.
 type Effects uint16
@@ -84,15 +83,15 @@ const (
 // effects is the one table of what an absent member means. A stop fails little, because scripts must go on working
 // during a planned restart. Sidecars come and go, so neither checks nor backups wait for them.
 var effects = map[Standing]struct{ permanent, sidecar, idleSidecar Effects }{
-	MemberStoppedEmpty: {
+	StoppedEmpty: {
 		permanent: DelaysIdleDeletes,
 	},
-	MemberStopped: {
+	Stopped: {
 		permanent:   ofStopped | FailsStrictCheck | DelaysBackups,
 		sidecar:     ofStopped,
 		idleSidecar: ofStopped,
 	},
-	MemberLost: {
+	Lost: {
 		permanent:   ofLost | FailsCounts | FailsCheck | FailsStrictCheck | DelaysBackups | AlertsUnseen,
 		sidecar:     ofLost | FailsCounts,
 		idleSidecar: ofLost,
