@@ -8,6 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/diskuse"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace"
+	"github.com/nsqmesh/nsqmesh/node/internal/diskspace/overflow"
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspeed"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/registry"
@@ -69,10 +70,10 @@ func (n *Node) journalUsage() (own, copies []map[string]journal.Usage) {
 func (n *Node) measureUse() (diskspace.Use, error) {
 	own, copies := n.journalUsage()
 	d, err := diskuse.MeasureOn(n.o.Queues.volume, n.o.Queues.dir, "", own, copies)
-	use := diskspace.Use{OnDisk: map[string]int64{}, InMemory: map[string]int64{}}
+	use := diskspace.Use{OnDisk: map[string]int64{}, InMemory: map[string]int64{}, Waiting: map[string]int64{}}
 	use.Durable = slices.ContainsFunc(slices.Concat(own, copies), func(topics map[string]journal.Usage) bool { return len(topics) > 0 })
 	for _, t := range d.Topics {
-		use.OnDisk[t.Topic] = t.Bytes()
+		use.OnDisk[t.Topic], use.Waiting[t.Topic] = t.Bytes(), t.Waiting
 	}
 	for _, t := range n.broker.Topics() {
 		if p := t.Policy(); p != nil && p.Budget.Bytes > 0 {
@@ -80,6 +81,14 @@ func (n *Node) measureUse() (diskspace.Use, error) {
 		}
 	}
 	return use, err
+}
+
+// nextOverflow returns what the smallest publish to a topic would write to disk queues now.
+func (n *Node) nextOverflow(topic string) (w overflow.Write) {
+	if t := n.broker.FindTopic(topic); t != nil {
+		w = t.NextOverflow()
+	}
+	return w
 }
 
 // leaveFullDisk is called after a publish was refused for lack of disk space. It schedules checks

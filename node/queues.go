@@ -40,7 +40,7 @@ type Queues struct {
 
 // NewQueuesOn returns queues that are not loaded yet, and that ask disk whether there is space for more messages.
 func NewQueuesOn(disk *Disk, o queue.Options) *Queues {
-	o.Room, o.NotStored = disk, disk.NoteRefusal
+	o.Room, o.Overflow, o.NotStored = disk, &disk.StopRoom, disk.NoteRefusal
 	q := NewQueues(o, nil)
 	q.Journals.Space = func() journal.Space { return disk.ForJournal(nil) }
 	return q

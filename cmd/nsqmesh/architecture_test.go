@@ -41,14 +41,14 @@ var allowedImports = map[string][]string{
 	"httpapi":         {"admin", "httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup", "node/files"},
 	"httpapi/api":     {"node/standing"},
 	"httpapi/follow":  {"node/client", "node/client/watch"},
-	"node":            {"gossip", "httpapi/api", "node/access", "node/backup", "node/diskuse", "node/files", "node/internal/admission", "node/internal/clocks", "node/internal/diskspace", "node/internal/diskspeed", "node/internal/drain", "node/internal/durable", "node/internal/fence", "node/internal/homes", "node/internal/inspect", "node/internal/intents", "node/internal/lastbackup", "node/internal/limits", "node/internal/membudget", "node/internal/move", "node/internal/peers", "node/internal/policies", "node/internal/receiver", "node/internal/replace", "node/internal/schedule", "node/internal/search", "node/internal/transfer", "node/internal/twins", "node/internal/users", "node/internal/witnesses", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/relay", "node/replicas", "raftstore", "raftstore/wal"},
+	"node":            {"gossip", "httpapi/api", "node/access", "node/backup", "node/diskuse", "node/files", "node/internal/admission", "node/internal/clocks", "node/internal/diskspace", "node/internal/diskspace/overflow", "node/internal/diskspeed", "node/internal/drain", "node/internal/durable", "node/internal/fence", "node/internal/homes", "node/internal/inspect", "node/internal/intents", "node/internal/lastbackup", "node/internal/limits", "node/internal/membudget", "node/internal/move", "node/internal/peers", "node/internal/policies", "node/internal/receiver", "node/internal/replace", "node/internal/schedule", "node/internal/search", "node/internal/transfer", "node/internal/twins", "node/internal/users", "node/internal/witnesses", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/relay", "node/replicas", "raftstore", "raftstore/wal"},
 	"node/relay":      {"node/internal/stack", "node/message", "node/queue", "node/names", "node/seeded"},
 	"node/nsqd":       {"node/internal/fence", "node/internal/groupcommit", "node/internal/membudget", "node/internal/stack", "node/policy", "node/access", "httpapi/api", "node/message", "node/queue", "node/names", "node/tcpserver"},
 	"node/lookupd":    {"httpapi/api", "httpapi/nodehttp", "node/registry", "node/names", "node/tcpserver"},
 	"node/tcpserver":  {},
 	"node/statsd":     {"httpapi/api", "node/names"},
 	"node/history":    {"httpapi/api", "node/queue", "node/names", "node/files"},
-	"node/queue":      {"node/queue/internal/dispatch", "node/queue/internal/keyed", "node/queue/internal/delivery", "node/queue/internal/deadletter", "node/queue/internal/memqueue", "node/queue/internal/latency", "node/queue/internal/absence", "httpapi/api", "node/internal/attempts", "node/internal/limits", "node/internal/membudget", "node/internal/search", "node/internal/stack", "node/message", "node/spool", "node/policy", "node/names", "node/seeded", "node/files"},
+	"node/queue":      {"node/queue/internal/dispatch", "node/queue/internal/keyed", "node/queue/internal/delivery", "node/queue/internal/deadletter", "node/queue/internal/memqueue", "node/queue/internal/latency", "node/queue/internal/absence", "httpapi/api", "node/internal/attempts", "node/internal/diskspace/overflow", "node/internal/limits", "node/internal/membudget", "node/internal/search", "node/internal/stack", "node/message", "node/spool", "node/policy", "node/names", "node/seeded", "node/files"},
 	"node/spool":      {"node/message", "node/seeded", "node/files"},
 	"node/journal":    {"node/internal/groupcommit", "node/internal/stack", "node/files", "node/message", "node/seeded", "raftstore/wal"},
 	"node/replicas":   {"node/seeded", "httpapi/api", "node/internal/diskspeed", "node/internal/peers", "node/journal", "node/files", "raftstore", "raftstore/wal"},
@@ -91,7 +91,7 @@ var allowedImports = map[string][]string{
 	"node/internal/dirty":         {},
 	"node/internal/stack":         {},
 	"node/internal/clocks":        {"node/files", "node/internal/peers", "node/message"},
-	"node/internal/diskspace":     {"node/journal", "node/policy", "node/queue"},
+	"node/internal/diskspace":     {"node/files", "node/internal/diskspace/overflow", "node/journal", "node/policy", "node/queue"},
 	"node/internal/diskspeed":     {"httpapi/api", "node/files"},
 	"node/internal/users":         {"httpapi/api", "node/access", "node/files", "node/internal/peers", "node/registry"},
 	"node/internal/search":        {"httpapi/api", "node/message"},
@@ -151,6 +151,8 @@ var allowedImports = map[string][]string{
 	"node/proxyheader":              {},
 	"cmd/internal/certs":            {},
 	"cmd/internal/testing/certtest": {},
+
+	"node/internal/diskspace/overflow": {},
 }
 
 // anywhere are the packages that all others may import.

@@ -75,6 +75,7 @@ func (c *Channel) unlockAndDispatchAt(now int64) {
 		answers = inlet.balance(supply.Reserved, now)
 	}
 	c.intake.chargeBudget(now)
+	q.claimRoom(c.unsavedBytes())
 
 	// Consumers are woken after unlocking, because the first thing they do is to take the lock.
 	var few [4]dispatch.Waker // spares the usual case an allocation

@@ -53,6 +53,7 @@ func (t *Topic) Enforce() {
 		c.setPolicy(own)
 		c.unlockAndDispatch()
 	}
+	t.trimIfRefusing()
 	t.startMigration()                         // moves older messages into the journal of a durable topic
 	err = errors.Join(err, t.durable.Settle()) // releases what only earlier policies needed
 	if err != nil && !t.route.Load().exiting {

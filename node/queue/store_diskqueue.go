@@ -14,6 +14,9 @@ type diskQueue struct {
 
 	// ofChannel is false in a topic, where deferred messages count as waiting.
 	ofChannel bool
+
+	// claimedBlocks is the queue's part of the room for a stop. contents.mu guards it.
+	claimedBlocks int32
 }
 
 // Available returns how many messages can be read from the queue, or 0 if d is nil. That includes

@@ -70,7 +70,7 @@ func wantGoroutines(t testing.TB, limit int) {
 func (q *Queue) options() *Options {
 	return &Options{
 		Dir: q.files.dir, Disk: q.files.disk.System, MaxMsgSize: q.files.maxRecord - message.HeaderSize,
-		MaxBytesPerFile: q.o.MaxBytesPerFile, SyncEvery: q.o.SyncEvery, SyncTimeout: q.o.SyncTimeout, MaxDefer: q.o.MaxDefer,
+		MaxBytesPerFile: q.o.FileSize(), SyncEvery: q.o.SyncEvery, SyncTimeout: q.o.SyncTimeout, MaxDefer: q.o.MaxDefer,
 		Clock: q.o.Clock, Copying: q.o.Copying, OnUse: q.o.OnUse, Health: q.o.Health, Log: q.o.Log,
 	}
 }

@@ -20,7 +20,7 @@ const mb = 1 << 20
 func keeperOf(free int64, use Use, rules ...policy.Rule) *Manager {
 	k := New(func() (int64, int64) { return free * mb, 100 << 30 }, nil)
 	k.Watch(Users{
-		Measure:  func() (Use, error) { return Use{maps.Clone(use.OnDisk), use.InMemory, use.Durable}, nil },
+		Measure:  func() (Use, error) { return Use{maps.Clone(use.OnDisk), use.InMemory, use.Waiting, use.Durable}, nil },
 		Rules:    func() policy.Rules { return policy.NewRules(rules) },
 		PolicyOf: func(topic string) policy.Limits { return policy.NewRules(rules).For(topic) },
 	})

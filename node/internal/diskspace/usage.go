@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/diskspace/overflow"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -19,6 +20,9 @@ type Users struct {
 	// PolicyOf is like Rules().For, which would parse the settings for each topic.
 	PolicyOf func(topic string) policy.Limits
 
+	// NextOverflow returns what the smallest publish to a topic would write to disk queues now.
+	NextOverflow func(topic string) overflow.Write
+
 	// Refused is called when a topic's refusals for lack of space begin, and now and then while they
 	// last. It may be nil.
 	Refused func(topic string)
@@ -28,6 +32,9 @@ type Users struct {
 type Use struct {
 	// OnDisk and InMemory are keyed by the name of the topic. Both count towards max-bytes.
 	OnDisk, InMemory map[string]int64
+
+	// Waiting is the part of OnDisk that consumers have yet to finish, without replicas of other nodes.
+	Waiting map[string]int64
 
 	// Durable is set if some journal has a topic. Only then must disk queues leave the reserve.
 	Durable bool
@@ -115,6 +122,13 @@ func (c *usageCache) rules() policy.Rules {
 		return users.Rules()
 	}
 	return nil
+}
+
+func (c *usageCache) nextOverflow(topic string) (w overflow.Write) {
+	if users := c.users.Load(); users != nil {
+		w = users.NextOverflow(topic)
+	}
+	return w
 }
 
 // budgetOf returns the pattern of the max-bytes that applies to a measured topic.

@@ -79,6 +79,14 @@ func (p *Peers) Dial(ctx context.Context, id, purpose string) (net.Conn, error) 
 	return p.mesh.DialStream(ctx, id, purpose)
 }
 
+// OpenerOf returns the id of the member that has opened an incoming stream, or "" if that is unknown.
+func OpenerOf(conn net.Conn) string {
+	if stream, ok := conn.(*gossip.Stream); ok {
+		return stream.Peer
+	}
+	return ""
+}
+
 // HandleStreams makes Serve call serve with each stream that another member opens for a purpose, and close it afterwards.
 func (p *Peers) HandleStreams(purpose string, serve func(context.Context, net.Conn)) {
 	p.servers[purpose] = serve

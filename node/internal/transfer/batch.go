@@ -44,6 +44,9 @@ type Batch struct {
 
 	// HasLetters is set by the receiver if origins of dead letters came with the batch.
 	HasLetters bool
+
+	// FromPermanent is set by the receiver if it knows that a drained batch does not come from a sidecar.
+	FromPermanent bool
 }
 
 // The versions of a batch. The first is for messages that need no safety.

@@ -7,13 +7,22 @@ import (
 
 // Receive registers store as the handler for batches of one kind that other nodes send here.
 func (s *Sender) Receive(kind Kind, store func(Batch) Result) {
-	s.streams.receive(string(kind), inOwnGoroutine(func(frame []byte) []byte {
-		b, letters, err := decodeEnvelope(frame, s.o.Broker.Clock())
-		if err != nil {
-			return Decline(err).encode()
-		}
-		return s.storeReceived(kind, b, letters, store).encode()
-	}))
+	s.streams.receiveFrom(string(kind), func(node string) frameHandler {
+		return inOwnGoroutine(func(frame []byte) []byte {
+			b, letters, err := decodeEnvelope(frame, s.o.Broker.Clock())
+			if err != nil {
+				return Decline(err).encode()
+			}
+			b.FromPermanent = b.Drained && s.isPermanent(node)
+			return s.storeReceived(kind, b, letters, store).encode()
+		})
+	})
+}
+
+// isPermanent reports whether a node is known, and is no sidecar.
+func (s *Sender) isPermanent(node string) bool {
+	m, known := s.o.Peers.Members().Find(node)
+	return known && !m.Sidecar
 }
 
 // ReceiveForwarded is like Receive for the kind Forwarded, but the batches that arrive together share a queue.PutGroup.

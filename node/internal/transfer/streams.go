@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -282,5 +283,12 @@ func (st *stream) await(ctx context.Context, c <-chan struct{}) error {
 
 // receive registers the handler for frames on incoming connections that are labelled with purpose.
 func (s *streams) receive(purpose string, handle frameHandler) {
-	s.mesh.HandleStreams(purpose, func(_ context.Context, conn net.Conn) { answerFrames(conn, s.maxMsgSize+maxFrame, handle) })
+	s.receiveFrom(purpose, func(string) frameHandler { return handle })
+}
+
+// receiveFrom is like receive for a handler that needs the id of the sending node.
+func (s *streams) receiveFrom(purpose string, handlerFor func(node string) frameHandler) {
+	s.mesh.HandleStreams(purpose, func(_ context.Context, conn net.Conn) {
+		answerFrames(conn, s.maxMsgSize+maxFrame, handlerFor(peers.OpenerOf(conn)))
+	})
 }

@@ -1,0 +1,134 @@
+package diskspace
+
+import (
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/diskspace/overflow"
+	"github.com/nsqmesh/nsqmesh/node/journal"
+)
+
+// testDisk has 4,096 MB, and so a margin of 128 MB, of which 4 are for state files.
+type testDisk struct {
+	*Manager
+	free     int64 // in MB
+	measured int
+	delay    time.Duration
+	next     overflow.Write
+}
+
+func newTestDisk(free, claimed int64) *testDisk {
+	d := &testDisk{free: free}
+	d.Manager = New(func() (int64, int64) {
+		d.measured++
+		time.Sleep(d.delay)
+		return d.free * mb, 4096 * mb
+	}, nil)
+	d.Watch(Users{
+		Measure:      func() (Use, error) { return Use{Waiting: map[string]int64{"large": 2000 * mb, "small": 10 * mb}}, nil },
+		NextOverflow: func(string) overflow.Write { return d.next },
+	})
+	d.StopRoom.Claim(claimed * mb)
+	return d
+}
+
+func growing(topic string, size int64) overflow.Write {
+	return overflow.Write{Topic: topic, Kind: overflow.Growing, ToDisk: size * mb}
+}
+
+func TestEachKindOfWriteLeavesItsSpace(t *testing.T) {
+	for name, c := range map[string]struct {
+		write           overflow.Write
+		claimed, leaves int64
+	}{
+		"a sidecar's drain":        {overflow.Write{Kind: overflow.Rescue}, 50, 0},
+		"a worker keeps up":        {overflow.Write{Kind: overflow.Passing}, 50, 50},
+		"others take it in memory": {overflow.Write{Kind: overflow.Passing, ToMemory: 7 * mb}, 50, 57},
+		"a copy":                   {overflow.Write{Kind: overflow.Replacing}, 50, 54},
+		"a small backlog":          {growing("small", 0), 50, 64},
+		"a large backlog":          {growing("large", 0), 50, 178},
+		"much memory":              {growing("large", 0), 5000, 1024},
+	} {
+		c.write.ToDisk = mb
+		if err := newTestDisk(c.leaves+1, c.claimed).StopRoom.Begin(c.write); err != nil {
+			t.Errorf("%s: got %v, although %d MB stay free", name, err, c.leaves)
+		}
+		d := newTestDisk(c.leaves, c.claimed)
+		if err := d.StopRoom.Begin(c.write); !errors.Is(err, journal.ErrFull) {
+			t.Errorf("%s: got %v, although less than %d MB stay free", name, err, c.leaves)
+		}
+		if d.StopRoom.TurnOff(); d.StopRoom.Begin(c.write) != nil {
+			t.Errorf("%s is refused with the room turned off", name)
+		}
+	}
+}
+
+func TestWritesUnderWayCountAsWritten(t *testing.T) {
+	room, w := &newTestDisk(128+15, 0).StopRoom, growing("large", 10)
+	if first, second := room.Begin(w), room.Begin(w); first != nil || second == nil {
+		t.Errorf("got %v and %v, with room for one", first, second)
+	}
+	if room.End(w); room.Begin(w) != nil {
+		t.Error("a write is refused for one that consumers have freed")
+	}
+}
+
+func TestSlowDiskIsRarelyMeasured(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, w := newTestDisk(2000, 0), growing("large", 1)
+		d.delay = 150 * time.Millisecond
+		for range 100 {
+			if err := d.StopRoom.Begin(w); err != nil {
+				t.Fatal(err)
+			}
+			d.StopRoom.End(w)
+			time.Sleep(20 * time.Millisecond)
+		}
+		if d.measured != 1 {
+			t.Errorf("it was measured %d times", d.measured)
+		}
+	})
+}
+
+func TestRefusalIsReportedUntilItsCauseHasGone(t *testing.T) {
+	for name, relieve := range map[string]func(*testDisk){
+		"space is freed":                     func(d *testDisk) { d.free = 2000 },
+		"the topic fits into memory again":   func(d *testDisk) { d.next = overflow.Write{} },
+		"its worker keeps up without memory": func(d *testDisk) { d.next.Kind = overflow.Passing },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newTestDisk(130, 0)
+			d.next = growing("large", 1)
+			refusal := d.StopRoom.Begin(growing("large", 5))
+			time.Sleep(time.Hour)
+			if refusal == nil || d.StopRoom.Health() == nil || !slices.Equal(d.Largest(5), []string{"large"}) {
+				t.Errorf("after the answer %v, the health is %v, and %q are named", refusal, d.StopRoom.Health(), d.Largest(5))
+			}
+			if relieve(d); d.StopRoom.Health() != nil || len(d.Largest(5)) > 0 {
+				t.Errorf("%s, but the health is %v, and %q are named", name, d.StopRoom.Health(), d.Largest(5))
+			}
+		})
+	}
+}
+
+func TestDurableBacklogLeavesRoomForMoreMemoryThanTheReserve(t *testing.T) {
+	for free, want := range map[int64]string{628: "", 627: "large"} {
+		d := newTestDisk(free, 500)
+		got := refusedBy(d.StopRoom.AdmitDurable)
+		named := topicsThat(func(topic string) bool { return slices.Contains(d.Largest(5), topic) })
+		if got != want || named != want {
+			t.Errorf("with %d MB free, %q is refused and %q is named, want %q", free, got, named, want)
+		}
+	}
+}
+
+func TestFilesAreSmallOnSmallOrNearlyFullDisks(t *testing.T) {
+	for _, c := range []struct{ free, total, want int64 }{{64, 64, 1}, {6400, 6400, 100}, {32, 6400, 2}, {0, 6400, 1}, {0, 1 << 20, 32}} {
+		if got := fileSizeFor(c.free*mb, c.total*mb); got != c.want*mb {
+			t.Errorf("with %d of %d MB free: got %d bytes, want %d MB", c.free, c.total, got, c.want)
+		}
+	}
+}

@@ -1,0 +1,149 @@
+package queue
+
+import (
+	"errors"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/diskspace/overflow"
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+)
+
+var errNoRoom = errors.New("no room")
+
+// testRoom refuses all but a sidecar's writes while it is full.
+type testRoom struct {
+	full                    atomic.Bool
+	claimed, asked, writing atomic.Int64
+}
+
+func (r *testRoom) Claim(delta int64)       { r.claimed.Add(delta) }
+func (r *testRoom) End(w overflow.Write)    { r.writing.Add(-w.ToDisk) }
+func (*testRoom) AdmitDurable(string) error { return nil }
+func (*testRoom) Health() error             { return nil }
+func (*testRoom) IsFull(err error) bool     { return errors.Is(err, errNoRoom) }
+func (r *testRoom) MayHaveRecovered() bool  { return !r.full.Load() }
+func (*testRoom) FileSize() int64           { return 100 }
+
+func (r *testRoom) Check(w overflow.Write) error {
+	if r.asked.Add(1); r.full.Load() && w.Kind != overflow.Rescue {
+		return errNoRoom
+	}
+	return nil
+}
+
+func (r *testRoom) Begin(w overflow.Write) error {
+	err := r.Check(w)
+	if err == nil {
+		r.writing.Add(w.ToDisk)
+	}
+	return err
+}
+
+// inRoom runs a test with memory for two messages in each queue, and checks that it leaves no space booked.
+func inRoom(t *testing.T, settings string, test func(*testing.T, *scene, *testRoom)) {
+	room := new(testRoom)
+	inScene(t, settings, func(t *testing.T, s *scene) {
+		test(t, s, room)
+		succeed(t, s.Close())
+		if claimed, writing := room.claimed.Load(), room.writing.Load(); claimed != 0 || writing != 0 {
+			t.Errorf("after the stop %d bytes are claimed, and %d are being written", claimed, writing)
+		}
+	}, func(o *Options) { o.Overflow, o.MemQueueSize, o.MaxMsgSize, o.MaxBytesPerFile = room, 2, 1<<20, 1<<20 })
+}
+
+func TestClaimFollowsTheMessagesThatAreOnlyInMemory(t *testing.T) {
+	const size = 100_000
+	body := strings.Repeat("x", size)
+	for settings, each := range map[string]int64{"durability=memory": 1, "durability=disk": 0} {
+		inRoom(t, settings, func(t *testing.T, s *scene, room *testRoom) {
+			wantClaim := func(when string, messages int64) {
+				if got := room.claimed.Load(); got/size != messages*each {
+					t.Errorf("%s: %d bytes are claimed, want %d messages", when, got, messages*each)
+				}
+			}
+			succeed(t, s.topic().Put(bodies(0, body, body, body)))
+			wantClaim("in the topic", 2)
+			wantNow(t, s.worker(Terms{}), body, body, body)
+			wantClaim("in flight", 3)
+			later := bodies(0, body)
+			later[0].Due = time.Now().Add(time.Minute).UnixNano()
+			succeed(t, s.topic().Put(later))
+			wantClaim("with a deferred one", 4)
+			succeed(t, s.channel().Empty())
+			wantClaim("emptied", 0)
+		})
+	}
+}
+
+func TestBatchWithoutRoomReachesNoChannel(t *testing.T) {
+	inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+		room.full.Store(true)
+		if s.fill("a", "b"); room.asked.Load() > 0 {
+			t.Error("a publish that fits into memory has asked the disk")
+		}
+		topic, empty := s.topic(), channelOf(t, s.topic(), "empty")
+		wantError(t, topic.Obstacle(), errNoRoom)
+		wantError(t, topic.Put(bodies(0, "refused")), errNoRoom)
+		wantError(t, topic.AcceptDrained(nil, bodies(7, "refused"), false, topic.Accept), errNoRoom)
+		wantError(t, topic.AcceptDrained(s.channel(), bodies(7, "refused"), false, s.channel().Accept), errNoRoom)
+		if empty.Depth() > 0 {
+			t.Errorf("the channel with room has got %d refused messages", empty.Depth())
+		}
+		succeed(t, topic.AcceptDrained(s.channel(), bodies(8, "of a sidecar"), true, s.channel().Accept))
+		s.wantLeft("a", "b", "of a sidecar")
+	})
+}
+
+func TestDropOldestDropsWhilePublishesAreRefused(t *testing.T) {
+	for _, policyComesFirst := range []bool{true, false} {
+		inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+			s.fill("a", "b", "c", "d", "e")
+			room.full.Store(true)
+			steps := []func(){
+				func() { wantError(t, s.topic().Put(bodies(0, "refused")), errNoRoom) },
+				func() { s.setPolicy("max-depth=2 when-full=drop-oldest") },
+			}
+			if policyComesFirst {
+				slices.Reverse(steps)
+			}
+			for _, step := range steps {
+				step()
+			}
+			s.wantLeft("d", "e")
+		})
+	}
+}
+
+func TestFilesAreSmallExceptInAStop(t *testing.T) {
+	inRoom(t, "", func(t *testing.T, s *scene, _ *testRoom) {
+		s.fill(slices.Repeat([]string{strings.Repeat("x", 60)}, 5)...)
+		succeed(t, s.Save())
+		if found, _ := filepath.Glob(filepath.Join(s.options.DataPath, "*.diskqueue.0*.dat")); len(found) != 3 {
+			t.Errorf("got the files %q, want one for each message that has overflowed", found)
+		}
+	})
+}
+
+func TestHealthReturnsWhenAFullDiskTakesWritesAgain(t *testing.T) {
+	inRoom(t, "", func(t *testing.T, s *scene, _ *testRoom) {
+		s.fill("a", "b")
+		s.disk.Before(func(op testdisk.Op, _ string) error {
+			if op == testdisk.Write {
+				return syscall.EDQUOT // which the free space does not show
+			}
+			return nil
+		})
+		wantError(t, s.topic().Put(bodies(0, "refused")), syscall.EDQUOT)
+		time.Sleep(time.Minute)
+		wantError(t, s.Health(), syscall.EDQUOT)
+		s.disk.Mend()
+		time.Sleep(time.Minute)
+		succeed(t, s.Health())
+	})
+}
