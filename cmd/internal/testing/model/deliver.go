@@ -78,6 +78,7 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 		m.Broken(promise, "%s/%s delivered %s on node %d, attempt %d, although %s", c.Topic, c.Channel, msg, c.Node, attempts, why)
 	}
 	m.checkTwins(c, msg)
+	m.checkCopies(c, msg, d, attempts)
 	m.noteSuspectInGroup(c, msg, d)
 	m.checkFlight(c, msg, d, attempts)
 	m.checkKey(c, msg, d, attempts)

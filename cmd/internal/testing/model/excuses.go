@@ -41,6 +41,13 @@ var excuses = []*excuse{
 	{"its only disk was lost", crashed, loss.wasOnLostDisk,
 		"guarantees.md", "| `durability=fsync` | all survive | all survive | all survive | all are lost |"},
 
+	{"memory exceeded a quarter of the disk at a stop", stopped, loss.exceededQuarter,
+		"guarantees.md", "the messages in memory need more than a quarter of the disk"},
+	{"memory grew after the refusals began", stopped, loss.grewAfterRefusals,
+		"guarantees.md", "memory has grown after the node began to refuse publishes"},
+	{"others took the room for a stop", stopped, loss.lostRoomToOthers,
+		"guarantees.md", "another program or a sidecar's drain has taken the room"},
+
 	{"its queue was deleted", deleted, loss.isInQueue,
 		"appendix/mesh.md", "A delete returns when every node has deleted the topic or channel"},
 	{"its queue was deleted on its node", deletedLocally, loss.isOnDeletingNode,
@@ -129,6 +136,21 @@ func (l loss) isExposedToCrash() bool {
 	isOnDisk := l.m.isSyncedFor(l.msg, l.blow) || l.m.isSafeInDiskQueue(l.msg, l.owedTo, l.event)
 	return l.m.mayStore(l.node, l.msg) && !isOnDisk && l.blow > l.msg.raisedTo
 }
+
+func (l loss) exceededQuarter() bool {
+	return l.isUnsaved() && l.memory > l.m.capacity.size/4
+}
+
+func (l loss) grewAfterRefusals() bool { return l.isUnsaved() && l.lacking <= l.memoryGrowth() }
+
+func (l loss) lostRoomToOthers() bool {
+	return l.isUnsaved() && l.lacking <= l.memoryGrowth()+l.m.capacity.takenByOthers[l.node]
+}
+
+// isUnsaved reports whether the node that stops may have the message only in memory.
+func (l loss) isUnsaved() bool { return l.m.mayStore(l.node, l.msg) && l.msg.mayBeInMemory(l.owedTo) }
+
+func (l loss) memoryGrowth() int64 { return max(l.memory-l.m.capacity.memoryAtOverflow[l.node], 0) }
 
 // isInQueue reports whether the event is about the debt's channel, or about its whole topic.
 // A channel that is deleted also loses its claim to the messages that it has not got yet.

@@ -15,6 +15,7 @@ const (
 	published        eventKind = iota // a node may store the message now
 	ephemeralOpened                   // its topic has an ephemeral channel
 	crashed                           // a node has ended other than cleanly
+	stopped                           // a node begins a clean stop without room for its memory
 	deleted                           // a queue is deleted in the whole mesh
 	deletedLocally                    // a queue is deleted on one node
 	emptied                           // an operator may have dropped any message of a queue
@@ -30,7 +31,7 @@ const (
 type event struct {
 	kind eventKind
 
-	// node is the node that has crashed, has deleted for itself, or reports.
+	// node is the node that has crashed, stops, has deleted for itself, or reports.
 	node int
 
 	// channel is the channel that the event is about, or "" for the topic.
@@ -41,6 +42,9 @@ type event struct {
 
 	blow Blow
 	deed invariants.Deed
+
+	// memory is the bytes that a stop has to write, and lacking the part for which the disk has no room.
+	memory, lacking int64
 
 	// age is that of the messages with which a replay goes on.
 	age time.Duration

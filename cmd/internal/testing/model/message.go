@@ -27,6 +27,9 @@ type batch struct {
 	// follows is the publish before this one in a pipeline, or nil.
 	follows *batch
 
+	// mayLackRoom is set if its node's disk is so full that the node may refuse or forward it.
+	mayLackRoom bool
+
 	// durable is set if the batch may be in a journal.
 	durable bool
 
@@ -144,6 +147,9 @@ type debt struct {
 
 	// attempts is the highest number that a consumer has seen, and deliveries how often one got it.
 	attempts, deliveries int
+
+	// firstAttempts counts the deliveries with the attempt 1, on disks that have a size.
+	firstAttempts int
 
 	// sendInGroup is the number of the last send, if that was of a suspected poison message that was not
 	// alone, and otherwise 0.

@@ -37,6 +37,7 @@
 //	backup.go    what a backup has to hold
 //	observe.go   depth and history
 //	room.go      how many bytes journals may hold, and when history has to make room
+//	capacity.go  what a disk that backlogs have filled may cost
 //	surveys.go   searches, previews and lookups are complete, or name what they lack
 //	shares.go    how much of a run was judged
 //
@@ -160,8 +161,9 @@ type Model struct {
 	// recentlyFinished holds the exact debts whose FIN may not have reached a disk yet, the oldest first.
 	recentlyFinished []*debt
 
-	sharing sharing
-	ticks   ticks
+	capacity capacity
+	sharing  sharing
+	ticks    ticks
 }
 
 // New returns the model of an empty mesh whose nodes are up and know each other.

@@ -36,6 +36,7 @@ func (m *Model) Down(node int, blow Blow) {
 	if blow == Stop {
 		return
 	}
+	m.capacity.hasCrashed = true
 	if blow == Wipe {
 		m.loseTicks(node)
 	}

@@ -43,6 +43,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 	t := m.topic(topic)
 	t.used = m.now()
 	b := &batch{topic: t, node: node, began: m.now(), delay: delay, pausedBy: m.surePause(t, &t.name)}
+	b.mayLackRoom = m.mayLackRoom(node, t, bodies)
 	first, number := len(t.messages), len(m.messages)
 	for _, body := range bodies {
 		msg := &message{batch: b, body: body, survives: Wipe, replicas: math.MaxInt, retained: forever,
@@ -165,7 +166,7 @@ func (m *Model) noteForwarding(msg *message) (isPredictable bool) {
 	p, hasOnePolicy := m.onlyPolicy(msg.topic)
 	hasClearState := p.key == "" || msg.delay == 0 // a deferred message that waits for its key may count as either
 	isPredictable = m.faultFreeFor(Settle) && (!msg.mayBeElsewhere || (p.homed() && hasClearState))
-	msg.mayBeElsewhere = msg.mayBeElsewhere || m.mayBeImpaired(msg.node)
+	msg.mayBeElsewhere = msg.mayBeElsewhere || m.mayBeImpaired(msg.node) || msg.mayLackRoom
 	msg.mayBeDuplicated = msg.mayBeDuplicated || (msg.mayBeElsewhere && !m.faultFreeFor(Settle))
 	if m.hasReports { // it is enough that the message is stored once; sent looks at the time of its delivery
 		isStoredOnce := !msg.mayBeElsewhere || (m.isStable() && !m.within(Settle, msg.topic.lastChange))
@@ -291,6 +292,7 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	case o == Full && one && m.faultFreeFor(0) && m.mostWaitingWith(b)+min(1, int(b.delay)) <= p.maxDepth: // a deferred one needs room, too
 		m.Broken("limit", "node %d refused a publish within max-depth: %s", b.node, answer)
 	case o == OK || o == Full || !due:
+	case b.mayLackRoom:
 	case m.smallMemory && b.delay > 0 && strings.Contains(answer, "as many deferred messages as"):
 	case m.smallMemory && strings.Contains(answer, "as many unfinished ids as"):
 	case m.smallDisksSince > 0:

@@ -54,6 +54,7 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 // ahead, which thus go to the end. A message that is written during its publish keeps its place.
 func (m *Model) spooled(node int, msg *message, channel string) {
 	msg.spooled[channel] = diskQueue{node, m.now()}
+	m.noteOverflow(node, msg)
 	ch, d := msg.topic.channels[channel], msg.debts[channel]
 	if ch == nil || d == nil || !m.smallMemory || !msg.acknowledged || !msg.mayHaveBeenSent(channel) {
 		return

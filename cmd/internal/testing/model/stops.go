@@ -23,6 +23,7 @@ func (m *Model) StopsWithGrace(node int, grace time.Duration) (ended func()) {
 			}
 		}
 	}
+	m.judgeRoomToStop(node)
 	m.Stopping(node)
 	return func() {
 		for d, msg := range spared {

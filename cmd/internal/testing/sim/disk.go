@@ -49,6 +49,7 @@ type disk struct {
 
 // drive is what a disk keeps from one run to the next.
 type drive struct {
+	size     int64 // in bytes, or 0 if no backlog can fill it; see diskcapacity.go
 	scale    int
 	syncTime time.Duration // at most
 	synced   func(messages []string)
@@ -110,6 +111,9 @@ func (d *disk) Space() (free, total int64) {
 		return 1<<29 + 2<<10, diskSize
 	case "low":
 		return 100 << 20, diskSize
+	}
+	if d.size > 0 {
+		return d.freeBytes(), d.size
 	}
 	return diskSize / 2, diskSize
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"io"
 	"maps"
+	"runtime"
 	"sort"
 	"strings"
 	"syscall"
@@ -51,6 +52,14 @@ func (f *diskFile) ReadAt(b []byte, at int64) (int, error) {
 }
 
 func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
+	n, err := f.write(b, at)
+	if n > 0 && err != nil { // a reader may see the part before the writer can cut it off
+		runtime.Gosched()
+	}
+	return n, err
+}
+
+func (f *diskFile) write(b []byte, at int64) (int, error) {
 	if err := f.disk.errorOf("write", f.path); err != nil {
 		return 0, err
 	}
@@ -63,7 +72,9 @@ func (f *diskFile) WriteAt(b []byte, at int64) (int, error) {
 	clear(d.listed)
 	var failure error
 	fits := f.claim(at + int64(len(b)))
-	switch {
+	switch part := f.fitting(at, int64(len(b))); {
+	case part < int64(len(b)):
+		b, failure = b[:part], syscall.ENOSPC
 	case !fits:
 		invariants.Sometimes("fault: a write finds no space")
 		return 0, syscall.ENOSPC
@@ -97,7 +108,7 @@ func (f *diskFile) Reserve(offset, length int64) error {
 	defer f.disk.mu.Unlock()
 	clear(f.disk.listed)
 	fits := f.claim(offset + length)
-	if !fits {
+	if !fits || f.fitting(offset, length) < length {
 		return syscall.ENOSPC
 	}
 	return f.Handle.Reserve(offset, length)

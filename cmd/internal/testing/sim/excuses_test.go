@@ -21,6 +21,11 @@ var lossesByExcuse = map[string]string{
 	"it was not synced at a power cut": "mesh; policy durability=disk; create; wait; publish count=20 size=2000; stop how=power-cut",
 	"its only disk was lost":           "mesh nodes=3; policy durability=fsync; create; wait; publish; lose how=wipe for=1s",
 
+	"memory exceeded a quarter of the disk at a stop": "mesh disk-size=1000000 mem-queue-size=30; create; pile-up bytes=2000000; stop",
+	"memory grew after the refusals began": "mesh disk-size=2000000 mem-queue-size=3; create; create topic=refunds; pile-up; " +
+		"publish topic=refunds count=3 size=100000; stop",
+	"others took the room for a stop": "mesh disk-size=1000000 mem-queue-size=3; create; wait; pile-up bytes=200000; crowd-out; stop",
+
 	"its queue was deleted":             "mesh; create; publish; delete",
 	"its queue was deleted on its node": "mesh nodes=2; create; publish; delete scope=local",
 	"its channel was deleted node by node": "mesh nodes=2; create; create channel=audit; wait; delete channel=billing scope=local; " +

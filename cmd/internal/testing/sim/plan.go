@@ -18,6 +18,10 @@ func Plan(seed uint64) Script {
 	}
 	p.topics = []string{"orders", "refunds"}[:pick(p, 1, 1, 1, 1, 2)]
 	p.channels = []string{"billing", "audit"}[:pick(p, 1, 1, 2)]
+	if seed%20 == 11 {
+		p.fillDisks()
+		return p.script
+	}
 	p.storage = p.drawStorage()
 	chosen := some(p, features, 1+p.IntN(2))
 	if p.IntN(5) == 0 {

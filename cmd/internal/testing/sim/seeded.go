@@ -27,6 +27,7 @@ const (
 	loseTouch      seeded.Fault = "lose-touch"       // a TOUCH has no effect
 	keepFiles      seeded.Fault = "keep-files"       // removing a file frees no space
 	withholdOKs    seeded.Fault = "withhold-oks"     // no answer follows the first error of a connection
+	fillStopRoom   seeded.Fault = "fill-stop-room"   // backlogs take the room for a stop
 	ignoreIDs      seeded.Fault = "ignore-ids"       // an action by id takes all messages
 )
 

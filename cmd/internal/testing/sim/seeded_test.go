@@ -162,6 +162,9 @@ var controls = map[string][]control{
 		{"`max-defer`, if it is set", ignoring("POST /policy/set"), "limit", "mesh; policy durability=disk max-defer=2s; create; wait for=6s; publish defer=8s"},
 	},
 	otherPages: {
+		{"a backlog leaves room for a stop", fillStopRoom, "stop", "mesh disk-size=1000000 mem-queue-size=5; create; wait; pile-up; stop"},
+		{"a full channel repeats no job of another", fillStopRoom, "again",
+			"mesh nodes=2 disk-size=1000000 mem-queue-size=3; create; create channel=audit; consume work=1ms; wait; pile-up"},
 		{"max-depth", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-depth=2; wait for=6s; publish count=3"},
 		{"max-attempts", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-attempts=1; wait for=6s; publish; consume answer=requeue; wait for=1s"},
 		{"a release drops nothing", seeded.DropReleased, "dropped",

@@ -53,7 +53,10 @@ func (w *world) addSidecar() *node {
 	n := w.addNode()
 	delete(w.nodes, n.number)
 	w.lastNode, w.sidecars, n.sidecar = lasting, w.sidecars+1, true
-	w.tell(func(m *model.Model) { m.Up(n.number) })
+	w.tell(func(m *model.Model) {
+		m.Sidecar(n.number)
+		m.Up(n.number)
+	})
 	w.boot(n)
 	return n
 }

@@ -22,7 +22,7 @@ type verb struct {
 
 const (
 	meshArgs = "nodes=N zones=N mem-queue-size=N memory-limit=N raft-bootstrap-expect=N replica-grace=D stop-grace=D users=yes keys=N retries=N " +
-		"jobs=N seed=N disk-scale=N batch=N sync=D delay=D lag=D finish=relayed reconnect=at-once non-voters=N"
+		"jobs=N seed=N disk-scale=N disk-size=N batch=N sync=D delay=D lag=D finish=relayed reconnect=at-once non-voters=N"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	crashArgs   = "crash=N how=kill|power-cut skip=N down=D"
 	consumeArgs = "id=N ready=N work=D answer=finish|requeue|ignore|touch|reject|postpone|late every=N delay=D until=subscribed"
@@ -90,6 +90,9 @@ var verbs = map[string]verb{
 	"drain-again":  {(*world).drainAgain, overlapArg},
 
 	"join-tried": {(*world).joinTried, "topic=S channel=S"},
+
+	"pile-up":   {(*world).pileUp, "node=N topic=S count=N size=N bytes=N by=tcp-batch|http-batch"},
+	"crowd-out": {(*world).crowdOut, "node=N"},
 
 	"shrink-disks": {(*world).shrinkDisks, "room=N except=N"},
 	"sector":       {(*world).badSector, "node=N file=S for=D"},

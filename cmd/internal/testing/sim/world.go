@@ -119,6 +119,8 @@ type world struct {
 	overlapping sync.WaitGroup // the steps with overlapArg that are under way
 	closing     sync.WaitGroup // of nodes that have crashed, and the hum
 
+	latestDisks sync.Map // the *disk on which each node has last started, by its number
+
 	mu           sync.Mutex
 	model        *model.Model
 	used         map[string]bool // HTTP routes as "POST /pub", and TCP commands
@@ -167,6 +169,7 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 	w.model.ExpectReports()
 	w.layOut()
 	w.model.NonVoters(script[0].number("non-voters", 0))
+	w.model.DiskSize(int64(script[0].number("disk-size", 0)), w.freeBytesOf)
 	w.model.Skew(script.skew())
 	if script[0].number("memory-limit", 0) > 0 {
 		w.model.SmallMemory()
@@ -230,7 +233,7 @@ func (w *world) addNode() *node {
 	kind := drive{
 		scale: max(1, w.script[0].number("disk-scale", 256)), syncTime: w.script[0].duration("sync", 0),
 		synced: func(names []string) { w.witness.noteSync(n.number, names) },
-		logged: w.witness.noteLogged,
+		logged: w.witness.noteLogged, size: int64(w.script[0].number("disk-size", 0)),
 	}
 	n.disk = newDisk(w.newDir(), kind, w.script.seed()<<8+uint64(n.number))
 	w.nodes[n.number] = n
@@ -264,6 +267,9 @@ func (w *world) options(n *node) server.Options {
 	}
 	o.AuthFile, o.AuthClients = w.users.file, w.users.file != ""
 	o.MsgTimeout, o.MaxBytesPerFile = msgTimeout, 4<<10
+	if n.disk.size > 0 { // the node then chooses the size itself
+		o.MaxBytesPerFile = server.Defaults().MaxBytesPerFile
+	}
 	o.MemQueueSize = int64(mesh.number("mem-queue-size", int(o.MemQueueSize)))
 	o.MemoryLimit = int64(mesh.number("memory-limit", 0))
 	o.StopGrace = w.stopGrace()
@@ -275,6 +281,9 @@ func (w *world) options(n *node) server.Options {
 	}
 	if seeded.Sometimes(noRelay, 1) {
 		o.Relay = false
+	}
+	if seeded.Sometimes(fillStopRoom, 1) {
+		o.KeepStopRoom = false
 	}
 	if zones := mesh.number("zones", 0); zones > 0 {
 		o.TopologyZone = fmt.Sprint("zone", n.number%zones)
@@ -317,6 +326,7 @@ func (w *world) boot(n *node) {
 	ctx, stop := context.WithCancel(sockets.With(context.Background(), n.host))
 	p := &process{server: server.New(w.options(n)), dir: n.disk.dir, stop: stop, ended: make(chan struct{})}
 	w.witness.nodes.Store(p.dir, n.number)
+	w.latestDisks.Store(n.number, n.disk)
 	go func() {
 		defer close(p.ended)
 		p.err = p.server.Run(sockets.WithClock(sockets.WithDisk(ctx, n.disk), &n.clock))
@@ -339,7 +349,7 @@ func (w *world) halt(n *node) {
 	p.stop()
 	select {
 	case <-p.ended:
-		if p.err != nil {
+		if p.err != nil && !w.mayFailToStop(n, p.err) {
 			w.broken("stop", "node %d stops with an error: %v", n.number, p.err)
 		}
 	case <-time.After(patience):
