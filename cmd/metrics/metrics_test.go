@@ -44,7 +44,8 @@ func busy() Source {
 		Node: func() Node {
 			return Node{Healthy: true, Ready: true, Connections: 2, DiskFree: 5, DiskTotal: 10, DeadLetterTopics: []string{"letters"},
 				Memory:    &api.MemoryBudget{Budget: 40, Used: 41, Slows: true},
-				BackupAge: time.Hour, DiskRefusals: 3, RemovedEarly: 4, Budgets: map[policy.Budget]int64{{Pattern: "logs*", Bytes: 9}: 7},
+				BackupAge: time.Hour, DiskRefusals: 3, UnsavedBytes: 8, RefusedByDisk: []string{"orders"},
+				RemovedEarly: 4, Budgets: map[policy.Budget]int64{{Pattern: "logs*", Bytes: 9}: 7},
 				Refusals: map[access.Refused]uint64{{Door: access.TCP, Right: "publish"}: 1},
 				Journals: map[string]journal.Stats{"fsync": {Bytes: 6, Retained: 5, Damaged: 7, Failures: 8}}}
 		},

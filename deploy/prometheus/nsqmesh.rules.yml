@@ -225,6 +225,14 @@ groups:
           summary: "{{ $labels.instance }} refuses its largest topics"
           description: "A disk is nearly full. The log names the topics."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
+      - alert: NsqmeshNoRoomToStop
+        expr: nsqmesh_unsaved_bytes > nsqmesh_disk_free_bytes
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "A stop of {{ $labels.instance }} would lose messages"
+          description: "Its disk has no room for those in memory. Consume them, free the disk or drain the node first."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
       - alert: NsqmeshMemoryHoldsBack
         expr: nsqmesh_memory_holds_back == 1
         for: 5m

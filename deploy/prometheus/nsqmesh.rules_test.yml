@@ -169,6 +169,17 @@ tests:
           - {labels: '{alertname="NsqmeshHistoryRemovedEarly"}', value: 1}
           - {labels: '{alertname="NsqmeshPatternAlmostFull"}', value: 1}
       - {expr: *firing, eval_time: 25m, exp_samples: []}
+  - name: memory outgrows the free space
+    interval: 1m
+    input_series:
+      - {series: 'nsqmesh_unsaved_bytes{job="mq",instance="a"}', values: 400x10 600x20}
+      - {series: 'nsqmesh_disk_free_bytes{job="mq",instance="a"}', values: 500x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 10m, exp_samples: []}
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="NsqmeshNoRoomToStop"}', value: 1}
   - name: a disk fills up
     interval: 1m
     input_series:

@@ -506,6 +506,9 @@ type Vitals struct {
 	// was short of file descriptors.
 	RefusesClients bool `json:"refuses_clients,omitempty"`
 
+	// UnsavedBytes is the disk space that a clean stop needs for the messages that are only in memory.
+	UnsavedBytes int64 `json:"unsaved_bytes,omitempty"`
+
 	// SlowDisk is absent unless the disk has been slow or has hung within the last two minutes.
 	SlowDisk *SlowDisk `json:"slow_disk,omitempty"`
 

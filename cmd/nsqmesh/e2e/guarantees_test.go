@@ -330,7 +330,7 @@ func published(from, to int) (bodies []string) {
 // On a full disk publishers get an error, all acknowledged messages are delivered, and publishing resumes when there is space.
 func TestFullDiskLosesNothing(t *testing.T) {
 	t.Parallel()
-	node := startNode(t, smallDisk(t, "1m"), "--mem-queue-size=10", "--gossip-address=")
+	node := startNode(t, smallDisk(t, "1m"), "--mem-queue-size=10", "--gossip-address=", "--keep-stop-room=false")
 	post(t, node.nsqd("/topic/create?topic=orders"), "")
 	post(t, node.nsqd("/channel/create?topic=orders&channel=c"), "")
 	padding := strings.Repeat(" ", 5000)
@@ -413,7 +413,7 @@ func TestStopOnFullDiskReportsFailure(t *testing.T) {
 	if err := os.WriteFile(others, make([]byte, 100_000), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	node := startNode(t, disk, "--mem-queue-size=10", "--gossip-address=")
+	node := startNode(t, disk, "--mem-queue-size=10", "--gossip-address=", "--keep-stop-room=false")
 	post(t, node.nsqd("/topic/create?topic=orders"), "")
 	post(t, node.nsqd("/channel/create?topic=orders&channel=c"), "")
 	testkit.Wait(t, "the channel in nsqd.dat, while there is room", func() bool { return node.hasPersisted("c") })

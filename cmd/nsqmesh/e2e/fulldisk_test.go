@@ -1,0 +1,92 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
+)
+
+func TestBacklogThatFillsAllDisksSurvivesARestart(t *testing.T) {
+	long(t)
+	var nodes []*process
+	for range 3 {
+		flags := append(fixedPorts(t), "--mem-queue-size=200")
+		if len(nodes) > 0 {
+			flags = append(flags, "--gossip-seed="+nodes[0].addr.Gossip)
+		}
+		nodes = append(nodes, startNode(t, smallDisk(t, "16m"), flags...))
+	}
+	waitForNodes(t, 3, nodes...)
+	for _, node := range nodes {
+		post(t, node.nsqd("/topic/create?topic=jobs"), "")
+		post(t, node.nsqd("/channel/create?topic=jobs&channel=c"), "")
+	}
+	const size, fitsOneDisk = 10_000, 1600
+	acknowledged := map[string]bool{}
+	for _, node := range nodes {
+		for producer := newProducer(t, node.addr.TCP); ; {
+			name := fmt.Sprint(node.addr.TCP, "-", len(acknowledged))
+			if producer.Publish("jobs", fmt.Appendf(nil, "%-*s", size, name)) != nil {
+				break
+			}
+			acknowledged[name] = true
+		}
+	}
+	if len(acknowledged) < 2*fitsOneDisk {
+		t.Fatalf("three disks have taken only %d messages", len(acknowledged))
+	}
+	if status, out, _ := runTool(t, nodes[0], "", "status"); status == 0 || !strings.Contains(out, "so it refuses the topic jobs") {
+		t.Errorf("status ends with %d:\n%s", status, out)
+	}
+	if metrics := get(t, nodes[0].nsqd("/metrics")); !strings.Contains(metrics, `nsqmesh_disk_refusing{topic="jobs"} 1`) {
+		t.Error("no gauge names the refused topic")
+	}
+
+	for _, node := range nodes {
+		node.stop()
+	}
+	for _, node := range nodes {
+		node.start()
+	}
+	t.Logf("%d messages were acknowledged", len(acknowledged))
+	var mu sync.Mutex
+	consumer := newConsumer(t, "jobs", "c", 100, func(m *nsq.Message) error {
+		mu.Lock()
+		defer mu.Unlock()
+		delete(acknowledged, strings.TrimSpace(string(m.Body)))
+		return nil
+	})
+	if err := consumer.ConnectToNSQLookupd(nodes[0].addr.LookupHTTP); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Wait(t, "all acknowledged messages", func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return len(acknowledged) == 0
+	})
+	for _, node := range nodes {
+		if status, answer := request(http.MethodPost, node.nsqd("/pub?topic=jobs"), strings.NewReader("again")); status != http.StatusOK {
+			t.Errorf("an emptied node answers %d %s", status, answer)
+		}
+	}
+}
+
+func TestStatusWarnsOfAStopWithoutRoom(t *testing.T) {
+	long(t)
+	node := startNode(t, smallDisk(t, "2m"))
+	post(t, node.nsqd("/mpub?topic=jobs"), strings.Repeat(strings.Repeat("x", 10_000)+"\n", 300))
+	const warning = "a stop would lose messages"
+	if status, out, _ := runTool(t, node, "", "status"); status != 0 || !strings.Contains(out, warning) {
+		t.Errorf("with more in memory than the disk holds, status ends with %d:\n%s", status, out)
+	}
+	post(t, node.nsqd("/topic/empty?topic=jobs"), "")
+	if _, out, _ := runTool(t, node, "", "status"); strings.Contains(out, warning) {
+		t.Errorf("without messages, status says:\n%s", out)
+	}
+}
