@@ -182,6 +182,7 @@ func TestSidecarWaitsLongForABatchUnlessItStops(t *testing.T) {
 			from, to := sidecarAndNode(t, policy.Policy{"replicas": "3"})
 			to.lead(t, true)
 			noError(t, from.publish("first"))
+			synctest.Wait() // for the target to register the channels, or creating them would take time too
 			syncRegistries(t, from, to)
 			from.delayAnswers(t, answerTime)
 			if stops {
