@@ -69,6 +69,9 @@ func Plan(seed uint64) Script {
 		p.overtakeBackup()
 	}
 	p.passSidecars()
+	if p.nodes <= 5 && seed%13 == 5 {
+		p.endPods()
+	}
 	for _, m := range some(p, p.moves, len(p.moves)) {
 		p.take(m)
 	}

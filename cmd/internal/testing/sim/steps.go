@@ -102,6 +102,7 @@ var verbs = map[string]verb{
 	"await-progress": {(*world).awaitProgress, "topic=S channel=S"},
 
 	"sidecars": {(*world).passSidecars, sidecarArgs},
+	"end-pod":  {(*world).endPod, podArgs},
 
 	"restore":      {(*world).restore, ""},
 	"recover":      {(*world).recover, ""},
