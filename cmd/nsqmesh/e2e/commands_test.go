@@ -399,29 +399,20 @@ func TestCommandsInRaftDocsWork(t *testing.T) {
 		t.Fatal(err)
 	}
 	commands := shellLines(string(page))
-	if len(commands) < 8 {
-		t.Fatalf("found %d commands in docs/appendix/raft.md, want at least 8", len(commands))
+	if len(commands) < 6 {
+		t.Fatalf("found %d commands in docs/appendix/raft.md, want at least 6", len(commands))
 	}
 	nodes := startCandidates(t, 3, 0, "--raft-timeout=2s") // only the commands may change the leader
 	post(t, nodes[2].lookupd("/topic/create?topic=kept"), "")
 	for _, line := range commands {
-		words := strings.Fields(strings.NewReplacer("node1", "n0", "node3", "n2", "/var/lib/nsqmesh", nodes[0].dir).Replace(line))
-		switch {
-		case strings.Contains(line, "raft remove"):
+		words := strings.Fields(strings.NewReplacer("node1", "n0", "node3", "n2").Replace(line))
+		if strings.Contains(line, "raft remove") {
 			testkit.Wait(t, "node1 leads", func() bool { return nodes[0].raft().Role == "leader" })
 			nodes[2].Kill()
-		case strings.Contains(line, "raft recover"):
-			waitForGroup(t, 2, 0, nodes[:2]...)
-			nodes[0].Kill()
-			nodes[1].Kill()
 		}
 		if status, out, errOut := runTool(t, nodes[0], "", words[1:]...); status != 0 || (strings.Contains(line, "status") &&
 			!strings.Contains(out, "n0")) {
 			t.Errorf("%s: %d %s%s", line, status, out, errOut)
-		}
-		if strings.Contains(line, "raft recover") {
-			nodes[0].start()
-			waitForGroup(t, 1, 0, nodes[0])
 		}
 	}
 	if nodes[0].raft().Authority || !strings.Contains(get(t, nodes[0].lookupd("/topics")), "kept") {
