@@ -312,7 +312,7 @@ func (r *Risk) advise() (all []string) {
 	} else if len(r.Stopped) > 0 {
 		all = append(all, "Only if most replicas of a journal are damaged or lost, run `nsqmesh journal recover` where `nsqmesh journal status` says. That may lose the latest messages.")
 	}
-	if len(r.Stopped) == 0 { // otherwise the advice above covers it
+	if len(r.Stopped) == 0 || len(r.Down()) == 0 { // otherwise the advice above comes first: to start those nodes
 		all = append(all, r.leftoverAdvice()...)
 	}
 	if len(r.Homeless) > 0 {
