@@ -34,7 +34,7 @@ func testOptions(t testing.TB) *Options {
 func diskOf(o *Options) *testdisk.Disk { return o.Disk.(*testdisk.Disk) }
 
 func testChannel(t testing.TB, o *Options) *Channel {
-	c := newChannel("t", "c", o, &spool.Health{}, func() {}, nil)
+	c := newChannel("t", "c", o, func() {}, nil)
 	t.Cleanup(func() {
 		if err := c.remove(); err != nil {
 			t.Error(err)
@@ -228,7 +228,7 @@ func TestSettingTheClockChangesNoDelay(t *testing.T) {
 				if err := c.close(); err != nil {
 					t.Fatal(err)
 				}
-				disk := spool.Open(QueueName("t", "c"), c.options.spool(c.health), nil)
+				disk := spool.Open(QueueName("t", "c"), c.options.spool(c.options.health), nil)
 				defer disk.Close(nil)
 				stored := takeFrom(t, disk, 10)
 				if off := stored[len(stored)-1].Due - batch[1].Due; stored[len(stored)-1].ID != 3 || max(off, -off) > timerPrecision {
@@ -287,7 +287,7 @@ func TestEmptyDropsAllMessages(t *testing.T) {
 
 func TestPausedChannelDeliversNothing(t *testing.T) {
 	changes := 0
-	c := newChannel("t", "c", testOptions(t), &spool.Health{}, func() { changes++ }, nil)
+	c := newChannel("t", "c", testOptions(t), func() { changes++ }, nil)
 	defer c.remove()
 	s, w := subscribe(t, c, 10, Terms{})
 	c.Pause(true)
@@ -403,9 +403,9 @@ func TestEphemeralChannelDropsOverflow(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			o := testOptions(t)
 			o.MemQueueSize = c.size
-			h := &spool.Health{}
+			h := o.health
 			h.Failed(errors.New("disk full"))
-			channel := newChannel("t", "c#ephemeral", o, h, func() {}, nil)
+			channel := newChannel("t", "c#ephemeral", o, func() {}, nil)
 			subscribe(t, channel, c.ready, Terms{})
 			put(t, channel, numbered(1, 12))
 			if st := channel.stats(); st.Depth != c.want || st.MessageCount != 12 {
@@ -421,7 +421,7 @@ func TestEphemeralChannelDropsOverflow(t *testing.T) {
 func TestFullEphemeralChannelKeepsRequeuedMessages(t *testing.T) {
 	o := testOptions(t)
 	o.MemQueueSize = 1
-	c := newChannel("t", "c#ephemeral", o, &spool.Health{}, func() {}, nil)
+	c := newChannel("t", "c#ephemeral", o, func() {}, nil)
 	s, _ := subscribe(t, c, 1, Terms{})
 	put(t, c, numbered(1, 1))
 	wantIDs(t, take(s), 1)
@@ -433,7 +433,7 @@ func TestFullEphemeralChannelKeepsRequeuedMessages(t *testing.T) {
 
 func TestEphemeralChannelEndsWithItsLastConsumer(t *testing.T) {
 	var idle []*Channel
-	c := newChannel("t", "c#ephemeral", testOptions(t), &spool.Health{}, func() {}, func(c *Channel) { idle = append(idle, c) })
+	c := newChannel("t", "c#ephemeral", testOptions(t), func() {}, func(c *Channel) { idle = append(idle, c) })
 	a, _ := subscribe(t, c, 1, Terms{})
 	b, _ := subscribe(t, c, 1, Terms{})
 	a.Close()
@@ -537,8 +537,8 @@ func TestRemoveLeavesNoFile(t *testing.T) {
 func TestBrokenDisk(t *testing.T) {
 	o := testOptions(t)
 	o.MemQueueSize = 1
-	h := &spool.Health{}
-	c := newChannel("t", "c", o, h, func() {}, nil)
+	h := o.health
+	c := newChannel("t", "c", o, func() {}, nil)
 	s, _ := subscribe(t, c, 1, Terms{})
 	put(t, c, numbered(1, 1))
 	wantIDs(t, take(s), 1)

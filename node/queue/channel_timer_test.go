@@ -10,7 +10,6 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
-	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 func TestMessageTimesOut(t *testing.T) {
@@ -220,7 +219,7 @@ func TestIdleChannelIsSmall(t *testing.T) {
 		addQuietChannels := func() (bytesEach int64) {
 			before := heapInUse()
 			for i := range n {
-				c := newChannel("t", strconv.Itoa(i), o, &spool.Health{}, func() {}, nil)
+				c := newChannel("t", strconv.Itoa(i), o, func() {}, nil)
 				s, err := c.Subscribe(nopConsumer{}, Terms{})
 				if err != nil {
 					t.Fatal(err)

@@ -16,8 +16,8 @@ import (
 // lock returns the messages that do not fit into memory, and overflow writes those afterwards.
 
 // openDisk gives the queue its disk queue, which reads messages on request and passes them to deliver.
-func (q *contents) openDisk(name string, h *spool.Health, deliver func([]message.Message)) {
-	q.disk = &diskQueue{Queue: spool.Open(name, q.options.spool(h), deliver), ofChannel: !q.isTopicQueue()}
+func (q *contents) openDisk(name string, deliver func([]message.Message)) {
+	q.disk = &diskQueue{Queue: spool.Open(name, q.options.spool(q.options.health), deliver), ofChannel: !q.isTopicQueue()}
 	q.stores = []store{{Store: q.disk, origin: message.FromDisk}}
 }
 

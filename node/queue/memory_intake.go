@@ -100,7 +100,7 @@ const (
 func (in *intake) isConsumed() bool { return in.channel.pausedBy == 0 && len(in.channel.consumers) > 0 }
 
 // diskFails reports whether a disk queue of the node has lately failed to write.
-func (in *intake) diskFails() bool { return in.channel.health.ErrWithin(10*time.Second) != nil }
+func (in *intake) diskFails() bool { return in.channel.options.health.ErrWithin(10*time.Second) != nil }
 
 // admits reports whether a batch may wait in memory when the budget has no room left for idle
 // backlogs. The channel must have consumers, and not be slowed. The batch must fit the budget for

@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -71,4 +73,18 @@ func TestMaxDepthRefusesLettersButNoDrain(t *testing.T) {
 		wantError(t, s.topic().Republish(bodies(0, "x")), ErrBusy)
 		s.wantLeft("a", "b", "c", "d")
 	})
+}
+
+func TestConcurrentTrimsDropTheExcessOnce(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.fill(slices.Repeat([]string{"x"}, 2000)...)
+		s.setPolicy("max-depth=100 when-full=drop-oldest")
+		var trims sync.WaitGroup
+		for range 8 {
+			trims.Go(s.channel().trimToPolicy)
+		}
+		if trims.Wait(); s.channel().Depth() != 100 {
+			t.Errorf("%d messages are left, want 100", s.channel().Depth())
+		}
+	}, withoutMemory)
 }

@@ -14,13 +14,12 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
-	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 func testTopic(t testing.TB, o *Options) *Topic { return testTopicNamed(t, "t", o) }
 
 func testTopicNamed(t testing.TB, name string, o *Options) *Topic {
-	topic := newTopic(name, o, message.NewIDSource(1), &spool.Health{}, func(string, bool) {}, func(*Topic) {})
+	topic := newTopic(name, o, message.NewIDSource(1), func(string, bool) {}, func(*Topic) {})
 	topic.start()
 	t.Cleanup(func() {
 		topic.stop()
