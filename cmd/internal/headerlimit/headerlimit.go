@@ -104,26 +104,33 @@ type secureConn struct {
 	server *http.Server
 }
 
-// ConnectionState makes the handshake as net/http does for a bare *tls.Conn. net/http calls it once, before it reads.
+// answerWithoutTLS has the status and words of a node without logins, where net/http answers.
+const answerWithoutTLS = "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n"
+
+// ConnectionState makes the handshake. net/http calls it once, before it reads.
 func (c *secureConn) ConnectionState() tls.ConnectionState {
-	_ = c.SetDeadline(time.Now().Add(c.server.ReadHeaderTimeout)) // if these fail, so does the next read
-	err := c.tls.HandshakeContext(context.Background())
-	_ = c.SetDeadline(time.Time{})
-	if plain, ok := errors.AsType[tls.RecordHeaderError](err); ok && plain.Conn != nil && looksLikeHTTP(plain.RecordHeader) {
-		_, _ = io.WriteString(plain.Conn, "HTTP/1.0 400 Bad Request\r\n\r\nClient sent an HTTP request to an HTTPS server.\n")
-		err = errors.New("client sent an HTTP request to an HTTPS server")
-	}
-	if err != nil {
+	if err := c.handshake(); err != nil {
 		c.server.ErrorLog.Printf("http: TLS handshake error from %s: %v", c.RemoteAddr(), err)
 		_ = c.Close()
 	}
 	return c.tls.ConnectionState()
 }
 
-func looksLikeHTTP(start [5]byte) bool {
-	switch string(start[:]) {
-	case "GET /", "HEAD ", "POST ", "PUT /", "OPTIO":
-		return true
+func (c *secureConn) handshake() error {
+	_ = c.SetDeadline(time.Now().Add(c.server.ReadHeaderTimeout)) // if these fail, so does the next read
+	defer func() { _ = c.SetDeadline(time.Time{}) }()
+	err := c.tls.HandshakeContext(context.Background())
+	if !beganWithText(err) {
+		return err
 	}
-	return false
+	_, _ = io.WriteString(c.tls.NetConn(), answerWithoutTLS)
+	return errors.New("client sent an HTTP request to an HTTPS server")
+}
+
+// beganWithText reports whether a handshake has failed because the client's first byte was a capital letter, as that
+// of every HTTP method is. In TLS that byte is the type of a record, and all of those are control characters.
+func beganWithText(err error) bool {
+	bad, isBadRecord := errors.AsType[tls.RecordHeaderError](err)
+	isFirst, recordType := bad.Conn != nil, bad.RecordHeader[0]
+	return isBadRecord && isFirst && 'A' <= recordType && recordType <= 'Z'
 }
