@@ -444,6 +444,36 @@ func TestChannelThatStopsGivesMemoryBack(t *testing.T) {
 	})
 }
 
+func TestGivingMemoryBackKeepsTheMessagesOfTheSameMoment(t *testing.T) {
+	for _, event := range []string{"times out", "becomes due"} {
+		t.Run(event, func(t *testing.T) {
+			onSmallNode(t, func(t *testing.T, n smallNode) {
+				const giveBackAt, shortly = time.Duration(stuckAfter), 100 * time.Millisecond
+				c := n.channel("t", "c")
+				s, _ := subscribe(t, c, 20, Terms{MsgTimeout: giveBackAt - shortly})
+				n.publish("t", 1, 0)
+				taken := s.Take(make([]message.Message, 0, 1))
+				if event == "becomes due" {
+					requeueAfter(t, s, giveBackAt-shortly)(message.IDs(taken))
+				}
+				n.fill()
+				n.publish("t", 5, 0)
+				c.Pause(true)
+
+				c.mu.Lock() // the timer is late, and finds both things to do
+				c.contents.timer.stop()
+				borrowed := c.contents.memory.Len()
+				c.mu.Unlock()
+				time.Sleep(giveBackAt + shortly)
+				c.onTimer()
+				if onDisk := c.contents.disk.Available(); borrowed == 0 || onDisk != 6 {
+					t.Errorf("%d messages were borrowed, and %d of 6 are on disk now", borrowed, onDisk)
+				}
+			})
+		})
+	}
+}
+
 func TestEphemeralBacklogReachesItsChannel(t *testing.T) {
 	onSmallNode(t, func(t *testing.T, n smallNode) {
 		n.publish("t#ephemeral", 90, 0)

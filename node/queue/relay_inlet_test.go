@@ -313,3 +313,15 @@ func TestConsumerThatRefusesTheRelayIsExpectedBack(t *testing.T) {
 		})
 	}
 }
+
+// The relay passes on what an operator has taken back at the worker's node as one explained REQ.
+func TestJobsTakenBackAtTheirWorkersNodeAllComeAgain(t *testing.T) {
+	inEveryScene(t, "max-attempts=1", func(t *testing.T, s *scene) {
+		relay, ids := s.run(Terms{}, "a", "b", "c")
+		for _, id := range ids {
+			relay.Explain(id, Failure{Outcome: Reclaimed})
+		}
+		requeueNow(t, relay, ids)
+		s.wantLeft("a", "b", "c")
+	})
+}

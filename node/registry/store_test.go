@@ -133,3 +133,24 @@ func TestCommittedDeleteOfAnUnknownQueueSavesTheCounter(t *testing.T) {
 	r.Catalog().Apply(command)
 	wantDeleted(t, r, "t", "c", false)
 }
+
+// The node never had the queue, so none of its own entries changes.
+func TestDeleteOfAnotherNodeSurvivesACrash(t *testing.T) {
+	r, _ := onTestDisk(t)
+	createTopic(r, "other")
+	succeed(t, r.Persist())
+	author, holder := newTest(2), newTest(3)
+	succeed(t, author.JoinMesh(1<<40, false)) // far beyond the margin that a start adds
+	holder.SetTopic("t", with("c"))
+	pull(t, author, holder)
+	deleteTopic(author, "t")
+	pull(t, r, author)
+	succeed(t, r.PersistDeletes("t", ""))
+
+	r = reopened(t, r.opts.DataPath)
+	r.SetTopics(map[string]Topic{"t": with("c")}) // it was created just before the kill
+	pull(t, holder, r)
+	wantDeleted(t, holder, "t", "c", true)
+	pull(t, r, author)
+	wantDeleted(t, r, "t", "c", false)
+}

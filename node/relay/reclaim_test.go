@@ -73,3 +73,26 @@ func TestRefundedAttemptOutlastsTheEndOfTheOneBefore(t *testing.T) {
 		}
 	})
 }
+
+func TestSeveralMessagesAreTakenBackTogether(t *testing.T) {
+	for _, node := range []string{"source", "other"} {
+		synctest.Test(t, func(t *testing.T) {
+			m := newMesh(t, "source", "other")
+			defer m.end()
+			m.publish("source", "a", "b", "c")
+			m.publish("other", "d", "e")
+			worker := m.consume("other", 5) // it gets them again only if their slots are freed
+			takeAll := func() (all []message.Message) {
+				for some := worker.take(); len(some) > 0; some = worker.take() {
+					all = append(all, some...)
+				}
+				return all
+			}
+			held, want := len(takeAll()), map[string]int{"source": 3, "other": 5}[node]
+			taken := m.channel(node, "t", "c").Reclaim(queue.Reclaim{})
+			if again := takeAll(); held != 5 || taken != want || len(again) != want {
+				t.Errorf("%s took back %d of %d messages, and %d came again; want %d", node, taken, held, len(again), want)
+			}
+		})
+	}
+}
