@@ -1,6 +1,8 @@
 package admin
 
 import (
+	"cmp"
+	"encoding/json"
 	"maps"
 	"net/http"
 	"net/url"
@@ -48,15 +50,16 @@ func (s *sentAction) checkChoice(req *http.Request) error {
 // readAction decodes the action in the body of a request.
 func readAction(req *http.Request) (sent sentAction, _ error) {
 	user := UserOf(req.Context())
-	switch err := jsonBody(req, user.maxBodyBytes()).Decode(&sent); {
+	var body json.RawMessage
+	switch err := jsonBody(req, user.maxBodyBytes()).Decode(&body); {
 	case exceedsLimit(err):
 		return sent, invalidJSON(err)
-	case err != nil:
+	case err != nil, json.Unmarshal(body, &sent) != nil:
 		return sent, &apiError{http.StatusBadRequest, "INVALID_JSON"}
 	case sent.SentClient != nil:
 		sent.Client = *sent.SentClient
 	}
-	return sent, sent.checkChoice(req)
+	return sent, cmp.Or(sent.checkChoice(req), sent.CheckFilters(req.URL.Query(), body))
 }
 
 // doAction performs the action of a request. Do checks the rights for its kind.

@@ -20,10 +20,10 @@ type executor func(*http.Request, *params, admin.Action) (any, error)
 // change adds a route that makes a change. The same Action is checked for rights, executed, and recorded as the event.
 func (r *router) change(op openapi.Operation, kind admin.Kind, do executor) {
 	r.api(op, r.needOf(op, kind), func(req *http.Request, q *params) (any, error) {
-		if err := checkChoice(kind, req, q); err != nil {
+		act := readAction(op, kind, req, q)
+		if err := checkChoice(&act, req, q); err != nil {
 			return nil, err
 		}
-		act := readAction(op, kind, req, q)
 		if op.Takes("preview") && q.isOn("preview") {
 			return do(req, q, act)
 		}

@@ -31,23 +31,32 @@ var choiceInBody = regexp.MustCompile(`(?i)(^|[&;"])(ids?|preview)[=\[%"]|^\W*[0
 const maxCheckedBody = 16 << 10
 
 // checkChoice returns an error if a request tries to narrow a change in a way that would have no effect:
-// with an empty argument, as from an unset variable, or with ids where the route does not read them.
-func checkChoice(kind admin.Kind, req *http.Request, q *params) error {
-	for _, name := range narrowingArgs[kind] {
+// with an empty argument, as from an unset variable, with ids where the route does not read them, or with the
+// filters of a search.
+func checkChoice(act *admin.Action, req *http.Request, q *params) error {
+	for _, name := range narrowingArgs[act.Kind] {
 		if slices.Contains(q.all(name), "") {
 			return &apiError{http.StatusBadRequest, "INVALID_" + strings.ToUpper(name)}
 		}
 	}
-	if !slices.Contains(narrowingArgs[kind], "id") {
+	if !slices.Contains(narrowingArgs[act.Kind], "id") {
 		return nil
 	}
-	for name := range req.URL.Query() {
+	query := req.URL.Query()
+	for name := range query {
 		if name != "id" && openapi.NamesIDs(name) {
 			return errIgnoredChoice
 		}
 	}
-	if body, err := io.ReadAll(io.LimitReader(req.Body, maxCheckedBody)); err != nil || choiceInBody.Match(body) {
+	body, err := io.ReadAll(io.LimitReader(req.Body, maxCheckedBody))
+	if err != nil || choiceInBody.Match(body) {
 		return errIgnoredChoice
+	}
+	for _, name := range narrowingArgs[act.Kind] { // the route applies these
+		query.Del(name)
+	}
+	if err := act.CheckFilters(query, body); err != nil {
+		return &apiError{http.StatusBadRequest, err.Error()}
 	}
 	return nil
 }

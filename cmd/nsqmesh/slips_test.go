@@ -175,29 +175,36 @@ func TestChoiceThatWouldBeIgnoredIsRefused(t *testing.T) {
 		}
 	}
 	const drop = `{"kind":"drop-waiting","topic":"orders","channel":"mail"`
+	filters := []string{"max=1", "state=deferred", "text=a", "error=a", "from=1h", "until=1h", "node=other", "next=a", "channel=other"}
 	inURL := []string{"ids=HEX", "id[]=HEX", "ids%5B0%5D=HEX", "ID=HEX", "id=HEX;HEX", "id=HEX,HEX", "id=HEX&ids=HEX"}
 	for _, path := range []string{"/channel/waiting/drop", "/topic/waiting/drop", "/channel/waiting/move", "/topic/waiting/return", "/channel/move", "/channel/requeue"} {
-		target := path + "?topic=orders&channel=mail&to=aside&"
-		for _, query := range inURL {
+		target := path + "?topic=orders&to=aside&"
+		if strings.HasPrefix(path, "/channel/") {
+			target += "channel=mail&"
+		}
+		for _, query := range slices.Concat(inURL, filters) {
 			wantRefused(target+query, "")
 		}
-		for _, body := range []string{"id=HEX", "a=b&id%5B%5D=HEX", `{"ids":["HEX"]}`, `["HEX"]`, "HEX\n", "preview=true"} {
+		for _, body := range []string{"id=HEX", "a=b&id%5B%5D=HEX", `{"ids":["HEX"]}`, `["HEX"]`, "HEX\n", "preview=true", "text=a", `{"max":1}`} {
 			wantRefused(target, body)
 		}
 	}
-	for _, query := range append(inURL, "id=HEX") {
+	for _, query := range slices.Concat(inURL, filters, []string{"id=HEX", "origin=a"}) {
 		wantRefused("/api/v1/actions?"+query, drop+"}")
 	}
 	for _, field := range []string{`"id":"HEX"`, `"ids":[]`, `"ids":[""]`, `"nodes":[""]`, `"preview":true`, `"kind":"requeue","client":""`} {
 		wantRefused("/api/v1/actions", drop+","+field+"}")
 	}
+	for _, field := range []string{`"max":1`, `"state":["waiting","dead"]`, `"text":"a"`, `"from":"1h"`, `"node":"other"`, `"origin":"a"`} {
+		wantRefused("/api/v1/actions", drop+","+field+"}")
+	}
 	o.wantAllKept()
 
-	const unknown = "request_id=0123456789abcdef&idle=1&preview=false"
+	const unknown = "request_id=0123456789abcdef&idle=1&preview=false&timeout=5s&text="
 	if got := o.send(o.nodes[0].HTTP, "/topic/waiting/drop?topic=dead&"+unknown, "reason=invalid+ids"); got != `200 {"messages":3}` {
 		t.Errorf("a drop with other unknown arguments answered %s", got)
 	}
-	if got := o.send(o.nodes[0].HTTP, "/api/v1/actions?"+unknown, drop+`,"ids":null,"reason":"old"}`); !strings.Contains(got, "deleted 3") {
+	if got := o.send(o.nodes[0].HTTP, "/api/v1/actions?"+unknown, drop+`,"ids":null,"from":"","max":null,"state":"waiting","reason":"old"}`); !strings.Contains(got, "deleted 3") {
 		t.Errorf("an action with other unknown arguments answered %s", got)
 	}
 }

@@ -10,8 +10,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
-// Routes ignore unknown arguments, because clients and proxies add their own. This file has the two
-// exceptions, where a route would otherwise change more than its caller meant.
+// Routes ignore unknown arguments, because clients and proxies add their own. This file has two
+// exceptions, where a route would otherwise change more than its caller meant. The third is admin.Action.CheckFilters.
 
 // ErrNoPreview refuses a preview at a route that has none.
 var ErrNoPreview = errors.New("NO_PREVIEW: this route has no preview, and nothing was changed; see POST /api/v1/actions/preview")
