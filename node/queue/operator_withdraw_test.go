@@ -253,3 +253,14 @@ func TestNothingIsDeliveredWhileATopicIsStill(t *testing.T) {
 		wantNow(t, sub, "a1", "b1")
 	})
 }
+
+func TestDropByIDLeavesLaterMessagesAtTheFrontOfALongDiskQueue(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		ids := s.fill(slices.Repeat([]string{"m"}, maxRotated+100)...)
+		n, err := s.Withdraw(s.topic(), s.channel(), Withdrawal{IDs: []message.ID{ids[3], ids[9]}})
+		succeed(t, err)
+		if front, _, _ := s.channel().Peek(Waiting, 1); n != 2 || front[0].ID != ids[10] {
+			t.Errorf("dropped %d, and number %d is at the front; want 2 and 10", n, slices.Index(ids, front[0].ID))
+		}
+	}, withoutMemory)
+}
