@@ -126,6 +126,27 @@ func (p memoryPlace) list(sel selection, n int) (some []message.Message) {
 	return some
 }
 
+// oldest returns copies of the n oldest messages, for n > 0. With keys the queue is not sorted by
+// age, so it visits all messages, but sorts only those that may be among the oldest.
+func (p memoryPlace) oldest(n int) (some []message.Message) {
+	keepOldest := func() {
+		slices.SortStableFunc(some, message.ByAge)
+		some = some[:min(n, len(some))]
+	}
+	latest := int64(math.MaxInt64)
+	for m := range p.memory.All {
+		if m.Timestamp > latest {
+			continue
+		}
+		if some = append(some, *m); len(some) == 2*n {
+			keepOldest()
+			latest = some[n-1].Timestamp
+		}
+	}
+	keepOldest()
+	return some
+}
+
 func (p memoryPlace) take(sel selection, n int) []message.Message {
 	return p.memory.Extract(n, sel.wants)
 }
@@ -177,8 +198,7 @@ func (q *contents) dropOldest(n int) int {
 	switch {
 	case n == 0:
 	case q.order.Parked() > 0: // parked messages count too, or one blocked key would fill the queue
-		// q.memory is not sorted by age, so all of its messages are candidates.
-		dropped = append(memoryPlace{&q.memory}.list(allWaiting, math.MaxInt), lanePlace{q}.list(allWaiting, n)...)
+		dropped = append(memoryPlace{&q.memory}.oldest(n), lanePlace{q}.list(allWaiting, n)...)
 		dropped = append(dropped, q.quarantined().list(allWaiting, n)...)
 		slices.SortStableFunc(dropped, message.ByAge)
 		dropped = q.takeListed(dropped[:min(n, len(dropped))], isWaiting)
