@@ -1,10 +1,14 @@
 package queue
 
 import (
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
 )
 
 func TestKeyedJobsWaitUntilTheirDeliveryIsWritten(t *testing.T) {
@@ -50,5 +54,43 @@ func TestJobsBehindTheirKeysAreNotOverlooked(t *testing.T) {
 				test(s, sub)
 			})
 		})
+	}
+}
+
+func TestFillTakesABacklogButNothingThatComesDuringItsCommit(t *testing.T) {
+	inScene(t, byLetter, func(t *testing.T, s *scene) {
+		large := strings.Repeat("x", takeBytes)
+		s.fill("a"+large, "b"+large, "c"+large, "d")
+		sub := s.worker(Terms{})
+		sub.SetReady(3)
+		synctest.Wait()
+		s.disk.Before(func(op testdisk.Op, _ string) error {
+			if op == testdisk.Sync {
+				s.disk.Mend()
+				sub.SetReady(4) // the fourth job becomes available
+			}
+			return nil
+		})
+		if got := sub.Fill(make([]message.Message, 0, 10), 10*takeBytes); len(got) != 3 {
+			t.Errorf("got %d jobs, want the 3 that were available at first", len(got))
+		}
+		wantNow(t, sub, "d")
+	})
+}
+
+func TestOldestAreFoundInAnUnsortedQueue(t *testing.T) {
+	var memory memqueue.FIFO
+	for _, digit := range "58397140" {
+		memory.Push([]message.Message{{Timestamp: int64(digit), Body: string(digit)}}, nil)
+	}
+	const sorted = "01345789"
+	for n := 1; n <= len(sorted)+1; n++ {
+		got := ""
+		for _, m := range (memoryPlace{&memory}).oldest(n) {
+			got += m.Body
+		}
+		if want := sorted[:min(n, len(sorted))]; got != want {
+			t.Errorf("the %d oldest are %s, want %s", n, got, want)
+		}
 	}
 }
