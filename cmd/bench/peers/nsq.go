@@ -87,6 +87,9 @@ func startMesh(v *server, l level, own bool) (broker, error) {
 	if v.setup.keyed {
 		settings += `,"key":"bytes:24-26"`
 	}
+	if v.setup.atHome {
+		settings += `,"home":"n0"`
+	}
 	if v.retain {
 		settings += `,"retain":"1h"`
 	}

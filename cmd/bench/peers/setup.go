@@ -10,6 +10,7 @@ type setup struct {
 	topics   int
 	groups   int  // of consumers; each gets every message of its topic
 	keyed    bool // messages with the same key keep their order
+	atHome   bool // the clients' node is the home of all topics
 	tls      bool // between clients and servers
 	slowDisk bool // an fsync takes slowFsync
 }

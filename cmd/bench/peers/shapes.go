@@ -51,6 +51,7 @@ var shapes = []shape{
 	{"keyed-steady", kB, setup{keyed: true}, trial.steady, longTurn, nil},
 	{"100-keyed", kB, setup{topics: 100, keyed: true}, trial.fullSpeed, shortTurn, replicated},
 	{"100-keyed-steady", kB, setup{topics: 100, keyed: true}, trial.steady, longTurn, nil},
+	{"100-keyed-home", kB, setup{topics: 100, keyed: true, atHome: true}, trial.fullSpeed, shortTurn, replicated},
 	{"slow-disk", kB, setup{slowDisk: true}, trial.fullSpeed, shortTurn, replicated},
 	{"fan-out", kB, setup{groups: 8}, trial.fullSpeed, shortTurn, replicated},
 	{"backlog", kB, setup{topics: 2}, trial.backlog, longTurn, nil},
