@@ -358,6 +358,9 @@ func (p *Pages) actionBar(v *visit, topic, channel string, q *admin.Queue) (bar 
 	}
 	if v.MayConsume(topic, channel) {
 		bar = append(bar, link{Label: "View messages", Path: p.BasePath + "/messages" + admin.Query("topic", topic, "channel", channel)})
+		if v.mesh.IsDeadLetterTopic(topic) {
+			bar = append(bar, p.letterErrorsLink(topic, channel))
+		}
 	}
 	if q.Paused > 0 {
 		add(admin.UnpauseTopic, admin.UnpauseChannel, "Unpause", false)

@@ -11,7 +11,10 @@ type tab struct {
 	Pages []link
 }
 
-const deadLettersPath = "/messages?state=dead"
+const (
+	deadLettersPath  = "/messages?state=dead"
+	letterErrorsPath = "/dead-letters"
+)
 
 var navigation = []tab{
 	{"Overview", []link{
@@ -26,7 +29,10 @@ var navigation = []tab{
 		{Label: "Lookup", Path: "/lookup"},
 	}},
 	{"Messages", []link{{Label: "Messages", Path: "/messages"}}},
-	{"Dead letters", []link{{Label: "Dead letters", Path: deadLettersPath}}},
+	{"Dead letters", []link{
+		{Label: "Dead letters", Path: deadLettersPath},
+		{Label: "By error", Path: letterErrorsPath},
+	}},
 	{"Nodes", []link{
 		{Label: "Nodes", Path: "/nodes"},
 		{Label: "What is at risk", Path: "/risk"},

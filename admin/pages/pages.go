@@ -169,6 +169,8 @@ func (p *Pages) routes() []route {
 		{"/lookup", "lookup", "/lookup", admin.ViewsSome, p.lookup},
 		{"/counter", "counter", "/counter", admin.ViewsSome, p.counter},
 		{"/messages", "messages", "/messages", readsMessages, p.messages},
+		{letterErrorsPath, "letters", letterErrorsPath, readsMessages, p.letterErrors},
+		{letterErrorsPath + "/{kind}", "letters_action", "", readsMessages, p.actOnGroup},
 		{"/search", "search", "", admin.ViewsSome, p.search},
 		{"/actions/{kind}", "confirm", "", admin.ViewsSome, p.showConfirmation},
 	}
@@ -193,6 +195,7 @@ func (p *Pages) Handler() http.Handler {
 	mux.HandleFunc("GET "+p.BasePath+"/messages/body", p.guarded(readsMessages, p.download))
 	mux.HandleFunc("GET "+p.BasePath+"/login", p.login)
 	mux.HandleFunc("POST "+p.BasePath+"/actions/{kind}", p.guarded(admin.ViewsSome, p.do))
+	mux.HandleFunc("POST "+p.BasePath+letterErrorsPath+"/{kind}", p.guarded(readsMessages, p.page("letters_action", "", p.actOnGroup)))
 	mux.HandleFunc("POST "+p.BasePath+"/users", p.guarded(admin.ManagesUsers, p.changeUser))
 	mux.HandleFunc("POST "+p.BasePath+"/theme", p.setTheme)
 	mux.HandleFunc("POST "+p.BasePath+"/zone", p.setZone)

@@ -42,6 +42,7 @@ var printedBy = map[string]string{
 	"tools/channels.go":            "channel list",
 	"tools/consumers.go":           "consumer list",
 	"tools/deadletters.go":         "dead-letter",
+	"tools/deadletters_errors.go":  "dead-letter errors",
 	"tools/delivery.go":            "to-http, mirror",
 	"tools/disk.go":                "node disk",
 	"tools/drain.go":               "node drain",

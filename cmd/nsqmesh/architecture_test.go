@@ -27,7 +27,7 @@ var allowedImports = map[string][]string{
 
 	"cmd/nsqmesh/e2e/testdata/recipes": {"node/client"}, // built with the Go blocks of the recipes
 
-	"cmd/tools":       {"node/standing", "node/message", "cmd/internal/queuearg", "cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "httpapi/nodehttp", "node/names", "node/backup"},
+	"cmd/tools":       {"admin/letters", "node/standing", "node/message", "cmd/internal/queuearg", "cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "httpapi/nodehttp", "node/names", "node/backup"},
 	"cmd/bench":       {"cmd/cli", "node/names"},
 	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
 	"cmd/cluster":     {"node/standing", "httpapi/nodehttp", "admin", "cmd/cli", "httpapi/api"},
@@ -37,7 +37,8 @@ var allowedImports = map[string][]string{
 	"cmd/cli":         {"httpapi/api"},
 	"admin":           {"node/standing", "httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node/names", "node/policy", "node/files"},
 	"admin/chart":     {},
-	"admin/pages":     {"node/standing", "node/access", "admin", "admin/chart", "httpapi/api"},
+	"admin/letters":   {"admin", "httpapi/api", "node/access", "node/names"},
+	"admin/pages":     {"admin/letters", "node/standing", "node/access", "admin", "admin/chart", "httpapi/api"},
 	"httpapi":         {"admin", "httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup", "node/files"},
 	"httpapi/api":     {"node/standing"},
 	"httpapi/follow":  {"node/client", "node/client/watch"},

@@ -67,6 +67,8 @@ func commands() grammar.Table {
 
 			{Name: "dead-letter list", Summary: "dead letters, with origin and reason", Runs: tools.DeadLetters(),
 				Lines: true, Alias: "dead-letters list", Guesses: "dlq dlx dead"},
+			{Name: "dead-letter errors", Summary: "count dead letters by origin and error", Runs: tools.DeadLetters(),
+				Alias: "dead-letters errors", Guesses: "causes reasons"},
 			{Name: "dead-letter send-back", Summary: "send each to the channel that it came from", Runs: tools.DeadLetters(),
 				Alias: "dead-letters send-back", Guesses: "redrive requeue retry"},
 			{Name: "dead-letter drop", Summary: "drop dead letters for good", Runs: tools.DeadLetters(),

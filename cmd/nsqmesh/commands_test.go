@@ -110,7 +110,8 @@ func TestDoubtfulChannelIsNotGuessed(t *testing.T) {
 var releasedSpellings = [][2]string{
 	{"topics", "topic list"}, {"channels t", "channel list t"}, {"lag t", "channel lag t"}, {"consumers", "consumer list"},
 	{"replay t", "channel replay t"}, {"peek t", "message list t"}, {"find t x", "message find t x"},
-	{"dead-letters list", "dead-letter list"}, {"dead-letters send-back t", "dead-letter send-back t"}, {"dead-letters drop t", "dead-letter drop t"},
+	{"dead-letters list", "dead-letter list"}, {"dead-letters errors", "dead-letter errors"},
+	{"dead-letters send-back t", "dead-letter send-back t"}, {"dead-letters drop t", "dead-letter drop t"},
 	{"policy", "policy list"}, {"nodes", "node list"}, {"health", "node health"}, {"risk n", "node risk n"}, {"disk", "node disk"},
 	{"drain n --wait 1s", "node drain n --grace=1s"}, {"mesh --check", "mesh info --check"}, {"events x", "mesh events x"},
 	{"backup f", "backup create f"}, {"backup -", "backup create -"}, {"restore f", "backup restore f"},
@@ -270,7 +271,7 @@ func TestHintsShowNoAlias(t *testing.T) {
 func TestSuggestions(t *testing.T) {
 	for line, want := range map[string]string{
 		"topcs": "mean topic", "peak": "mean message list?", "ls": "mean topic list or channel list?", "topic rm t": "mean topic delete?",
-		"policy get t": "mean policy info?", "node forget n": "mean mesh forget?", "mesh frget n": "mean forget?", "dead-letters": "what to do? list, send-back, drop",
+		"policy get t": "mean policy info?", "node forget n": "mean mesh forget?", "mesh frget n": "mean forget?", "dead-letters": "what to do? list, errors, send-back, drop",
 		"topic create t --replicas=3": "policy change t replicas=3", "channel create t/c --max_attempts=5": "policy change t/c max-attempts=5",
 		"policy change t* --replicas=3": "policy change 't*' replicas=3",
 		"--address a":                   "is missing\n", "--top 3 topic list": "not defined: -top", "tail t --channel": "needs an argument",

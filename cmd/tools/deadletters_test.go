@@ -32,28 +32,35 @@ func taking(kind admin.Kind, node string, ids ...string) string {
 func TestOnlyChosenLettersThatCanBeTakenAreTaken(t *testing.T) {
 	asFound := func(*api.Found) {}
 	noOrigin := func(f *api.Found) { f.Messages[1].Letter = nil }
+	refused := func(f *api.Found) { f.Messages[1].Letter.Error = "mail 7: Refused" }
 	for name, c := range map[string]struct {
 		args     string
 		change   func(*api.Found)
 		taken    string
 		succeeds bool
 	}{
-		"send back":           {"send-back t --all", asFound, "1 2", true},
-		"drop without origin": {"drop t --all", noOrigin, "1 2", true},
-		"unknown origin":      {"send-back t --all", noOrigin, "1", false},
-		"ephemeral origin":    {"send-back t --all", func(f *api.Found) { f.Messages[1].Letter.Channel = "c#ephemeral" }, "1", false},
-		"in flight":           {"drop t --all", func(f *api.Found) { f.Messages[1].Places[0].State = api.InFlight }, "1", false},
-		"several channels":    {"drop t --all", func(f *api.Found) { f.Messages[1].Places[1].Channel = "audit" }, "", false},
-		"node is down":        {"drop t --all", func(f *api.Found) { f.Missing = []api.Unsearched{{Node: "b"}} }, "1 2", false},
-		"unknown id":          {"drop t --id=3", func(f *api.Found) { f.Messages = nil }, "", false},
-		"preview":             {"drop t --all --preview", asFound, "", true},
-		"list":                {"list t", asFound, "", true},
-		"no choice":           {"drop t", asFound, "", false},
-		"two choices":         {"drop t --all --text=x", asFound, "", false},
-		"empty id":            {"drop t --id=", asFound, "", false},
-		"empty text":          {"drop t --id=1 --text=", asFound, "", false},
-		"empty topic":         {"drop  --all", asFound, "", false},
-		"empty channel":       {"drop t --all --channel=", asFound, "", false},
+		"send back":            {"send-back t --all", asFound, "1 2", true},
+		"drop without origin":  {"drop t --all", noOrigin, "1 2", true},
+		"unknown origin":       {"send-back t --all", noOrigin, "1", false},
+		"ephemeral origin":     {"send-back t --all", func(f *api.Found) { f.Messages[1].Letter.Channel = "c#ephemeral" }, "1", false},
+		"in flight":            {"drop t --all", func(f *api.Found) { f.Messages[1].Places[0].State = api.InFlight }, "1", false},
+		"several channels":     {"drop t --all", func(f *api.Found) { f.Messages[1].Places[1].Channel = "audit" }, "", false},
+		"node is down":         {"drop t --all", func(f *api.Found) { f.Missing = []api.Unsearched{{Node: "b"}} }, "1 2", false},
+		"unknown id":           {"drop t --id=3", func(f *api.Found) { f.Messages = nil }, "", false},
+		"preview":              {"drop t --all --preview", asFound, "", true},
+		"list":                 {"list t", asFound, "", true},
+		"by error":             {"send-back t --error=Refused", refused, "2", true},
+		"error in other case":  {"drop t --error=refused", refused, "", true},
+		"error in any case":    {"drop t --error=REFUSED --ignore-case", refused, "2", true},
+		"error without origin": {"drop t --error=a", noOrigin, "", true},
+		"empty error":          {"drop t --all --error=", refused, "", false},
+		"list by empty error":  {"list t --error=", refused, "", false},
+		"no choice":            {"drop t", asFound, "", false},
+		"two choices":          {"drop t --all --text=x", asFound, "", false},
+		"empty id":             {"drop t --id=", asFound, "", false},
+		"empty text":           {"drop t --id=1 --text=", asFound, "", false},
+		"empty topic":          {"drop  --all", asFound, "", false},
+		"empty channel":        {"drop t --all --channel=", asFound, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			found, ids, args := lettersOn("a", "1", "2"), strings.Fields(c.taken), strings.Split(c.args, " ")
@@ -104,5 +111,30 @@ func TestLettersAreSoughtAgainOnlyAfterAChangeOfLeader(t *testing.T) {
 			repeats := slices.Repeat([]string{taking(admin.SendBack, "b", "2", "3")}, c.repeats)
 			m.want(t, append([]string{taking(admin.SendBack, "a", "1", "2", "3")}, repeats...)...)
 		})
+	}
+}
+
+func TestLimitCountsOnlyTheLettersWithTheError(t *testing.T) {
+	full := lettersOn("a", "1", "2", "3")
+	full.Messages[1].Letter.Error, full.Messages[2].Letter.Error = "refused", "refused"
+	shorter := api.Found{Messages: full.Messages[:2], Next: "more"}
+	m := startMesh(t, map[string][]any{"find": {full, shorter}, "actions": {took(1)}})
+	start(t, DeadLetters(), silent, "drop", "t", "--error=refused", "-n", "1", m.flag()).wantSuccess(t, true)
+	m.want(t, taking(admin.DropWaiting, "a", "2"))
+}
+
+func TestCountOfErrorsSaysIfItIsIncomplete(t *testing.T) {
+	for name, found := range map[string]api.Found{
+		"complete": {}, "node is down": {Missing: []api.Unsearched{{Node: "b"}}}, "withheld": {Withheld: true}, "stopped": {Next: "more"},
+	} {
+		found.Messages = lettersOn("a", "1", "2").Messages
+		m := startMesh(t, map[string][]any{"find": {found}})
+		var out bytes.Buffer
+		start(t, DeadLetters(), cli.Stdio{Out: &out}, "errors", "-n", "2", "-o", "json", m.flag()).wantSuccess(t, found.Missing == nil)
+		var got letterErrors
+		succeed(t, json.Unmarshal(out.Bytes(), &got))
+		if len(got.Groups) != 1 || got.Groups[0].Letters != 2 || got.Complete != (name == "complete") {
+			t.Errorf("%s: got %s", name, &out)
+		}
 	}
 }

@@ -89,7 +89,7 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 	if err := checkIDs(act.IDs); err != nil {
 		return err
 	}
-	parts, wanted := splitByIDs(act), int64(len(act.IDs))
+	parts, wanted := admin.SplitByIDs(act), int64(len(act.IDs))
 	approved, err := t.review.Approve(ctx, std, question(words[0], cli.Plural(wanted, "message")), planOf(ctx, mesh, parts...))
 	if !approved {
 		return err
@@ -111,9 +111,6 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 // withoutCR removes the carriage return that xargs leaves at an id if its line ends in CRLF.
 func withoutCR(id string) string { return strings.TrimSuffix(id, "\r") }
 
-// idsPerAction keeps the ids of one action within the 64 KiB that a node allows for a URL.
-const idsPerAction = 1000
-
 // checkIDs returns an error for a mistyped id. A node would refuse only the part of an action that has it.
 func checkIDs(ids []string) error {
 	for _, id := range ids {
@@ -122,19 +119,6 @@ func checkIDs(ids []string) error {
 		}
 	}
 	return nil
-}
-
-// splitByIDs divides an action into some that nodes accept.
-func splitByIDs(act admin.Action) (parts []admin.Action) {
-	// Ids sort by age, so moved messages keep their order. The parts have equal sizes, because only the
-	// preview of a small one has details, which would seem to be those of all.
-	ids := slices.Sorted(slices.Values(act.IDs))
-	count := (len(ids) + idsPerAction - 1) / idsPerAction
-	for i := range count {
-		act.IDs = ids[i*len(ids)/count : (i+1)*len(ids)/count]
-		parts = append(parts, act)
-	}
-	return parts
 }
 
 // takeAll performs each part as one kind after another, until all its ids are found. It returns the number of
@@ -146,7 +130,7 @@ func takeAll(ctx context.Context, mesh *cluster.Cluster, parts []admin.Action, k
 			act.Kind = kinds[i]
 			r, err := perform(ctx, mesh, act)
 			failed = cmp.Or(failed, err)
-			n += countMessages(&r)
+			n += r.Messages()
 		}
 		if ctx.Err() != nil {
 			return n, cmp.Or(failed, ctx.Err())
@@ -164,11 +148,4 @@ func mayBeOnAbsentNode(ctx context.Context, mesh *cluster.Cluster, messages stri
 		return nil
 	}
 	return cli.Incomplete("%s not found on the nodes that are up: %s", messages, strings.Join(cli.Map(absent, cluster.Absent.Error), "; "))
-}
-
-func countMessages(r *admin.Result) (n int64) {
-	for i := range r.Nodes {
-		n += r.Nodes[i].Messages
-	}
-	return n
 }

@@ -72,7 +72,7 @@ func (t *retryTool) run(ctx context.Context, mesh *cluster.Cluster, words []stri
 	case err != nil && code != "NOTHING_TO_DO":
 		return err
 	}
-	result := retried{Preview: t.preview, Messages: countMessages(&r), Missing: map[string]string{}}
+	result := retried{Preview: t.preview, Messages: r.Messages(), Missing: map[string]string{}}
 	var missing []string
 	for _, n := range r.Nodes {
 		if !n.OK {

@@ -1,0 +1,56 @@
+package pages
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/admin/letters"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
+)
+
+func TestGroupActionTakesOnlyTheConfirmedLetters(t *testing.T) {
+	asFound := func(*api.Found) {}
+	inTwoChannels := func(f *api.Found) {
+		f.Messages[0].Places = append(f.Messages[0].Places, api.Location{Channel: "audit", State: api.Waiting})
+	}
+	const both = "count=2&last=1"
+	for name, c := range map[string]struct {
+		role              admin.Role
+		change            func(*api.Found)
+		form, taken, says string
+	}{
+		"as confirmed":     {access.Admin, asFound, both, "0 1", "Dropped 2 dead letters"},
+		"a later letter":   {access.Admin, asFound, "count=1&last=0", "0", "Dropped 1 dead letter"},
+		"an older letter":  {access.Admin, asFound, "count=1&last=1", "", "more letters were found"},
+		"no confirmation":  {access.Admin, asFound, "", "", "Not done"},
+		"found twice":      {access.Admin, func(f *api.Found) { f.Messages = append(f.Messages, f.Messages[0]) }, both, "0 1", "Dropped 2"},
+		"another origin":   {access.Admin, func(f *api.Found) { f.Messages[1].Letter.Channel = "d" }, both, "0", "Dropped 1"},
+		"a longer error":   {access.Admin, func(f *api.Found) { f.Messages[1].Letter.Error += " for good" }, both, "0", "Dropped 1"},
+		"a node is down":   {access.Admin, func(f *api.Found) { f.Missing = []api.Unsearched{{Node: "n2"}} }, both, "0 1", "incomplete"},
+		"several channels": {access.Admin, inTwoChannels, both, "", "several channels"},
+		"a viewer":         {admin.Viewer, asFound, both, "", "Not allowed"},
+	} {
+		var found api.Found
+		for i := range int64(2) {
+			found.Messages = append(found.Messages, api.FoundMessage{
+				Topic: "orders", ID: fmt.Sprint(i), Timestamp: time.Unix(0, i), Places: []api.Location{{Node: "n1", State: api.Waiting}},
+				Letter: &api.Letter{Topic: "t", Channel: "c", Error: fmt.Sprintf("mail %d refused", i)},
+			})
+		}
+		c.change(&found)
+		var taken []string
+		node := singleNode(fakeNode{"GET /messages/find": found, "POST /topic/waiting/drop": func(req *http.Request) any {
+			taken = append(taken, req.URL.Query()["id"]...)
+			return api.Affected{Messages: len(taken)}
+		}})
+		text := send(t, site(t, node, c.role), "/dead-letters/drop-waiting?group="+letters.GroupKey(&found.Messages[0]), c.form)
+		if strings.Join(taken, " ") != c.taken || !strings.Contains(text, c.says) {
+			t.Errorf("%s: took %q, want %q and the words %q: %s", name, taken, c.taken, c.says, text)
+		}
+	}
+}
