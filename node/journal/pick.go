@@ -15,8 +15,11 @@ type Picking func(n, maxBytes int) (batch []message.Message, remove func() error
 
 // Pick returns an iterator that reads and removes wanted messages from anywhere among those that wait in the topic now.
 // The topic must not be open, that is, releasing messages to its channels.
-func (t *Topic) Pick(wants func(*message.Message) bool) Picking {
-	p := picker{topic: t, deliveryOrder: t.deliveryOrder(), wants: wants}
+func (t *Topic) Pick(wants func(*message.Message) bool) Picking { return t.PickFrom(0, wants) }
+
+// PickFrom is a faster Pick for a caller that wants no id below lowest.
+func (t *Topic) PickFrom(lowest message.ID, wants func(*message.Message) bool) Picking {
+	p := picker{topic: t, deliveryOrder: t.deliveryOrder(), wants: wants, lowest: lowest}
 	return func(n, maxBytes int) ([]message.Message, func() error, error) {
 		batch, numbers, err := p.next(n, maxBytes)
 		var spans []span
@@ -50,8 +53,11 @@ func (h *header) appendDrop(b []byte, spans []span) []byte {
 
 // Pick returns an iterator that reads and removes wanted messages from anywhere in the channel's backlog; the others
 // keep their order. The caller ensures that nothing is delivered meanwhile.
-func (c *Cursor) Pick(wants func(*message.Message) bool) Picking {
-	p := picker{topic: c.topic, deliveryOrder: c.deliveryOrder(), wants: wants}
+func (c *Cursor) Pick(wants func(*message.Message) bool) Picking { return c.PickFrom(0, wants) }
+
+// PickFrom is a faster Pick for a caller that wants no id below lowest.
+func (c *Cursor) PickFrom(lowest message.ID, wants func(*message.Message) bool) Picking {
+	p := picker{topic: c.topic, deliveryOrder: c.deliveryOrder(), wants: wants, lowest: lowest}
 	return func(n, maxBytes int) ([]message.Message, func() error, error) {
 		batch, numbers, err := p.next(n, maxBytes)
 		if len(batch) == 0 || c.halted.Load() {
@@ -268,6 +274,13 @@ type picker struct {
 	// wants selects the messages to return. Nil selects all.
 	wants func(*message.Message) bool
 
+	// lowest is an id below which no message is wanted, or 0. Many ids come in several requests, each
+	// of which would otherwise read all the messages that the earlier ones have left.
+	lowest message.ID
+
+	// run is the last one that skips has looked at, or nil.
+	run *run
+
 	// list has the messages that were taken from deliveryOrder, and not looked at yet.
 	list []pending
 
@@ -287,6 +300,9 @@ func (p *picker) next(n, maxBytes int) (batch []message.Message, numbers []uint6
 		if len(p.list) == 0 {
 			break
 		}
+		if p.lowest != 0 && p.skips(p.list[0].number) {
+			continue
+		}
 		m, found, err := p.message(p.list[0])
 		if err != nil {
 			return nil, nil, err
@@ -303,6 +319,44 @@ func (p *picker) next(n, maxBytes int) (batch []message.Message, numbers []uint6
 		numbers = append(numbers, p.list[0].number)
 	}
 	return batch, numbers, nil
+}
+
+// skips reports whether a message is in a run whose ids are all below p.lowest.
+func (p *picker) skips(number uint64) bool {
+	if !p.isInRun(number) {
+		_, table := p.topic.view()
+		if p.run = table.find(number); !p.isInRun(number) {
+			return false
+		}
+		if p.run.highestID.Load() == 0 {
+			p.run.highestID.Store(uint64(p.topic.readHighestID(table, p.run)))
+		}
+	}
+	highest := message.ID(p.run.highestID.Load())
+	return highest != 0 && highest < p.lowest
+}
+
+func (p *picker) isInRun(number uint64) bool {
+	return p.run != nil && p.run.first <= number && number < p.run.end
+}
+
+// readHighestID returns the highest id in a run, or 0 if it cannot read all of the run.
+func (t *Topic) readHighestID(table *runTable, r *run) (highest message.ID) {
+	for from := r.first; from < r.end; {
+		p, err := t.load(table, r, readHint{from, allMessages})
+		if err != nil || p == nil {
+			return 0
+		}
+		first, batch := p.from(from)
+		if len(batch) == 0 { // the run has nothing from here on
+			break
+		}
+		for i := range batch {
+			highest = max(highest, batch[i].ID)
+		}
+		from = first + uint64(len(batch))
+	}
+	return highest
 }
 
 // message reads the stored message that one stands for, with its latest attempts and due time. It keeps the last batch

@@ -47,3 +47,21 @@ func TestPlacesStaySmallAfterADeepPick(t *testing.T) {
 		}
 	}
 }
+
+func TestPickByIDSkipsOnlyRunsWithLowerIDs(t *testing.T) {
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
+	for _, ids := range [][]message.ID{{1, 2}, {9, 3}, {4, 5}, {6, 7}} {
+		must(t, topic.Publish([]message.Message{{ID: ids[0], Body: "x"}, {ID: ids[1], Body: "x"}}))
+	}
+	for range 2 { // the second pick relies on what the first has read
+		var visited []message.ID
+		_, _, err := topic.PickFrom(7, func(m *message.Message) bool {
+			visited = append(visited, m.ID)
+			return false
+		})(1, 100)
+		must(t, err)
+		if want := []message.ID{9, 3, 6, 7}; !slices.Equal(visited, want) {
+			t.Errorf("visited %v, want %v", visited, want)
+		}
+	}
+}

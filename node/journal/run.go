@@ -55,6 +55,9 @@ type run struct {
 	// it.
 	needed int
 
+	// highestID is the highest id of the run's messages. It is 0 until a pick by id has read them.
+	highestID atomic.Uint64
+
 	// health is intact, unreadable or unrecoverable.
 	health atomic.Int32
 

@@ -264,6 +264,9 @@ type selection struct {
 	// wants chooses messages. It may get durable messages without their bodies.
 	wants filter
 
+	// lowestID is an id below which wants chooses nothing, or 0. It only spares reads.
+	lowestID message.ID
+
 	// except leaves out loaded messages. Unlike wants, it causes no search of a store.
 	except filter
 

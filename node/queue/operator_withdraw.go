@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -71,6 +72,7 @@ func (b *Broker) selectionOf(w Withdrawal) selection {
 	sel := allWaiting
 	if ids := idSet(w.IDs); len(ids) > 0 {
 		sel = selection{states: notInFlight, wants: func(m *message.Message) bool { return ids[m.ID] }}
+		sel.lowestID = slices.Min(w.IDs)
 		sel.limit = len(w.IDs) // not len(ids): if messages share an id, w.IDs repeats it
 		if w.drops() {         // a message that keeps failing may be in flight just now
 			sel.states = anyState

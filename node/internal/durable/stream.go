@@ -162,7 +162,12 @@ func (s *stream) Oldest(n int) (queue.Front, error) {
 
 // Pick adapts the journal's Pick to package queue. A removal counts as a move, so that a running backup notices it.
 func (s *stream) Pick(wants func(*message.Message) bool) func(int) (queue.Front, error) {
-	next := s.stored.Pick(wants)
+	return s.PickFrom(0, wants)
+}
+
+// PickFrom is a faster Pick for a caller that wants no id below lowest.
+func (s *stream) PickFrom(lowest message.ID, wants func(*message.Message) bool) func(int) (queue.Front, error) {
+	next := s.stored.PickFrom(lowest, wants)
 	return func(n int) (queue.Front, error) {
 		batch, remove, err := next(n, queue.MoveBytes)
 		return queue.Front{Messages: batch, Remove: func([]message.Message) error {
