@@ -18,7 +18,7 @@ func (ls *lanes) First(n int, wants Filter) (some []message.Message) {
 		}
 		return rest
 	}
-	var lines minHeap[laneTail]
+	lines := make(minHeap[laneTail], 0, min(len(ls.byKey), ls.parked))
 	for _, l := range ls.byKey {
 		if rest := fromWanted(l.parked); len(rest) > 0 {
 			lines = append(lines, rest)

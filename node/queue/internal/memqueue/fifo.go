@@ -283,21 +283,26 @@ func (m *FIFO) Extract(n int, wants Filter) (taken []message.Message) {
 	if wants == nil {
 		return m.Take(nil, n, math.MaxInt)
 	}
-	var skipped []message.Message
-	keep := 0 // how many skipped messages come before the last wanted one, and so must be put back
+	var gaps []int // for each wanted message, how many others lie between it and the previous one
+	gap, skipped := 0, 0
 	for one := range m.All {
 		if len(taken) == n {
 			break
 		}
 		if wants(one) {
-			taken, keep = append(taken, *one), len(skipped)
+			taken, gaps = append(taken, *one), append(gaps, gap)
+			skipped, gap = skipped+gap, 0
 		} else {
-			skipped = append(skipped, *one)
+			gap++
 		}
 	}
-	m.Drop(len(taken) + keep)
-	if keep > 0 {
-		m.PushFront(skipped[:keep])
+	kept := make([]message.Message, 0, skipped) // only the front can be removed, so these are put back
+	for _, gap := range gaps {
+		kept = m.Take(kept, gap, math.MaxInt)
+		m.Drop(1)
+	}
+	if skipped > 0 {
+		m.PushFront(kept)
 	}
 	return taken
 }
