@@ -11,15 +11,20 @@ import (
 )
 
 // failJob publishes a job to jobs/workers, and fails it with an error.
-func failJob(t *testing.T, node *process, text string) {
+func failJob(t *testing.T, node *process, token, text string) {
 	t.Helper()
 	post(t, node.nsqd("/pub?topic=jobs"), "job")
+	asWorker := func(path string) string {
+		req, _ := http.NewRequest(http.MethodPost, node.nsqd(path), nil)
+		req.Header.Set("Authorization", "Bearer "+token)
+		return answerTo(t, req)
+	}
 	var got struct{ Messages []struct{ Receipt string } }
 	testkit.Wait(t, "the job", func() bool {
-		answer := request(t, http.MethodPost, node.nsqd("/receive?topic=jobs&channel=workers&wait=1s"), "")
+		answer := asWorker("/receive?topic=jobs&channel=workers&wait=1s")
 		return json.Unmarshal([]byte(answer), &got) == nil && len(got.Messages) > 0
 	})
-	post(t, node.nsqd("/fail?"+url.Values{"receipt": {got.Messages[0].Receipt}, "error": {text}}.Encode()), "")
+	asWorker("/fail?" + url.Values{"receipt": {got.Messages[0].Receipt}, "error": {text}}.Encode())
 }
 
 func TestDeadLettersAreSentBackAndDroppedByTheirError(t *testing.T) {
@@ -27,6 +32,7 @@ func TestDeadLettersAreSentBackAndDroppedByTheirError(t *testing.T) {
 	b, users := startBrowser(t), filepath.Join(t.TempDir(), "users")
 	addUser(t, users, "adam", "secret of adam", "admin")
 	addUser(t, users, "vera", "secret of vera", "--manage=dead")
+	token := addUser(t, users, "mailer", "", "--token", "--consume=jobs")
 	node := startNode(t, "--auth-file="+users)
 	page := b.open("http://"+node.addr.AdminHTTP, 1280, 900)
 	post(t, node.nsqd("/pub?topic=orders"), "the login leads to this topic")
@@ -36,7 +42,7 @@ func TestDeadLettersAreSentBackAndDroppedByTheirError(t *testing.T) {
 	page.press("Set the policy")
 	const invalid = "invalid <b>address</b>"
 	for _, text := range []string{"mail 1: refused", "mail 2: refused", "mail 3: refused", invalid, invalid, "mail 4: refused for good", ""} {
-		failJob(t, node, text)
+		failJob(t, node, token, text)
 	}
 	page.says("/topics/dead", "Dead letters by error")
 	page.press("Dead letters by error")

@@ -63,13 +63,17 @@ func startNode(t testing.TB, flags ...string) *process {
 }
 
 // addUser adds a user with a role or grants to a users file.
-func addUser(t testing.TB, file, name, password string, rights ...string) {
+// addUser returns the output of the command, which with --token is the token.
+func addUser(t testing.TB, file, name, password string, rights ...string) string {
 	t.Helper()
 	cmd := exec.Command(program, append([]string{"user", "add", "--file=" + file, name}, rights...)...)
 	cmd.Stdin = strings.NewReader(password + "\n")
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("add a user: %v\n%s", err, out)
+	cmd.Stderr = t.Output()
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatalf("add a user: %v", err)
 	}
+	return strings.TrimSpace(string(out))
 }
 
 func (p *process) nsqd(path string) string    { return "http://" + p.addr.HTTP + path }
@@ -123,6 +127,11 @@ func post(t testing.TB, address, body string) {
 func request(t testing.TB, method, address, body string) string {
 	t.Helper()
 	req, _ := http.NewRequest(method, address, strings.NewReader(body))
+	return answerTo(t, req)
+}
+
+func answerTo(t testing.TB, req *http.Request) string {
+	t.Helper()
 	resp, err := (&http.Client{Timeout: patience}).Do(req)
 	if err != nil {
 		t.Fatal(err)
@@ -130,7 +139,7 @@ func request(t testing.TB, method, address, body string) string {
 	defer resp.Body.Close()
 	answer, err := io.ReadAll(resp.Body)
 	if err != nil || resp.StatusCode != http.StatusOK {
-		t.Fatalf("%s %s: %s %s %v", method, address, resp.Status, answer, err)
+		t.Fatalf("%s %s: %s %s %v", req.Method, req.URL, resp.Status, answer, err)
 	}
 	return string(answer)
 }
