@@ -1,5 +1,7 @@
 // Package standing says what an absent member of the mesh means. Nodes and commands decide by its one table, so that
-// they agree. It is not meant for other programs.
+// they agree.
+//
+// This package is a part of the program and may change.
 package standing
 
 // Standing says whether a member is there and, if it is not, how it went. Unlike the status, it does not depend on
