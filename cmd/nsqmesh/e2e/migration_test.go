@@ -54,7 +54,9 @@ func TestConsumerDoesNotRecreateDeletedTopic(t *testing.T) {
 	testkit.Wait(t, "its end", func() bool { return nodes[0].topic("orders").Name == "" && !nodes[0].knowsTopic("orders") })
 	consumer := testkit.Dial(t, nodes[0].addr.TCP)
 	consumer.Send("SUB orders c\n")
-	if answer := consumer.Answer(); answer != "E_SUB_FAILED SUB failed topic was deleted a moment ago" {
+	const refusal = "E_SUB_FAILED SUB failed topic was deleted a moment ago; " +
+		"subscribers are refused for 45 s after a delete, unless you create the topic or publish to it"
+	if answer := consumer.Answer(); answer != refusal {
 		t.Errorf("SUB: %s", answer)
 	}
 	post(t, nodes[0].nsqd("/pub?topic=orders"), "y")
