@@ -316,7 +316,8 @@ func (u *upstream) receive(kind byte, r *frame) error {
 	number := r.Uint()
 	u.mu.Lock()
 	switch kind {
-	case frameOffer, frameProcesses, frameProgress, frameReclaimed: // these also come from a source node that hears nothing
+	case frameOffer, frameProcesses, frameProgress, frameReclaimed:
+		// The source node sends these unasked, so they do not show that our frames reach it.
 	default:
 		u.askedAt = time.Time{}
 	}

@@ -163,8 +163,9 @@ func (msg *message) mayBeRemoved() bool {
 	return slices.ContainsFunc(msg.removers, func(r *removal) bool { return r.outcome != Refused })
 }
 
-// hasRemover reports whether a call that has had its effect explains why a channel lacks a message. seen holds the
-// messages that cannot, since two must not excuse each other.
+// hasRemover reports whether a call that has had its effect explains why a channel lacks a message. The message
+// that replaced it may have been replaced in turn. seen holds the messages that this search has visited, so that two
+// lost messages cannot each pass as the replacement of the other.
 func (msg *message) hasRemover(channel string, seen map[*message]bool) bool {
 	seen[msg] = true
 	return slices.ContainsFunc(msg.removers, func(r *removal) bool {

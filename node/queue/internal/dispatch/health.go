@@ -69,8 +69,8 @@ const (
 func (h *health) succeeded() { *h = health{failureRate: h.failureRate * 7 / 8} }
 
 // failed records a requeue or timeout, and sets the time for which other recipients go first. held
-// counts the recipient's messages in flight. If this failure begins a series, that counts from
-// since.
+// counts the recipient's messages in flight. since is when the failure began: now for a requeue, and
+// the delivery for a timeout. A series of failures is measured from the since of its first one.
 func (h *health) failed(b *baseline, held int, since, now time.Duration) {
 	if h.failures++; h.failures == 1 {
 		h.since = since
