@@ -3,15 +3,29 @@ package server
 import (
 	"context"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // measureDisk makes all later steps of the start write through the monitor of the disk's speed.
 func (s *Server) measureDisk() error {
+	s.catalogDisk, _ = s.volume.(sockets.CatalogDisk)
 	s.diskMonitor = node.MonitorDisk(s.volume, s.opts.DataPath, s.log)
 	s.volume = s.diskMonitor.Disk()
 	return nil
+}
+
+// writeCatalog runs and times a write to the catalog's log, which bypasses s.volume.
+func (s *Server) writeCatalog(write func() error) error {
+	return s.diskMonitor.Measure(func() error {
+		if s.catalogDisk != nil {
+			if err := s.catalogDisk.BeforeCatalogWrite(); err != nil {
+				return err
+			}
+		}
+		return write()
+	})
 }
 
 func (s *Server) startDiskMonitor() error {

@@ -111,6 +111,9 @@ type Server struct {
 
 	diskMonitor *node.DiskMonitor
 
+	// catalogDisk is nil except in a simulation.
+	catalogDisk sockets.CatalogDisk
+
 	disk     *node.Disk
 	broker   *node.Queues
 	registry *registry.Registry

@@ -183,7 +183,7 @@ type stamped struct {
 	// and for kindJoined that the node had a history before it joined.
 	flag bool
 
-	// shared is Channel.Shared, in an entry about a channel.
+	// shared is Channel.Shared, in an entry about a channel. In a delete it marks an echo.
 	shared bool
 
 	stamp Stamp

@@ -3,6 +3,7 @@ package registry
 import (
 	"container/heap"
 	"slices"
+	"time"
 )
 
 // expiry says when an entry expires, unless it is replaced before.
@@ -21,6 +22,12 @@ type expiry struct {
 func (y expiry) replaced() bool {
 	e := y.doc.entries[y.key]
 	return e.version != y.version || e.expires != y.at || e.deleted
+}
+
+// hasExpired reports whether an entry's life is over. Its last millisecond does not count, because an
+// expired entry is sent with that much left.
+func (e entry) hasExpired(now instant) bool {
+	return e.expires != 0 && e.expires <= now+time.Millisecond
 }
 
 // expiring is a heap, the next expiry first.

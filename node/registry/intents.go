@@ -228,7 +228,11 @@ func (r *Registry) RecentlyDeleted(topic string) bool {
 	}
 	k := key(kindDelete, topic)
 	return slices.ContainsFunc(t.name("").of(kindDelete), func(stmt statement) bool {
-		return stmt.from.doc.entries[k].expires-now > intentLife-recentDelete // the remaining life tells its age
+		e, life := stmt.from.doc.entries[k], intentLife
+		if isEchoedDelete(kindDelete, e) {
+			life = echoLife
+		}
+		return e.expires-now > life-recentDelete // the remaining life tells its age
 	})
 }
 

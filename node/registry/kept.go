@@ -125,9 +125,10 @@ func (r *Registry) isPermanentNodeAway() bool {
 }
 
 // foreignIntent returns the intent with the key k that is in force, if only the documents of other nodes have it.
+// It leaves out the echo of a delete.
 func (r *Registry) foreignIntent(intent subject, k string) (i keptIntent, found bool) {
 	for _, d := range r.index.state(intent.topic).copiesOfIntent(intent.kind, intent.channel) {
-		if d == r.own {
+		if d == r.own || isEchoedDelete(intent.kind, d.entries[k]) {
 			return keptIntent{}, false
 		}
 		if e := d.entries[k]; !found || e.expires < i.expires {

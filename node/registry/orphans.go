@@ -101,6 +101,9 @@ func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 // inheritFrom republishes another node's entries as this node's, with their original timestamps, so they outlive it.
 func (r *Registry) inheritFrom(owner string, entries map[string]entry) {
 	for k, e := range entries {
+		if e.hasExpired(r.clock.now()) {
+			continue
+		}
 		e.value = decodeStamped(e.value, owner).encode(r.own.owner)
 		r.write(k, e)
 	}

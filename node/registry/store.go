@@ -276,7 +276,7 @@ func (s *savedState) add(e savedEntry) {
 // persistent reports whether an entry that this node publishes must be saved to disk.
 func persistent(k string, e entry) bool {
 	s, ok := parseKey(k)
-	if !ok || s.ephemeral() {
+	if !ok || s.ephemeral() || isEchoedDelete(s.kind, e) {
 		return false
 	}
 	switch s.kind {

@@ -43,7 +43,7 @@ type statement struct {
 
 	// flag and shared are copied from the entry's value (stamped). flag means paused in a
 	// registration or a pause, Intent.ByNsqd in a delete, and inherited from a departed node for
-	// kindName. shared is Channel.Shared, in an entry about a channel.
+	// kindName. shared is Channel.Shared, in an entry about a channel, and marks a delete as an echo.
 	flag, shared bool
 }
 

@@ -8,6 +8,7 @@ const (
 	DeleteNewerLog Fault = "delete-newer-log" // a late delete also removes a replicated log that is newer than itself
 	GuessOldStamp  Fault = "guess-old-stamp"  // a guessed stamp ignores the deletes that its node has seen and forgotten
 	ForgetDrained  Fault = "forget-drained"   // no node saves a delete for a drained one
+	SkipEcho       Fault = "skip-echo"        // a committed change reaches a node only through its catalog
 )
 
-var ofDeletes = []Fault{ForgetDeletes, SendToDeleted, RestampInMoves, DeleteNewerLog, GuessOldStamp, ForgetDrained}
+var ofDeletes = []Fault{ForgetDeletes, SendToDeleted, RestampInMoves, DeleteNewerLog, GuessOldStamp, ForgetDrained, SkipEcho}

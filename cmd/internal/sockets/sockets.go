@@ -17,6 +17,12 @@ func With(ctx context.Context, n gossip.Network) context.Context {
 	return context.WithValue(ctx, key{}, n)
 }
 
+// CatalogDisk is a disk for WithDisk whose faults also reach the catalog's log, which bbolt writes itself.
+type CatalogDisk interface {
+	// BeforeCatalogWrite is called before each append to that log, and may delay or fail it.
+	BeforeCatalogWrite() error
+}
+
 type diskKey struct{}
 
 // WithDisk returns a context that makes server.Run use disk in place of the real file system, for tests and

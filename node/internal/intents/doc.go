@@ -1,6 +1,7 @@
 // Package intents creates, deletes, pauses and empties topics and channels in the whole mesh.
 //
 //	intents.go, scope.go, lookup.go   record a change, and notify the other nodes (neighbours.go)
+//	catalog.go                        commits it first, if there is a catalog group
 //	apply.go                          applies it to the queues of this node
 //	channels.go, missing.go           create the queues that other nodes have
 //	replicated.go                     takes a new channel to the nodes with its replicas
@@ -48,6 +49,7 @@
 //	A delete is on disk before a new queue of that name opens.      registry: PersistDeletes
 //	Each node saves the deletes that another may have missed.       registry/kept.go
 //	That includes a drained permanent node, for 72 hours.           registry: isPermanentNodeAway
+//	A committed delete is gossiped too, for catalogs that lag.      registry/echo.go
 //	A starting node takes no message before it has looked for them. server: firstSync
 //	A node gives another its deletes before it sends messages.      Intents.ShareDeletes
 //
@@ -57,6 +59,8 @@
 //	It is forgotten an hour after all nodes have been present,      registry: forgetDeletes
 //	  unless a node still has the deleted queue, and after 72 hours
 //	  at the latest. A node, and the catalog, keep at most 100,000.
+//	The echo of a committed delete ends when all catalogs have      Intents.notifyOfDelete
+//	  it, and after a minute at the latest.
 //
 // The record of a topic's home belongs to its name, and outlives every delete.
 package intents
