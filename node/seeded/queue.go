@@ -16,7 +16,8 @@ const (
 	DisclaimAtStop  Fault = "disclaim-at-stop" // a stopping node tells the next leader that its consumers hold nothing
 	DropReleased    Fault = "drop-released"    // a release in the last attempt drops the message
 	KeepBatchWhole  Fault = "keep-batch-whole" // dead letters wait until their whole batch fits into their topic
+	SkipPolicyLock  Fault = "skip-policy-lock" // nodes change one policy at the same time
 )
 
 var ofQueues = []Fault{SkipChannel, MissChannel, KeepEphemeral, DropTimedOut, ChangeID, ReverseBatch, RequeueToFront, KeepExpired, DeleteUnasked,
-	FilterFieldless, SkipGrace, DisclaimAtStop, DropReleased, KeepBatchWhole}
+	FilterFieldless, SkipGrace, DisclaimAtStop, DropReleased, KeepBatchWhole, SkipPolicyLock}

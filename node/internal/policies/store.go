@@ -9,6 +9,7 @@
 //	sweep.go                runs periodic checks, as for message-ttl
 //	history_size.go         keeps replicated topics within retain-bytes
 //	change.go               checks, previews and stores a change
+//	lock.go                 lets one node at a time change a pattern
 //	losses.go               counts the messages that it would drop
 //	fields.go               tries its fields on stored messages
 //	homes.go                what it means for homes
