@@ -35,6 +35,10 @@ type change struct {
 	// confirmedByAll is set if all nodes had it when its call returned.
 	confirmedByAll bool
 
+	// heardByAll is set for a delete that got OK, and began while all nodes were up and connected. A bad
+	// disk may have kept one from saving it, so this counts only until the next outage.
+	heardByAll bool
+
 	// saved is set if the mesh's only node had it on disk then.
 	saved bool
 

@@ -91,8 +91,10 @@ func (t *topic) channelsOf(name string) []*channel {
 // endDeleteOnAllNodes is like endOnAllNodes. Also while some nodes are down, those that run have a delete when its call returns.
 func (m *Model) endDeleteOnAllNodes(del *change, end func(Outcome)) func(Outcome) {
 	told, steady := m.endOnAllNodes(del, end), m.faultFreeFor(Settle)
+	connected := m.Connected()
 	return func(o Outcome) {
 		told(o)
+		del.heardByAll = o == OK && connected
 		if o != OK || !steady || m.lastDisruption >= del.began || m.now()-del.began >= answerTime {
 			return
 		}
@@ -124,7 +126,8 @@ func (m *Model) deleting(n *name) bool { return slices.ContainsFunc(n.deletes, m
 // before its answer, as the last one of a channel.
 func (m *Model) deletingOn(node int, n *name) bool {
 	return slices.ContainsFunc(n.deletes, func(del *change) bool {
-		return m.isSpreading(del) && !del.isKnownTo(node) && !(del.answered && n.isLocalDelete(del))
+		hasIt := del.isKnownTo(node) || (del.heardByAll && m.lastOutage < del.began)
+		return m.isSpreading(del) && !hasIt && !(del.answered && n.isLocalDelete(del))
 	})
 }
 

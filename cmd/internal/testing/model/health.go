@@ -30,6 +30,12 @@ func (m *Model) Settled() bool {
 
 // noteDisruption records that a node comes or goes, or that a fault begins or ends.
 func (m *Model) noteDisruption() {
+	m.noteDiskDisruption()
+	m.lastOutage = m.now()
+}
+
+// noteDiskDisruption is noteDisruption for the fault of a disk, which keeps no node from hearing the others.
+func (m *Model) noteDiskDisruption() {
 	m.advance()
 	for _, t := range m.topics {
 		for _, msg := range t.messages {
@@ -58,4 +64,15 @@ func (m *Model) isStable() bool {
 		}
 	}
 	return m.faultFreeFor(Settle)
+}
+
+// Connected is like isStable, but allows faults of disks.
+func (m *Model) Connected() bool {
+	for name := range m.faults {
+		if !isDiskFault(name) {
+			return false
+		}
+	}
+	someDown := slices.ContainsFunc(m.Members(), func(node int) bool { return !m.up[node] })
+	return !someDown && !m.within(Settle, m.lastOutage)
 }

@@ -128,6 +128,9 @@ type Model struct {
 	missedAtStart []*change
 	lastStarted   int
 
+	// lastOutage is like lastDisruption, but leaves out the faults of disks.
+	lastOutage time.Duration
+
 	// lastFault is when there last was a fault other than the end of a node.
 	lastFault time.Duration
 

@@ -3,6 +3,7 @@ package model
 import (
 	"fmt"
 	"slices"
+	"strings"
 )
 
 // Blow is a way in which a node ends. A message survives the blows up to the one that its durability names.
@@ -94,7 +95,11 @@ func (m *Model) Fault(name string, begins bool) {
 	if m.faults[name] == begins {
 		return
 	}
-	m.noteDisruption()
+	if isDiskFault(name) {
+		m.noteDiskDisruption()
+	} else {
+		m.noteDisruption()
+	}
 	if m.faults[name] = true; !begins {
 		delete(m.faults, name)
 	}
@@ -119,6 +124,8 @@ func (m *Model) Disk(node int, faulty, short bool) {
 }
 
 func nodeFaultName(what string, node int) string { return fmt.Sprint(what, " of node ", node) }
+
+func isDiskFault(name string) bool { return strings.HasPrefix(name, "disk of node ") }
 
 // setNodeFault records a fault during which a node may forward publishes to other nodes.
 func (m *Model) setNodeFault(node int, what string, begins bool) {

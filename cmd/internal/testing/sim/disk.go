@@ -25,7 +25,8 @@ const (
 )
 
 // disk is the disk of one run of a node: a files.Simulated under a real directory. It remembers what was written and not synced. What
-// go-diskqueue, bbolt and the catalog's snapshots write themselves survives a power cut as it would a kill, and never fails.
+// go-diskqueue, bbolt and the catalog's snapshots write themselves survives a power cut as it would a kill. Of that, only
+// an append to the catalog's log can fail (catalog.go).
 type disk struct {
 	files.OS
 	drive

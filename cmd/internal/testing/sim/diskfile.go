@@ -21,7 +21,7 @@ type diskFile struct {
 	*fileState
 	disk  *disk
 	path  string
-	inLog bool // of a journal. Only their syncs and syncProbe's take time: the writers of others hold a sync.Mutex, which would stop the clock
+	inLog bool // of a journal or the catalog. Only their syncs and syncProbe's take time: the writers of others hold a sync.Mutex, which would stop the clock
 }
 
 // sectorsOf returns the offsets of the sectors that some bytes touch.

@@ -33,7 +33,8 @@ func Plan(seed uint64) Script {
 	}
 	p.otherSettings = pick(p, slices.Concat(features, lossyFeatures)...).settings
 	p.setUp(seed%3 == 0, seed%9 == 1, seed%12 <= 1)
-	if p.nonVoters > 0 { // five nodes are slow, and only the order of their starts tells these from others
+	if p.nonVoters > 0 { // five nodes are slow, and only the ways of a delete tell these from others
+		p.resetBesideABadDisk()
 		p.reuseAndRestart()
 		return p.script
 	}
@@ -110,6 +111,10 @@ func Plan(seed uint64) Script {
 	}
 	if p.replicated() && p.nodes <= 5 && seed%5 == 3 { // last, because no node keeps its number
 		p.renewDisks()
+		return p.script
+	}
+	if p.hasGroup() && p.nodes <= 5 && p.IntN(2) == 0 {
+		pick(p, p.resetBesideABadDisk, p.outliveGroup)()
 		return p.script
 	}
 	p.wearOutDisk()

@@ -15,7 +15,8 @@ func (p *planner) plannedChanges() []move {
 	if p.nodes > 1 {
 		all = append(all, (*planner).resetQueues, (*planner).resetWhileAway, (*planner).resetWhileCutOff,
 			(*planner).changeDuringDrain, (*planner).deleteNodeByNode, (*planner).reconnectQuickly,
-			(*planner).passOnUnevenly, (*planner).passOnUnevenly)
+			(*planner).passOnUnevenly, (*planner).passOnUnevenly, (*planner).resetBesideABadDisk,
+			one("change-settings node=NODE every={0s,0s,1ms,5ms,30ms}"))
 	}
 	if p.nodes > 2 {
 		all = append(all, (*planner).reuseAndRestart, (*planner).reuseAndRestart)

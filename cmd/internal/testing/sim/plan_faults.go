@@ -21,7 +21,7 @@ func (p *planner) quickFaults() []move {
 	if p.replicated() {
 		all = append(all, (*planner).crashAmongSlowDisks)
 	}
-	if p.script[0].number("raft-bootstrap-expect", 0) > 0 {
+	if p.hasGroup() {
 		all = append(all, (*planner).contradict)
 	}
 	if p.nodes > 1 && p.durable() {
@@ -40,7 +40,7 @@ func (p *planner) longFaults() []move {
 		all = append(all, (*planner).stayAway, (*planner).replaceNode, (*planner).restartInTurn, (*planner).contradict,
 			healed("cut node=NODE {,,also=NODE,from=NODE,way=out}"), healed("links {,delay=5ms,delay=40ms} {,loss=30} {,bytes-per-second=50000}"))
 	}
-	if p.script[0].number("raft-bootstrap-expect", 0) > 0 {
+	if p.hasGroup() {
 		all = append(all, one("leader node=NODE"))
 	}
 	if p.replicated() {
@@ -53,6 +53,7 @@ func (p *planner) longFaults() []move {
 	return all
 }
 
+func (p *planner) hasGroup() bool   { return p.script[0].number("raft-bootstrap-expect", 0) > 0 }
 func (p *planner) replicated() bool { return strings.HasPrefix(p.storage, "replicas") }
 func (p *planner) durable() bool    { return p.storage+p.keying != "" }
 

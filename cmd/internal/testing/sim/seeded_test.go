@@ -128,6 +128,7 @@ var controls = map[string][]control{
 	"Delete": {
 		{"applies the delete as soon as", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; wait for=6s; consume node=2; wait for=1s"},
 		{"every node has deleted", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; consume node=2; wait for=1s"},
+		{"what is published afterwards stays", seeded.SkipEcho, missing, "delete-reaches-a-voter-that-cannot-write"},
 		{"from any node that has it", seeded.ForgetDeletes, missing, "delete-outlives-a-restart-without-its-node"},
 		{"also if that node has restarted", seeded.ForgetDeletes, missing, "create-outlives-a-restart-without-its-node"},
 		{"a drained node that returns", seeded.ForgetDrained, missing, "drained-node-learns-of-a-delete-without-its-node"},
@@ -162,6 +163,10 @@ var controls = map[string][]control{
 		{"`max-defer`, if it is set", ignoring("POST /policy/set"), "limit", "mesh; policy durability=disk max-defer=2s; create; wait for=6s; publish defer=8s"},
 	},
 	otherPages: {
+		{"channels and pauses outlive the group", seeded.SkipEcho, missing + "|paused", "channels-and-pauses-outlive-the-catalog-group"},
+		{"changes of different settings hold", seeded.SkipPolicyLock, "policy", "mesh nodes=3; change-settings"},
+		{"changes of different settings hold in a group", seeded.SkipPolicyLock, "policy", "mesh nodes=3 raft-bootstrap-expect=3; change-settings"},
+		{"changes of different settings hold in a large mesh", seeded.SkipPolicyLock, "policy", "mesh nodes=12 delay=20ms; change-settings"},
 		{"a backlog leaves room for a stop", fillStopRoom, "stop", "mesh disk-size=1000000 mem-queue-size=5; create; wait; pile-up; stop"},
 		{"a full channel repeats no job of another", fillStopRoom, "again",
 			"mesh nodes=2 disk-size=1000000 mem-queue-size=3; create; create channel=audit; consume work=1ms; wait; pile-up"},

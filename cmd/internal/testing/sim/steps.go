@@ -66,7 +66,9 @@ var verbs = map[string]verb{
 	"move-by-id":    {(*world).moveByID, choiceArgs + "to=S"},
 	"release-by-id": {(*world).releaseByID, choiceArgs},
 
-	"channel-policy": {(*world).setChannelPolicy, policyArgs() + " channel=S"},
+	"channel-policy":  {(*world).setChannelPolicy, policyArgs() + " channel=S"},
+	"change-settings": {(*world).changeSettings, "node=N every=D"},
+	"group-off":       {(*world).turnGroupOff, "node=N"},
 
 	"stop":   {(*world).stop, "node=N how=cleanly|kill|power-cut at=write|sync|synced|name|any|message skip=N within=D kill-after=D"},
 	"start":  {(*world).start, "node=N disk=full"},

@@ -108,6 +108,7 @@ type world struct {
 	sidecars    int  // started so far
 	renewed     int  // the machines that "renew" has replaced
 	hasCatalog  bool // the first nodes have formed a catalog group, and are still the members
+	groupIsOff  bool // so nodes start without --raft-bootstrap-expect
 	disks       int  // made so far
 	cuts        [][2]int
 	degraded    bool   // the links
@@ -276,7 +277,7 @@ func (w *world) options(n *node) server.Options {
 	o.ReplicaGrace = mesh.duration("replica-grace", o.ReplicaGrace)
 	o.RaftExpect = mesh.number("raft-bootstrap-expect", 0)
 	o.Sidecar = n.sidecar
-	if n.sidecar || n.number <= mesh.number("non-voters", 0) || seeded.Sometimes(noCatalog, 1) {
+	if n.sidecar || w.groupIsOff || n.number <= mesh.number("non-voters", 0) || seeded.Sometimes(noCatalog, 1) {
 		o.RaftExpect = 0
 	}
 	if seeded.Sometimes(noRelay, 1) {
