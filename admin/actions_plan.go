@@ -421,6 +421,7 @@ func (p *planner) planSendBack(ctx context.Context) {
 
 // planDrain adds to the plan what a drain loses: the messages of ephemeral queues, and replicas that no other node can take.
 func (p *planner) planDrain(ctx context.Context) {
+	p.planLastVote(ctx)
 	var ephemeral int64
 	for _, t := range p.topics(ctx) {
 		if !names.Ephemeral(t.Name) {
@@ -436,7 +437,16 @@ func (p *planner) planDrain(ctx context.Context) {
 		return
 	}
 	if s, err := p.a.wholeState(ctx); err == nil {
-		p.plan.Ends = s.DrainWarnings(p.act.Nodes[0])
+		p.plan.Ends = append(p.plan.Ends, s.DrainWarnings(p.act.Nodes[0])...)
+	}
+}
+
+// planLastVote warns if the catalog group cannot do without the node that is drained.
+func (p *planner) planLastVote(ctx context.Context) {
+	members, group, err := p.a.membersAndCatalog(ctx)
+	if m := members.named(p.act.Nodes[0]); err == nil && m != nil && isLastServer(group, m.ID) {
+		p.plan.Ends = append(p.plan.Ends, m.Name+" is the only voter of the catalog group, and there is no spare: "+
+			"creates, deletes and pauses fail without it, unless another node has --raft-bootstrap-expect")
 	}
 }
 

@@ -18,18 +18,23 @@ func RaftProblem(r *api.Raft) (text string, grave bool) {
 	if !catalogInUse || (r.Quorum && r.VotersAlive >= max(r.Voters, r.VotersWanted)) {
 		return "", false
 	}
-	var seen, missed []string
+	var seen, missed, unwritable []string
 	for _, s := range r.Servers {
 		switch {
 		case !s.Voter:
 		case s.Alive:
 			seen = append(seen, s.Name)
+		case s.CannotWrite:
+			unwritable = append(unwritable, s.Name)
 		default:
 			missed = append(missed, cmp.Or(s.Name, s.ID))
 		}
 	}
 	voters := fmt.Sprintf("%d of %d voters are alive; seen: %s; not seen: %s", r.VotersAlive, max(r.Voters, r.VotersWanted),
 		cmp.Or(strings.Join(seen, ", "), "none"), cmp.Or(strings.Join(missed, ", "), "none"))
+	if len(unwritable) > 0 {
+		voters += "; unable to write to the disk: " + strings.Join(unwritable, ", ")
+	}
 	if r.Quorum {
 		return voters, false
 	}
@@ -79,4 +84,12 @@ func roleOf(r *api.Raft, node string) string {
 		}
 	}
 	return ""
+}
+
+// isLastServer reports whether the node with an id is the only voter of the catalog group, and no spare is alive.
+func isLastServer(r *api.Raft, node string) bool {
+	if r == nil || !r.Authority || r.Voters != 1 {
+		return false
+	}
+	return !slices.ContainsFunc(r.Servers, func(s api.RaftServer) bool { return s.Node != node && (s.Voter || s.Alive) })
 }

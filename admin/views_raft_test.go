@@ -30,6 +30,9 @@ func TestRaftProblem(t *testing.T) {
 		"too few voters":          {group(func(r *api.Raft) { r.VotersWanted = 5 }), []string{"3 of 5 voters"}, false},
 		"one without a name":      {group(func(r *api.Raft) { r.VotersAlive = 2; r.Servers[2] = server("", true, false) }), []string{"not seen: id-"}, false},
 		"a majority that is away": {group(func(r *api.Raft) { *r = withoutQuorum(*r) }), []string{"no quorum", "the last leader was n1 (no leader for 12s)", "1 of 3", "seen: n3; not seen: n1, n2"}, true},
+		"one that cannot write": {group(func(r *api.Raft) {
+			r.VotersAlive, r.Servers[2].Alive, r.Servers[2].CannotWrite = 2, false, true
+		}), []string{"2 of 3", "not seen: none; unable to write to the disk: n3"}, false},
 		"all that are away": {group(func(r *api.Raft) {
 			*r = withoutQuorum(*r)
 			r.VotersAlive = 0

@@ -180,7 +180,7 @@ func (rn *Replication) open(o replicas.Opening) (replicas.Member, replicas.Repli
 		Member: func(machine *journal.Replica, files *wal.Store) (journal.Member, error) {
 			listener := rn.o.Mesh.StreamListener(journalPurpose(o.Server))
 			m, err := raftstore.OpenMember(raftstore.MemberOptions{
-				Files: files, Server: o.Server, Machine: machine, Timeout: rn.o.Replicas.Timeout,
+				Files: files, Server: o.Server, HadLog: o.HadLog, Machine: machine, Timeout: rn.o.Replicas.Timeout,
 				Listener: listener,
 				Dial: func(to string, timeout time.Duration) (net.Conn, error) {
 					ctx, cancel := context.WithTimeout(context.Background(), timeout)

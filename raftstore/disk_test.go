@@ -256,10 +256,18 @@ func TestServerWithADamagedLogDoesNotVoteAsBefore(t *testing.T) {
 			return os.WriteFile(log, b, 0o600)
 		}
 	}
+	rename := func(bucket, to string) func(string) error {
+		return func(log string) error {
+			b, _ := os.ReadFile(log)
+			return os.WriteFile(log, bytes.ReplaceAll(b, []byte(bucket), []byte(to)), 0o600)
+		}
+	}
 	for name, damage := range map[string]func(log string) error{
 		"first page":  flip(func([]byte) int { return 40 }),
 		"second page": flip(func([]byte) int { return int(page) + 40 }),
 		"entry":       flip(func(b []byte) int { return bytes.Index(b, []byte("orders")) }),
+		"no entries":  rename("logs", "logr"),
+		"no votes":    rename("conf", "cong"),
 		"missing":     os.Remove,
 		"empty":       func(log string) error { return os.Truncate(log, 0) },
 		"cut":         func(log string) error { return os.Truncate(log, 2*page) },

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -110,7 +111,7 @@ func catalogGroup(b *testing.B, servers int) (*Store, *registry.Registry) {
 	var catalogs []*registry.Registry
 	for i := range servers {
 		n := &loopNode{mesh: mesh, name: fmt.Sprint("n", i), at: map[string]net.Listener{}}
-		for _, purpose := range []string{PurposeRaft, PurposeFollow} {
+		for _, purpose := range []string{PurposeRaft, purposeOf(""), PurposeFollow} {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				b.Fatal(err)
@@ -164,7 +165,12 @@ type loopNode struct {
 	note  []byte
 }
 
-func (n *loopNode) StreamListener(purpose string) net.Listener { return n.at[purpose] }
+func (n *loopNode) StreamListener(purpose string) net.Listener { return n.listener(purpose) }
+
+// listener ignores the server id in a purpose.
+func (n *loopNode) listener(purpose string) net.Listener {
+	return n.at[strings.SplitAfter(purpose, "/")[0]]
+}
 
 func (n *loopNode) of(name string) *loopNode {
 	for _, other := range n.mesh.nodes {
@@ -176,7 +182,7 @@ func (n *loopNode) of(name string) *loopNode {
 }
 
 func (n *loopNode) DialStream(ctx context.Context, node, purpose string) (net.Conn, error) {
-	return new(net.Dialer).DialContext(ctx, "tcp", n.of(node).at[purpose].Addr().String())
+	return new(net.Dialer).DialContext(ctx, "tcp", n.of(node).listener(purpose).Addr().String())
 }
 
 func (n *loopNode) Call(ctx context.Context, node, _ string, body []byte) ([]byte, error) {

@@ -37,7 +37,7 @@ type LogMachine interface {
 	Whole(index uint64) (size int64, whole io.ReadCloser, err error)
 }
 
-// MemberOptions configure a Member. All but Room and Declines are required, and none has a default.
+// MemberOptions configure a Member. All but HadLog, Room and Declines are required, and none has a default.
 type MemberOptions struct {
 	// Files holds the log, the votes and the snapshots, which are kept or lost together. The caller
 	// closes it.
@@ -46,6 +46,10 @@ type MemberOptions struct {
 	// Server is both the id and the address of this member. New files need a new one, because raft
 	// assumes that a server remembers its votes.
 	Server string
+
+	// HadLog is set if this server has stored entries before. If Files has none, OpenMember then returns
+	// ErrDamaged before raft can answer anybody, because an empty server would vote for any candidate.
+	HadLog bool
 
 	// Machine must already have the state of the newest snapshot.
 	Machine LogMachine
@@ -87,6 +91,9 @@ var ErrTransferring = raft.ErrLeadershipTransferInProgress
 // OpenMember starts Raft on a log, which need not belong to a group yet. The machine gets the entries after its
 // snapshot as soon as there is a leader. If OpenMember or Failure returns ErrDamaged, the files have to be removed.
 func OpenMember(o MemberOptions) (*Member, error) {
+	if last, err := lastIndex(disk{logs: o.Files, snaps: o.Files}); err == nil && last == 0 && o.HadLog {
+		return nil, errors.Join(fmt.Errorf("%w: its files are gone", ErrDamaged), o.Listener.Close())
+	}
 	g, err := startGroup(groupOptions{
 		MemberOptions: o, machine: memberMachine{o.Machine}, quiet: true, heartbeatEvery: o.Timeout / 4,
 		disk: disk{logs: o.Files, stable: o.Files, snaps: o.Files, close: func() error { return nil }},

@@ -144,6 +144,7 @@ type memberHost struct {
 	syncTime atomic.Int64 // nanoseconds, with a disk
 	stallEnd atomic.Int64 // Unix nanoseconds, before which no sync ends
 	syncs    atomic.Int64
+	hadLog   bool
 	declines func(from string) bool
 }
 
@@ -205,7 +206,7 @@ func (h *memberHost) start() error {
 	}
 	h.Member, err = OpenMember(MemberOptions{
 		Files: h.log, Server: h.id, Machine: h.state, Timeout: memberTimeout, Listener: l, Log: log, Changed: func() {},
-		Room: func(int64) bool { return !h.full.Load() }, Declines: h.declines,
+		Room: func(int64) bool { return !h.full.Load() }, Declines: h.declines, HadLog: h.hadLog,
 		Dial: func(server string, timeout time.Duration) (net.Conn, error) {
 			to := h.crew.all[server]
 			if to == nil {

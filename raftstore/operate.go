@@ -177,6 +177,32 @@ func (s *Store) Leave(ctx context.Context) error {
 	return s.noQuorum()
 }
 
+// YieldLastVote makes this node leave the group if it is the only voter, so that the group survives the loss of
+// its disk. If there is no other candidate, it only logs a warning.
+func (s *Store) YieldLastVote(ctx context.Context) error {
+	g := s.group.Load()
+	if g == nil {
+		return nil
+	}
+	isLast := slices.Equal(s.announcement(g).Voters, []string{g.o.Server})
+	if !isLast && !s.leaving.Load() { // an earlier attempt may have ended halfway
+		return nil
+	}
+	err := s.Leave(ctx)
+	if errors.Is(err, errLastVoter) {
+		s.log.Warn("the catalog group still depends on this node's disk", "err", err)
+		s.Stay()
+		return nil
+	}
+	return err
+}
+
+// Stay undoes Leave, so that the group may take this node in again.
+func (s *Store) Stay() {
+	s.leaving.Store(false)
+	s.Look()
+}
+
 // awaitsSpare reports whether the other voters lack a live majority, which a spare is about to give them.
 func (s *Store) awaitsSpare(g *group) bool {
 	peers := s.peers()
@@ -184,11 +210,11 @@ func (s *Store) awaitsSpare(g *group) bool {
 	for _, m := range g.Status().Members {
 		switch p, _ := byServer(peers, m.Server); {
 		case p.Self:
-		case m.Voter && p.Alive:
+		case m.Voter && p.works():
 			voters, alive = voters+1, alive+1
 		case m.Voter:
 			voters++
-		case p.Alive && !p.Leaving:
+		case p.works() && !p.Leaving:
 			spares++
 		}
 	}

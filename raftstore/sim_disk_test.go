@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"errors"
+	"os"
 	"path/filepath"
 	"sync"
 	"sync/atomic"
@@ -31,6 +32,9 @@ func newSimDisk() *simDisk { return &simDisk{logs: map[uint64]raft.Log{}, keys: 
 
 func (d *simDisk) open(dir string, g *gate) (disk, string, error) {
 	server, err := serverID(files.On(nil), dir)
+	if err == nil {
+		err = os.WriteFile(filepath.Join(dir, fileLog), []byte("simulated"), 0o600)
+	}
 	if err != nil {
 		return disk{}, "", err
 	}

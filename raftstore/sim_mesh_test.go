@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
@@ -18,12 +19,18 @@ type simMesh struct {
 	host *simnet.Host
 }
 
-func portOf(purpose string) string {
-	return map[string]string{PurposeRaft: ":1001", PurposeFollow: ":1002", CallKind: ":1003"}[purpose]
+// portOf gives each purpose a port of its own.
+func (s *sim) portOf(purpose string) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !slices.Contains(s.purposes, purpose) {
+		s.purposes = append(s.purposes, purpose)
+	}
+	return fmt.Sprint(":", 1001+slices.Index(s.purposes, purpose))
 }
 
 func (m simMesh) StreamListener(purpose string) net.Listener {
-	l, err := m.host.Listen("0.0.0.0" + portOf(purpose))
+	l, err := m.host.Listen("0.0.0.0" + m.sim.portOf(purpose))
 	if err != nil {
 		return deadListener{}
 	}
@@ -45,7 +52,7 @@ func (m simMesh) DialStream(ctx context.Context, node, purpose string) (net.Conn
 		}
 	}
 	m.sim.mu.Unlock()
-	return m.host.Dial(ctx, ip+portOf(purpose))
+	return m.host.Dial(ctx, ip+m.sim.portOf(purpose))
 }
 
 func (m simMesh) Call(ctx context.Context, node, kind string, body []byte) ([]byte, error) {
@@ -125,7 +132,7 @@ func (m simMesh) Members() (all []MeshNode) {
 		}
 		self := n == m.simNode
 		alive := self || (n.up && m.simNode.host == m.host && m.simNode.up && !m.sim.cuts[[2]string{n.name, m.name}] && !m.sim.cuts[[2]string{m.name, n.name}])
-		if alive {
+		if alive && !m.missesNotes.Load() {
 			m.seen[n.name] = n.note
 		}
 		if note, known := m.seen[n.name]; known {
@@ -135,4 +142,13 @@ func (m simMesh) Members() (all []MeshNode) {
 		}
 	}
 	return all
+}
+
+func (n *simNode) lacksNotes() bool {
+	n.sim.mu.Lock()
+	defer n.sim.mu.Unlock()
+	return slices.ContainsFunc(n.sim.nodes, func(other *simNode) bool {
+		_, known := n.seen[other.name]
+		return other.starts > 0 && !other.forgotten && !known
+	})
 }

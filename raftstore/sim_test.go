@@ -35,13 +35,14 @@ type sim struct {
 	rng   *rand.Rand
 	truth *truth
 
-	mu     sync.Mutex
-	nodes  []*simNode
-	size   int                // how many of them take part in trouble
-	rounds int                // of trouble
-	cuts   map[[2]string]bool // from, to
-	runs   sync.WaitGroup
-	over   atomic.Bool
+	mu       sync.Mutex
+	nodes    []*simNode
+	size     int                // how many of them take part in trouble
+	rounds   int                // of trouble
+	cuts     map[[2]string]bool // from, to
+	purposes []string           // in the order of their ports
+	runs     sync.WaitGroup
+	over     atomic.Bool
 
 	losing   atomic.Bool   // every third answer of a store to another
 	answered atomic.Uint64 // how many there were meanwhile
@@ -72,6 +73,8 @@ type simNode struct {
 	stop       context.CancelFunc
 
 	slowDisk, quickDisk atomic.Bool // as gossiped
+	missesNotes         atomic.Bool // gossip is late
+	full                atomic.Bool // its log takes no entry
 }
 
 func simulate(t *testing.T, seed uint64, f func(s *sim)) {
@@ -144,6 +147,13 @@ func (s *sim) start(i, expect int) *simNode {
 	st, err := New(Options{
 		Expect: expect, Dir: n.dir, Cache: filepath.Join(n.dir, "cache"), Spares: 2, Grace: 30 * time.Second, Timeout: time.Second,
 		Machine: n.ledger, Network: simMesh{n, n.host}, Peers: simMesh{n, n.host}, Log: log,
+		LacksNotes: n.lacksNotes,
+		Measure: func(write func() error) error {
+			if n.full.Load() {
+				return errNoRoom
+			}
+			return write()
+		},
 		open: func() (disk, string, error) { return n.disk.open(n.dir, g) },
 		tune: func(c *raft.Config) {
 			// Raft sends a snapshot forever, or panics, where the log has less left than a leader without a quorum had
@@ -163,7 +173,7 @@ func (s *sim) start(i, expect int) *simNode {
 	s.look()
 	ctx, cancel := context.WithCancel(context.Background())
 	n.stop = cancel
-	calls, err := n.host.Listen(n.ip + portOf(CallKind))
+	calls, err := n.host.Listen(n.ip + s.portOf(CallKind))
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -189,3 +189,58 @@ func TestVoterThatStartsSlowlyKeepsItsSeat(t *testing.T) {
 		}
 	})
 }
+
+func TestVoterThatCannotWriteDoesNotCount(t *testing.T) {
+	simulate(t, 25, func(s *sim) {
+		leader, full, _ := s.startThree()
+		outside := s.start(3, 0)
+		fill := func(id int) {
+			full.full.Store(true)
+			leader.must(id, "create", fmt.Sprint("t", id))
+			time.Sleep(time.Minute)
+		}
+		fill(1)
+		for _, n := range []*simNode{leader, full, outside} {
+			st := n.Status()
+			server, _ := n.find(full.name)
+			if voters, alive, _ := st.Seats(); voters != 3 || alive != 2 || !server.CannotWrite {
+				s.t.Errorf("%s sees %+v", n.name, st.Servers)
+			}
+		}
+		full.full.Store(false)
+		s.formed(3, 0)
+
+		spare := s.start(4, 3)
+		fill(2)
+		last := leader.Status().LastIndex
+		time.Sleep(time.Minute)
+		if role, now := spare.Status().Role, leader.Status().LastIndex; role != "voter" || now != last {
+			s.t.Errorf("the spare is a %s, and the group has changed %d more times", role, now-last)
+		}
+		full.full.Store(false)
+		s.formed(3, 1)
+	})
+}
+
+func TestVoterThatBootsLateKeepsItsSeat(t *testing.T) {
+	simulate(t, 26, func(s *sim) {
+		first, second, late := s.startThree()
+		for _, n := range s.running() {
+			n.crash()
+		}
+		for _, n := range []*simNode{first, second} {
+			s.mu.Lock()
+			clear(n.seen) // notes do not outlive a restart
+			s.mu.Unlock()
+			s.start(n.index(), 3)
+		}
+		time.Sleep(5 * time.Minute)
+		if servers := first.Status().Servers; len(servers) != 3 {
+			s.t.Errorf("the group has %v", servers)
+		}
+		s.mu.Lock()
+		late.forgotten = true
+		s.mu.Unlock()
+		s.formed(2, 0)
+	})
+}

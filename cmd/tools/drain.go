@@ -49,8 +49,8 @@ only after another node has stored it, so none is lost, but there may be
 duplicates. --grace and --timeout default to the node's --drain-wait and
 --drain-timeout. The command fails (exit status 1) if messages remain, if the
 node cannot count them, or if it stops first. It warns if too few nodes remain
-for all replicas, or if ephemeral queues have messages, and at a terminal asks
-first.
+for all replicas, if ephemeral queues have messages, or if the node is the only
+voter of a catalog group without a spare. At a terminal it then asks first.
 `
 
 func Drain() cli.Command {

@@ -231,7 +231,12 @@ type RaftServer struct {
 	Name   string `json:"name"`
 	Voter  bool   `json:"voter"`
 	Leader bool   `json:"leader"`
-	Alive  bool   `json:"alive"`
+
+	// Alive is set if the server counts for a majority: its node is up, and it can write to its log.
+	Alive bool `json:"alive"`
+
+	// CannotWrite is set if the server's node is up, but the writes to its log fail or hang.
+	CannotWrite bool `json:"cannot_write,omitempty"`
 }
 
 // Role returns leader, voter or spare.

@@ -270,7 +270,7 @@ func (g *group) run(ctx context.Context) {
 func (g *group) markDamaged(disputed uint64) {
 	g.r.counters.Damaged.Add(1)
 	g.log.Warn("the replica of a journal is damaged and loses its vote; a majority of other replicas replaces it, " +
-		"and without one see nsqmesh journal recover")
+		"and without one nsqmesh journal status says how to recover it")
 	if err := g.saveMembership(func(s *membership) { s.Damaged, s.Disputed = true, disputed }); err != nil {
 		g.log.Error("failed to mark the replica of a journal as damaged", "err", err)
 	}
@@ -288,7 +288,7 @@ func (g *group) serve(ctx context.Context) error {
 	member, replica, err := g.o.Open(Opening{
 		Server: s.Server, Dir: g.memberDir(), Disk: g.o.Disk, Counters: &g.r.counters, Recovered: s.isRecovered(), Overruled: s.Overruled,
 		Suspects: &g.suspects, Changed: g.wake, Admit: g.admit, Room: g.mayStore, Shortage: OtherDisks{g}.Lacking, Others: OtherDisks{g},
-		Declines: g.declinesLeadership,
+		Declines: g.declinesLeadership, HadLog: s.Joined,
 	})
 	if err != nil {
 		return err
@@ -315,13 +315,10 @@ func (g *group) close(replica Replica) {
 	}
 }
 
-// bootstrapIfNew creates the raft group if this node owns a journal that has no raft state yet. A member that once had
-// state and has lost it is damaged.
+// bootstrapIfNew creates the raft group if this node owns a journal that has no raft state yet.
 func bootstrapIfNew(s membership, m Member) error {
 	switch {
 	case m.HasState():
-	case s.Joined:
-		return fmt.Errorf("%w: its files are gone", raftstore.ErrDamaged)
 	case s.isOwner():
 		if err := m.Found(); errors.Is(err, raftstore.ErrDamaged) {
 			return errRemoved // it never held anything, and a new journal replaces it

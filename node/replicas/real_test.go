@@ -59,7 +59,7 @@ func (r *realGroups) open(h *host, o Opening) (Member, Replica, error) {
 				return nil, err
 			}
 			member, err = raftstore.OpenMember(raftstore.MemberOptions{
-				Files: files, Server: o.Server, Machine: state, Timeout: time.Second, Listener: listener,
+				Files: files, Server: o.Server, HadLog: o.HadLog, Machine: state, Timeout: time.Second, Listener: listener,
 				Dial: func(to string, timeout time.Duration) (net.Conn, error) {
 					ctx, cancel := context.WithTimeout(context.Background(), timeout)
 					defer cancel()

@@ -192,6 +192,10 @@ type Opening struct {
 	// Suspects remembers failing sectors from earlier openings of the same replica.
 	Suspects *files.Suspects
 
+	// HadLog is set if the member has had a log. If it has none now, the opening must fail with
+	// raftstore.ErrDamaged before the member answers anybody.
+	HadLog bool
+
 	// Recovered is set if Recover has rebuilt the journal from one replica.
 	Recovered bool
 

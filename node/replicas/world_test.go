@@ -323,6 +323,9 @@ func (h *host) open(o Opening) (Member, Replica, error) {
 	if r.open[server] != nil {
 		return nil, nil, errors.New("member is already open")
 	}
+	if o.HadLog && r.disks[server] == 0 {
+		return nil, nil, raftstore.ErrDamaged
+	}
 	m := &fakeMember{w: w, id: id, r: r, server: server, changed: o.Changed, opened: time.Now(), lost: make(chan struct{})}
 	r.open[server] = m
 	if r.leader == server { // before it ended

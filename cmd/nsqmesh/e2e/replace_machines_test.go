@@ -80,3 +80,32 @@ func (p *process) name() string {
 	}
 	return mesh.Members[slices.IndexFunc(mesh.Members, func(m api.Member) bool { return m.Self })].Name
 }
+
+func TestDrainHandsTheOnlyVoteToASpare(t *testing.T) {
+	long(t)
+	const warning = "is the only voter of the catalog group"
+	old := startNode(t, t.TempDir(), "--raft-bootstrap-expect=1", "--node-name=old")
+	waitForGroup(t, 1, 0, old)
+	drain := func(at *process, args ...string) string {
+		t.Helper()
+		status, out, errOut := runTool(t, at, "", append([]string{"node", "drain"}, args...)...)
+		if status != cli.ExitOK {
+			t.Fatalf("drain %v ended with %d: %s", args, status, errOut)
+		}
+		return out + errOut
+	}
+	wantWords(t, drain(old, "--stay", "old"), warning)
+
+	next := startNode(t, t.TempDir(), "--raft-bootstrap-expect=1", "--node-name=next", "--gossip-seed="+old.addr.Gossip)
+	waitForGroup(t, 1, 1, old, next)
+	if out := drain(next, "--stay", "old"); strings.Contains(out, warning) {
+		t.Errorf("with a spare: %s", out)
+	}
+	if st := next.raft(); st.Role != "leader" || st.Voters != 1 {
+		t.Fatalf("after the drain: %+v", st)
+	}
+	drain(next, "--cancel", "old")
+	waitForGroup(t, 1, 1, next)
+	old.Kill()
+	post(t, next.lookupd("/topic/create?topic=orders"), "")
+}
