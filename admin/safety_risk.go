@@ -308,9 +308,9 @@ func (r *Risk) advise() (all []string) {
 	}
 	all = append(all, restarts...)
 	if len(r.Stopped) > 0 && len(restarts) > 0 {
-		all = append(all, "Only if the missing nodes can never return, run `nsqmesh journal recover` where `nsqmesh journal status` says. That may lose the latest messages.")
+		all = append(all, "Only if the missing nodes can never return, run `nsqmesh journal recover --data-path=DIR JOURNAL` where `nsqmesh journal status` says. That may lose the latest messages.")
 	} else if len(r.Stopped) > 0 {
-		all = append(all, "Only if most replicas of a journal are damaged or lost, run `nsqmesh journal recover` where `nsqmesh journal status` says. That may lose the latest messages.")
+		all = append(all, "Only if most replicas of a journal are damaged or lost, run `nsqmesh journal recover --data-path=DIR JOURNAL` where `nsqmesh journal status` says. That may lose the latest messages.")
 	}
 	if len(r.Stopped) == 0 || len(r.Down()) == 0 { // otherwise the advice above comes first: to start those nodes
 		all = append(all, r.leftoverAdvice()...)

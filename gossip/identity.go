@@ -191,7 +191,7 @@ var errOtherMesh = errors.New("it belongs to another mesh")
 func (j *joiner) logRefusedMesh(peer meta, addr netip.AddrPort) {
 	j.warnOnceFor("other mesh"+peer.mesh.String(),
 		"refused a node of another mesh: take its address out of the seeds or, if the two are to be one mesh, "+
-			"stop the nodes of one, run nsqmesh mesh leave on each and start them with a seed of the other",
+			"stop the nodes of one, run nsqmesh mesh leave --data-path=DIR on each and start them with a seed of the other",
 		"node", peer.name, "address", addr.String(), "its_mesh", peer.mesh.String(), "our_mesh", j.identity.get().String(),
 		"file", j.identity.file)
 }

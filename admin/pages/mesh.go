@@ -95,7 +95,7 @@ func catalogOf(m *admin.MeshView) catalog {
 	case grave:
 		c.Trouble = "The mesh has " + trouble + "."
 		c.Class = "bad"
-		c.Verdict = "Creating, deleting, pausing and setting policies for the whole mesh fail with NO_QUORUM. Messages, lookups and scope=local still work. Restart the missing voters; if they are permanently lost, see nsqmesh raft recover."
+		c.Verdict = "Creating, deleting, pausing and setting policies for the whole mesh fail with NO_QUORUM. Messages, lookups and scope=local still work. Restart the missing voters; if they are permanently lost, stop a survivor and run nsqmesh raft recover --data-path=DIR there."
 	case trouble != "":
 		c.Class = "warn"
 		c.Verdict = r.Leader + " leads, and " + trouble + "."

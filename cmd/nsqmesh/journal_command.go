@@ -167,7 +167,7 @@ func (t *journalTool) status(std cli.Stdio) error {
 		err = table.Show(std, all, "no durable topics")
 	}
 	if err == nil && !std.JSON && damaged > 0 {
-		fmt.Fprintf(std.Out, "%s of the log cannot be read: see nsqmesh journal verify\n", cli.Plural(damaged, "part"))
+		fmt.Fprintf(std.Out, "%s of the log cannot be read: see nsqmesh journal verify --data-path=%s\n", cli.Plural(damaged, "part"), t.dataPath)
 	}
 	return err
 }

@@ -96,7 +96,8 @@ func (t *raftTool) recover(std cli.Stdio) error {
 	}
 	r, err := server.RecoverRaft(t.dataPath)
 	return cli.Done(std, err, "server %s is now the only voter of group %s, generation %d\n"+
-		"start its node; on every other candidate run nsqmesh raft discard server, then start it", r.Server, r.Cluster, r.Generation)
+		"start its node; stop every other candidate, run nsqmesh raft discard --data-path=DIR server there, and start it",
+		r.Server, r.Cluster, r.Generation)
 }
 
 // discard deletes a stopped node's Raft state, after confirmation. Part "catalog" also deletes its copy of the catalog.

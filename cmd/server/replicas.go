@@ -1,10 +1,12 @@
 package server
 
 import (
+	"errors"
 	"fmt"
 	"log/slog"
 
 	"github.com/nsqmesh/nsqmesh/node/replicas"
+	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 
 // startReplicas opens this node's replicas.
@@ -23,7 +25,12 @@ func Copies(dataPath string) ([]string, error) { return replicas.Copies(dataPath
 func RecoverJournals(dataPath string, ids []string) error {
 	return whileStopped(dataPath, func() error {
 		for _, id := range ids {
-			if err := replicas.Recover(dataPath, id, slog.Default()); err != nil {
+			err := replicas.Recover(dataPath, id, slog.Default())
+			if errors.Is(err, raftstore.ErrDamaged) || errors.Is(err, raftstore.ErrNothingToRecover) {
+				err = fmt.Errorf("%w; this replica is beyond recovery: recover the journal on another node, "+
+					"and run nsqmesh journal discard --data-path=%s %s here", err, dataPath, id)
+			}
+			if err != nil {
 				return fmt.Errorf("recover journal %s: %w", id, err)
 			}
 		}

@@ -473,7 +473,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} sees only {{ $value }} voters alive, which is no quorum"
-          description: "Bring voters back. If they are lost for good: nsqmesh raft recover."
+          description: "Bring voters back. If they are lost for good, stop a survivor and run nsqmesh raft recover --data-path=DIR there."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-catalog-group-is-in-trouble
       - alert: NsqmeshRaftVoterAway
         expr: nsqmesh_raft_voters{alive="no"} > 0

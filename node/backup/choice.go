@@ -46,7 +46,7 @@ func choose(backup *Summary, wanted map[string]string) (*choice, error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(wanted)) {
 		if c.newName[name] == "" {
-			return nil, fmt.Errorf("the backup has no topic %q: nsqmesh backup verify lists its topics", name)
+			return nil, fmt.Errorf("the backup has no topic %q: nsqmesh backup verify FILE lists its topics", name)
 		}
 	}
 	slices.SortFunc(c.Topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })

@@ -169,7 +169,7 @@ func Open(o Options) (*Journal, error) {
 	r, err := openFiles(ReplicaOptions{Options: o, Salvage: true}, wal.Options{})
 	if errors.Is(err, wal.ErrDamaged) {
 		return nil, fmt.Errorf("%w; to start without its messages, keep a copy of the directory and run "+
-			"nsqmesh journal discard %s", err, filepath.Base(o.Dir))
+			"nsqmesh journal discard --data-path=DIR %s", err, filepath.Base(o.Dir))
 	} else if err != nil {
 		return nil, err
 	}

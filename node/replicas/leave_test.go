@@ -96,7 +96,7 @@ func TestAdviceNamesTheNewestLog(t *testing.T) {
 		}
 		wait(2 * tick)
 		for _, name := range []string{"d", "e"} {
-			if got := advice(name); !strings.Contains(got, "run on e, which has the newest log: nsqmesh journal recover "+id) {
+			if got := advice(name); !strings.Contains(got, "run on e, which has the newest log: nsqmesh journal recover --data-path=DIR "+id) {
 				t.Errorf("%s says %s", name, got)
 			}
 		}

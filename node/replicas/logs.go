@@ -67,5 +67,5 @@ func (g *group) recoveryAdvice(nodes map[string]Node) string {
 			places = append(places, fmt.Sprintf("on %s, whose closed replica may have messages that others lack", nodes[node].Name))
 		}
 	}
-	return fmt.Sprintf("run %s: nsqmesh journal recover %s", strings.Join(places, ", and "), g.id)
+	return fmt.Sprintf("run %s: nsqmesh journal recover --data-path=DIR %s", strings.Join(places, ", and "), g.id)
 }

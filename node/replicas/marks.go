@@ -64,7 +64,7 @@ func (g *group) checkMark(remembered mark) error {
 	}
 	if !s.SetBack {
 		g.log.Error("the replica of a journal was set back in time and loses its vote; " +
-			"if the journal has no majority without it, see nsqmesh journal recover")
+			"if the journal has no majority without it, nsqmesh journal status says how to recover it")
 		if err := g.saveMembership(func(s *membership) { s.Damaged, s.SetBack = true, true }); err != nil {
 			g.log.Error("failed to mark the replica of a journal as damaged", "err", err)
 		}

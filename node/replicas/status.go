@@ -174,7 +174,7 @@ func (g *group) warnOfDamage(j *Journal, s state, nodes map[string]Node) {
 			nameOf(s.Server, nodes), g.recoveryAdvice(nodes))
 	case s.Disputed > 0:
 		j.warn("the replica on %s has stopped because entry %d contradicts it; if the journal has no majority without it, "+
-			"run there: nsqmesh journal recover %s", nameOf(s.Server, nodes), s.Disputed, s.ID)
+			"run there: nsqmesh journal recover --data-path=DIR %s", nameOf(s.Server, nodes), s.Disputed, s.ID)
 	case s.Damaged:
 		j.warn("the replica on %s is damaged and has no vote; if the journal has no majority without it, %s",
 			nameOf(s.Server, nodes), g.recoveryAdvice(nodes))

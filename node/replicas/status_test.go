@@ -91,7 +91,7 @@ func TestDamagedCopiesMakeNoMajority(t *testing.T) {
 		w.boot("b")
 		w.boot("c")
 		wait(time.Minute)
-		if got := w.warnings("a"); w.status("a").Majority || !strings.Contains(got, "1 of 3 replicas") || !strings.Contains(got, "journal recover "+id) {
+		if got := w.warnings("a"); w.status("a").Majority || !strings.Contains(got, "1 of 3 replicas") || !strings.Contains(got, "journal recover --data-path=DIR "+id) {
 			t.Errorf("got %q, want no majority and the command that recovers it", got)
 		}
 		r := w.nodes["b"].replicas

@@ -108,7 +108,7 @@ func (m *Monitor) setTrouble(speed Speed, syncTime time.Duration) {
 }
 
 func (m *Monitor) logChange(from, to Speed, syncTime time.Duration) {
-	const advice = "if that lasts and most other disks are well, run nsqmesh node drain --stay"
+	const advice = "if that lasts and most other disks are well, run nsqmesh node drain --stay NODE"
 	switch {
 	case to == Hung:
 		m.log.Warn("the disk of this node hangs; "+advice, "dir", m.dir, "waited", syncTime.Round(time.Second))
