@@ -71,6 +71,8 @@ func (d *diskQueue) Flush() error {
 	return d.Queue.Flush()
 }
 
+func (d *diskQueue) ReclaimIfEmpty() bool { return d != nil && d.Queue.ReclaimIfEmpty() }
+
 func (d *diskQueue) Scan() Scanner {
 	return scanInTurn([]Scanner{d.Queue.Scan(), d.Delays().Select(everyMessage, math.MaxInt).Scan})
 }

@@ -74,10 +74,11 @@ func (q *topicQueue) unsavedBytes() int64 {
 
 // overflows reports whether some of a batch would go to the queue's disk queue now. q.mu is held.
 func (q *contents) overflows(batch []message.Message) bool {
+	exceedsMemory := q.fitting(batch, nil) < len(batch)
 	if q.isTopicQueue() || !hasDueTimes(batch) {
-		return q.fitting(batch, nil) < len(batch)
+		return exceedsMemory
 	}
-	return !q.affordsDelays() || q.dueOverflows(batch)
+	return !q.affordsDelays() || (exceedsMemory && q.dueOverflows(batch)) // the last one allocates
 }
 
 // addTo adds the queue's copy of a batch to a write. size is the batch's sizeOnDisk.
@@ -157,7 +158,7 @@ func (t *Topic) endOverflow(w overflow.Write) {
 func (t *Topic) reclaim() bool {
 	freed := t.queue.disk.ReclaimIfEmpty()
 	for _, c := range t.route.Load().consuming {
-		if c.contents.disk != nil && c.contents.disk.ReclaimIfEmpty() {
+		if c.contents.disk.ReclaimIfEmpty() {
 			freed = true
 		}
 	}
@@ -193,13 +194,13 @@ func (t *Topic) AcceptDrained(c *Channel, batch []message.Message, ofSidecar boo
 // errNoRoomForCopies holds a batch in the topic queue until consumers have made room.
 var errNoRoomForCopies = errors.New("no room for copies")
 
-// copyWithinRoom gives the topic queue's batch to the channels, unless that would take the room for a stop. Channels
-// with nothing on disk always get it, because only their consumers can free the topic's files. t.queue.copying is held.
+// copyWithinRoom gives the topic queue's batch to the channels, unless that would take the room for a stop.
+// t.queue.copying is held.
 func (t *Topic) copyWithinRoom(r *route) error {
 	q := &t.queue
-	if slices.ContainsFunc(q.stillToCopy, func(c *Channel) bool { return c.contents.disk.Available() > 0 }) {
+	if !awaitNextBatch(q.stillToCopy) {
 		w := t.overflowIn(r, q.stillToCopy, q.batch)
-		w.Kind = overflow.Replacing
+		w.Kind = min(w.Kind, overflow.Replacing)
 		if t.beginOverflow(w) != nil {
 			return errNoRoomForCopies
 		}
@@ -208,12 +209,21 @@ func (t *Topic) copyWithinRoom(r *route) error {
 	return q.copyBatch(&t.bodies)
 }
 
-// fileSizeForDisk returns the size at which disk queues begin a new file. A stop writes files of the full size even
-// on a small disk, because each costs it a sync. o.Overflow is not nil.
+// awaitNextBatch reports whether some channels must get a batch however little room there is, because only their
+// consumers can free the topic's files. None may have messages on disk, and several must each have a consumer.
+func awaitNextBatch(channels []*Channel) bool {
+	return !slices.ContainsFunc(channels, func(c *Channel) bool {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		return c.contents.disk.Available() > 0 || (len(channels) > 1 && !c.intake.isConsumed())
+	})
+}
+
+// fileSizeForDisk returns the size at which disk queues begin a new file. o.Overflow is not nil.
 func (o *Options) fileSizeForDisk() int64 {
 	full := cmp.Or(max(o.MaxBytesPerFile, 0), never)
 	if o.stopping.Load() {
-		return full
+		return min(full, o.Overflow.StopFileSize())
 	}
 	return min(full, o.Overflow.FileSize())
 }

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace/overflow"
@@ -29,6 +30,7 @@ func (*testRoom) Health() error             { return nil }
 func (*testRoom) IsFull(err error) bool     { return errors.Is(err, errNoRoom) }
 func (r *testRoom) MayHaveRecovered() bool  { return !r.full.Load() }
 func (*testRoom) FileSize() int64           { return 100 }
+func (*testRoom) StopFileSize() int64       { return never }
 
 func (r *testRoom) Check(w overflow.Write) error {
 	if r.asked.Add(1); r.full.Load() && w.Kind != overflow.Rescue {
@@ -146,4 +148,45 @@ func TestHealthReturnsWhenAFullDiskTakesWritesAgain(t *testing.T) {
 		time.Sleep(time.Minute)
 		succeed(t, s.Health())
 	})
+}
+
+func TestEphemeralTopicWithAnOrdinaryChannelIsRefusedToo(t *testing.T) {
+	inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+		topic := topicOf(t, s.Broker, "t#ephemeral")
+		channelOf(t, topic, "c")
+		channelOf(t, topic, "c#ephemeral")
+		room.full.Store(true)
+		wantError(t, topic.Put(bodies(0, "a", "b", "c")), errNoRoom)
+	})
+}
+
+func TestResumedBacklogWithoutRoomWaitsForItsConsumers(t *testing.T) {
+	inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+		other := channelOf(t, s.topic(), "other")
+		s.topic().Pause(true)
+		s.fill("a", "b", "c", "d")
+		room.full.Store(true)
+		s.topic().Pause(false)
+		if time.Sleep(time.Second); other.Depth() != 2 {
+			t.Errorf("a channel without a consumer has %d messages, want the 2 that fit into memory", other.Depth())
+		}
+		subscribe(t, other, 1, Terms{})
+		worker := s.worker(Terms{})
+		time.Sleep(time.Second)
+		wantNow(t, worker, "a", "b", "c", "d")
+	})
+}
+
+func TestStopKeepsABatchOnDiskThatOneChannelCouldNotStore(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		channelOf(t, s.topic(), "other")
+		s.topic().Pause(true)
+		s.fill("a", "b")
+		s.disk.Fail(testdisk.Write, "t:c.*")
+		s.topic().Pause(false)
+		synctest.Wait()
+		succeed(t, s.Save())
+		s.restart()
+		s.wantLeft("a", "b")
+	}, withoutMemory)
 }

@@ -58,6 +58,9 @@ type StopRoom struct {
 	// total and fileSize come from the last measurement, and are 0 before the first.
 	total, fileSize atomic.Int64
 
+	// nearlyFull is set if that measurement found little more than the most that is kept free.
+	nearlyFull atomic.Bool
+
 	// measuring guards the next two fields, and is held while the disk is measured.
 	measuring sleep.Mutex
 
@@ -140,6 +143,7 @@ func (r *StopRoom) measure() {
 	r.free = free - writing
 	r.fileSize.Store(fileSizeFor(free, total))
 	r.total.Store(total)
+	r.nearlyFull.Store(free < mostKept(total)+wholeMargin(total))
 	r.freshUntil = time.Now().Add(min(max(lifeFactor*time.Since(began), shortest), longestLife))
 }
 
@@ -261,4 +265,13 @@ func (r *StopRoom) FileSize() int64 {
 		r.measure()
 	}
 	return r.fileSize.Load()
+}
+
+// StopFileSize implements overflow.Room. Each file costs a stop a sync, so it has no limit unless the disk is nearly
+// full. There the margin must later hold the retries of a whole file, and at most ten such files fit on a small disk.
+func (r *StopRoom) StopFileSize() int64 {
+	if r.nearlyFull.Load() {
+		return wholeMargin(r.total.Load()) / 2
+	}
+	return math.MaxInt64
 }

@@ -2,6 +2,7 @@ package diskspace
 
 import (
 	"errors"
+	"math"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -129,6 +130,15 @@ func TestFilesAreSmallOnSmallOrNearlyFullDisks(t *testing.T) {
 	for _, c := range []struct{ free, total, want int64 }{{64, 64, 1}, {6400, 6400, 100}, {32, 6400, 2}, {0, 6400, 1}, {0, 1 << 20, 32}} {
 		if got := fileSizeFor(c.free*mb, c.total*mb); got != c.want*mb {
 			t.Errorf("with %d of %d MB free: got %d bytes, want %d MB", c.free, c.total, got, c.want)
+		}
+	}
+}
+
+func TestStopLimitsItsFilesOnlyOnANearlyFullDisk(t *testing.T) {
+	for free, want := range map[int64]int64{2000: math.MaxInt64, 1000: 64 * mb} {
+		room := &newTestDisk(free, 0).StopRoom
+		if err := room.Begin(growing("large", 1)); err != nil || room.StopFileSize() != want {
+			t.Errorf("with %d MB free: got %d and %v, want %d", free, room.StopFileSize(), err, want)
 		}
 	}
 }

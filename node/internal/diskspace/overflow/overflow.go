@@ -29,6 +29,9 @@ type Room interface {
 
 	// FileSize returns the size that the files of disk queues should not exceed.
 	FileSize() int64
+
+	// StopFileSize is FileSize during a stop. It never waits.
+	StopFileSize() int64
 }
 
 // Write is a batch of which some goes to disk queues.
