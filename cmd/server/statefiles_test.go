@@ -58,7 +58,7 @@ var smallFiles = []struct {
 }
 
 // otherFiles matches the files that no start reads, and those of the storage engines, which have their own tests of damage.
-var otherFiles = regexp.MustCompile(`^nsqmesh\.(addr|probe|sync-probe|discarded|lock)$|\.(diskqueue\.\w+|due)\.dat$|` +
+var otherFiles = regexp.MustCompile(`^nsqmesh\.(addr|probe|sync-probe|space-probe|discarded|lock)$|\.(diskqueue\.\w+|due)\.dat$|` +
 	`^raft/(raft\.db|snapshots/)|^journal/.*/(log/|snapshots/|data/|spare$)`)
 
 var damages = []struct {
