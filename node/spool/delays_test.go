@@ -304,7 +304,7 @@ func TestDelaysOnAFullDisk(t *testing.T) {
 
 func TestRefusedBatchLeavesNothing(t *testing.T) {
 	onSchedule(t, func(t *testing.T, s *schedule) {
-		s.o.MaxBytesPerFile = 5 * jobSize
+		s.o.FileSize = func() int64 { return 5 * jobSize }
 		s.put(2, 0)
 		before := maps.Clone(s.want)
 		batch := append(s.jobs(3, time.Minute), s.jobs(12, 0)...)
