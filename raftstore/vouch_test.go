@@ -45,6 +45,7 @@ func TestCatalogElectsOneWhosePromotionAVoterHasMissed(t *testing.T) {
 		leader.crash()
 		s.start(absent, 3)
 		s.within(time.Minute, "the later voter leads", func() bool { return s.leader() == late })
+		late.must(2, "create", "u") // until a new leader has committed, both may agree on a state without the first create
 		s.waitAgreed()
 	})
 }
