@@ -228,10 +228,13 @@ func (d *recoveryDrill) forget(at *process, lost ...*process) {
 
 func (d *recoveryDrill) chooseHomes() { d.soon(d.a, d.next("policy change"), "PATTERN", "keyed") }
 
-// stoppedJournals waits until the status advises to recover each journal that node a has, and returns their ids.
-func (d *recoveryDrill) stoppedJournals() (ids []string) {
+// stoppedJournals calls fail, waits until the status advises to recover each journal that node a had before, and
+// returns their ids. Nodes may create new journals meanwhile, which work.
+func (d *recoveryDrill) stoppedJournals(fail func()) (ids []string) {
+	before := d.a.journals()
+	fail()
 	command := d.next("journal status")
-	for _, j := range d.a.journals() {
+	for _, j := range before {
 		ids = append(ids, j.ID)
 		testkit.Retry(d.t, func() error {
 			if out, _ := d.try(d.a, command); !strings.Contains(out, "nsqmesh journal recover --data-path=DIR "+j.ID) {

@@ -80,8 +80,7 @@ func replaceLostNode(d *recoveryDrill) {
 func loseMostReplicas(d *recoveryDrill) { recoverOnLastNode(d) }
 
 func recoverOnLastNode(d *recoveryDrill) (journals string) {
-	d.lose(d.b, d.c)
-	journals = strings.Join(d.stoppedJournals(), " ")
+	journals = strings.Join(d.stoppedJournals(func() { d.lose(d.b, d.c) }), " ")
 	d.stop(d.a)
 	d.must(d.a, d.next("journal recover"), "JOURNAL", journals)
 	d.step("raft recover", d.a)
@@ -179,13 +178,14 @@ func restoreOrders(d *recoveryDrill, file string) {
 }
 
 func damageMostReplicas(d *recoveryDrill) {
-	for _, p := range []*process{d.a, d.b, d.c} {
-		p.Kill()
-	}
-	d.overwrite(d.b, "journal/replicas", "state")
-	d.overwrite(d.c, "journal/replicas", "state")
-	d.start(d.a, d.b, d.c)
-	ids := d.stoppedJournals()
+	ids := d.stoppedJournals(func() {
+		for _, p := range []*process{d.a, d.b, d.c} {
+			p.Kill()
+		}
+		d.overwrite(d.b, "journal/replicas", "state")
+		d.overwrite(d.c, "journal/replicas", "state")
+		d.start(d.a, d.b, d.c)
+	})
 	d.stop(d.a, d.b, d.c)
 	recoverJournal, discard := d.next("journal recover"), d.next("journal discard")
 	for _, id := range ids {
