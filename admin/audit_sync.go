@@ -83,8 +83,8 @@ func (a *auditAnswer) add(e listedEntry) {
 	*list = append(*list, *e.AuditEntry)
 }
 
-// ReadStream decodes an answer entry by entry, within their bounds, because that of an older node may
-// not fit into memory.
+// ReadStream decodes an answer entry by entry, and cuts each to its bounds, so that the whole JSON
+// is never in memory.
 func (a *auditAnswer) ReadStream(body io.Reader) error {
 	in := json.NewDecoder(&jsonCutter{in: body})
 	fields := map[json.Token]any{

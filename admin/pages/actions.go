@@ -148,7 +148,9 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 	return err
 }
 
-// Warnings returns what the action takes away. Sentences are capitalized unless they begin with a name, whose case matters.
+// Warnings returns the plan's warnings as the form shows them. The plan writes them in lower case for the command
+// line, and some begin with the name of a topic or node, which must keep its case: "orders" is not "Orders". So a
+// warning is capitalized only if its first word is one of the ordinary words that are listed here.
 func (q confirmation) Warnings() []string {
 	return mapSlice(q.Plan.Warnings(), func(w string) string {
 		if first, _, _ := strings.Cut(w, " "); slices.Contains([]string{"this", "only", "messages", "ephemeral", "node"}, first) {
