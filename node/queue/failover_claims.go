@@ -50,6 +50,9 @@ func (r *recovery) awaitedAnswers() *delivery.Awaited {
 // LenderShift is the lowest bit of the part of a message's relay tag that names its source node.
 const LenderShift = 24
 
+// isSameSourceNode compares two relay tags. They hold only a hash, so two nodes can look alike.
+func isSameSourceNode(a, b uint32) bool { return a>>LenderShift == b>>LenderShift }
+
 // noSourceNode is the relay tag of a message in flight whose journal this node no longer leads. Its
 // answer goes nowhere.
 const noSourceNode = math.MaxUint32

@@ -182,7 +182,7 @@ func (c *Channel) LenderLost(tag uint32) {
 		return
 	}
 	for f := range c.contents.inFlight.all {
-		if !f.isOwn() && f.message.RelayTag()>>LenderShift == tag>>LenderShift {
+		if !f.isOwn() && isSameSourceNode(f.message.RelayTag(), tag) {
 			c.throttle.addStray(f.id)
 		}
 	}
