@@ -220,3 +220,30 @@ func TestPolicyReachesManyChannelsWithFewWrites(t *testing.T) {
 		t.Errorf("%d writes for 200 channels", n)
 	}
 }
+
+// A journal whose owner has left can be vacated in the moment between its takeover and the topic's next Open. Until
+// then, the topic's publishes would go to the node's own journal.
+func TestLogStaysInItsHomeDuringATakeover(t *testing.T) {
+	homed := limitsOf(t, "replicas=3 key=topic")
+	homed.Home = policy.Home{Replicas: 3, ID: "group"}
+	h := newHandOver(t, homed, homed)
+	h.first.js.PublishTo(nil, "group")
+	tp, _ := durableChannel(t, h.first, "orders", "c")
+	putBodies(t, tp, "first of its key")
+	h.first.js.RemoveJournal("group")
+
+	own, err := new(fakeGroup).follow(t, h.second).becomeLeader(t)
+	must(t, err)
+	must(t, h.second.js.AddJournal("own", own, 3, true))
+	h.second.js.PublishTo(map[int]string{3: "own"})
+	tp, _ = durableChannel(t, h.second, "orders", "c")
+
+	home, err := h.follower.becomeLeader(t)
+	must(t, err)
+	h.second.js.add("group", home, 3, false)
+	h.second.js.Vacate("group")
+	logs := Of(tp).Logs()
+	if !slices.ContainsFunc(logs, Log.Movable) || slices.ContainsFunc(logs, Log.Misplaced) {
+		t.Error("the topic's messages must be in its home, and stay there")
+	}
+}

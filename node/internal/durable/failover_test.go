@@ -103,13 +103,17 @@ func (all *fakeGroup) follow(t *testing.T, b *testBroker) *fakeReplica {
 	return a
 }
 
-// lead makes a member the leader and gives its journal to its broker.
-func (a *fakeReplica) lead(t *testing.T, b *testBroker, own bool) {
-	t.Helper()
+func (a *fakeReplica) becomeLeader(t *testing.T) (*journal.Journal, error) {
 	a.all.mu.Lock()
 	a.all.leader = a
 	a.all.mu.Unlock()
-	j, err := a.replica.Lead(t.Context())
+	return a.replica.Lead(t.Context())
+}
+
+// lead makes a member the leader and gives its journal to its broker.
+func (a *fakeReplica) lead(t *testing.T, b *testBroker, own bool) {
+	t.Helper()
+	j, err := a.becomeLeader(t)
 	if err == nil {
 		err = b.js.AddJournal("group", j, 3, own)
 	}

@@ -82,6 +82,8 @@ func (l Log) Misplaced() bool {
 		return l.host.safety <= state.policy.HomeSafety && l.Movable()
 	case !state.durable() || sink == l.host:
 		return false
+	case l.host.name == state.policy.Home.ID: // only a handover keeps the order, and the sink lags behind a new leadership
+		return false
 	case sink == nil:
 		return l.host.safety < state.policy.Safety() && l.Movable()
 	case l.host.safety == sink.safety && l.host.vacated.Load():
