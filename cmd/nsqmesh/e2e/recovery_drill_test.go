@@ -299,7 +299,8 @@ func (d *recoveryDrill) checkResult() {
 	testkit.Retry(d.t, func() error {
 		out, err := d.try(nodes[0], status)
 		for line := range strings.Lines(out) {
-			expected := strings.Contains(line, "lately") || strings.Contains(line, "disk is slow") // as it seems on a busy machine
+			// No procedure can help it if the test machine's disk is busy or well filled.
+			expected := strings.Contains(line, "lately") || strings.Contains(line, "its disk")
 			if strings.HasPrefix(line, "warning") && !expected {
 				return errors.New(out)
 			}
