@@ -180,6 +180,8 @@ func TestErrorsThatDifferOnlyInIDsShareARow(t *testing.T) {
 		{"order 7: timeout", "order 4711: timeout", 1},
 		{"job 0b1c2d3e-abcd-4f00-9c1d-aa00bb11cc22 failed", "job ffeeddcc-1234-4abc-beef-0123456789ab failed", 1},
 		{"no mailbox ann.lee@example.com", "no mailbox bob@example.org", 1},
+		{"订单7连接被拒绝", "订单4711连接被拒绝", 1},
+		{"订单7连接被拒绝", "订单7地址无效", 2},
 		{plaintext.Brief("order 7"+long, 256), plaintext.Brief("order 4711"+long, 256), 1},
 		{"order 7: timeout", "order 7: refused", 2},
 		{"GET /users/7", "GET /orders/7", 2},
