@@ -35,7 +35,7 @@ func (q Queue) NodeAmong(addresses map[string]string) string {
 	return cmp.Or(q.address, q.node)
 }
 
-// Identity identifies a dead letter on any node. Its id alone may be another's too.
+// Identity identifies a dead letter on any node. It has the time too, because two letters may share an id.
 type Identity struct {
 	topic, id string
 	time      int64
@@ -193,7 +193,8 @@ func (ch *Choice) Apply(ctx context.Context, perform Perform, search Search) (n 
 // Perform runs an action on the node of a queue. It returns an error if that node fails.
 type Perform func(Queue, admin.Action) (admin.Result, error)
 
-// Search calls use with each of the chosen letters that are left, among others. It fails if it may have missed some.
+// Search calls use with each chosen letter that is still in a queue, and may pass other letters too. It returns an error
+// if it may have missed a letter.
 type Search func(use func(*api.FoundMessage) error) error
 
 // remaining returns the chosen letters that search still finds, in their present queues.

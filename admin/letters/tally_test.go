@@ -3,10 +3,12 @@ package letters
 import (
 	"slices"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 func letter(channel, text string, second int64) *api.FoundMessage {
@@ -31,6 +33,43 @@ func TestLettersAreCountedByOriginAndErrorWithoutIDs(t *testing.T) {
 	}
 	if g := c.Groups[0]; g.Letters != 3 || g.First.Unix() != 2 || g.Last.Unix() != 9 || c.Omission() != "" {
 		t.Errorf("got %+v", c)
+	}
+}
+
+func TestLongErrorsAreComparedAsFarAsTheyAreKnown(t *testing.T) {
+	trace := strings.Repeat(" at frame", 20)
+	cut := func(idLength int, cause string) string {
+		return plaintext.Brief(strings.Repeat("7", idLength)+trace+" "+cause+trace, 256)
+	}
+	for name, c := range map[string]struct {
+		errors []string
+		want   []int64
+	}{
+		"ids of several lengths": {[]string{cut(1, "refused"), cut(30, "refused"), cut(9, "refused"), cut(99, "refused")}, []int64{4}},
+		"two causes":             {[]string{cut(1, "refused"), cut(30, "refused"), cut(1, "invalid")}, []int64{2, 1}},
+		"a cause is cut off":     {[]string{cut(1, "refused"), cut(1, "invalid"), cut(99, "refused")}, []int64{1, 1, 1}},
+		"a worker's own dots":    {[]string{trace + " refused...", trace + " refused for good..."}, []int64{1, 1}},
+	} {
+		var tally Tally
+		for i, text := range c.errors {
+			tally.Add(letter("a", text, int64(i)))
+		}
+		var got []int64
+		for _, g := range tally.Largest(10).Groups {
+			got = append(got, g.Letters)
+			var times []int64
+			for i, text := range c.errors {
+				if IsInGroup(letter("a", text, 0), g.Key) {
+					times = append(times, int64(i))
+				}
+			}
+			if int64(len(times)) != g.Letters || g.First.Unix() != slices.Min(times) || g.Last.Unix() != slices.Max(times) {
+				t.Errorf("%s: the key of %+v selects the letters %v", name, g, times)
+			}
+		}
+		if !slices.Equal(got, c.want) {
+			t.Errorf("%s: got groups of %v letters, want %v", name, got, c.want)
+		}
 	}
 }
 

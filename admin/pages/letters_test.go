@@ -28,6 +28,7 @@ func TestGroupActionTakesOnlyTheConfirmedLetters(t *testing.T) {
 		"a later letter":   {access.Admin, asFound, "count=1&last=0", "0", "Dropped 1 dead letter"},
 		"an older letter":  {access.Admin, asFound, "count=1&last=1", "", "more letters were found"},
 		"no confirmation":  {access.Admin, asFound, "", "", "Not done"},
+		"texts differ":     {access.Admin, asFound, "count=0&last=1", "", "mail 1 refused"},
 		"found twice":      {access.Admin, func(f *api.Found) { f.Messages = append(f.Messages, f.Messages[0]) }, both, "0 1", "Dropped 2"},
 		"another origin":   {access.Admin, func(f *api.Found) { f.Messages[1].Letter.Channel = "d" }, both, "0", "Dropped 1"},
 		"a longer error":   {access.Admin, func(f *api.Found) { f.Messages[1].Letter.Error += " for good" }, both, "0", "Dropped 1"},
