@@ -52,6 +52,7 @@ func TestOnlyChosenLettersThatCanBeTakenAreTaken(t *testing.T) {
 		"by error":             {"send-back t --error=Refused", refused, "2", true},
 		"error in other case":  {"drop t --error=refused", refused, "", true},
 		"error in any case":    {"drop t --error=REFUSED --ignore-case", refused, "2", true},
+		"error of two lines":   {"drop t --error=a\nb", func(f *api.Found) { f.Messages[1].Letter.Error = `a\nb` }, "2", true},
 		"error without origin": {"drop t --error=a", noOrigin, "", true},
 		"empty error":          {"drop t --all --error=", refused, "", false},
 		"list by empty error":  {"list t --error=", refused, "", false},
