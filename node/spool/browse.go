@@ -10,6 +10,10 @@ const offsetBits = 40
 // bookmark packs a position into one number, from which Browse can continue.
 func (p position) bookmark() uint64 { return uint64(p.file)<<offsetBits | uint64(p.offset) }
 
+// browseMessages limits how many messages Browse decodes at once. pullBytes alone would allow tens of thousands of small
+// ones, which is far more than a page of a search needs.
+const browseMessages = 1024
+
 // Browse calls yield with each message from a bookmark on, and with its bookmark, until yield returns false. 0 is the front of the queue.
 // It returns where to continue. The messages stay, and nobody waits while the files are read: a stored record never changes.
 func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Message) bool) (next uint64, err error) {
@@ -25,10 +29,11 @@ func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Messa
 	var batch []message.Message
 	for at.before(end) {
 		batch = batch[:0]
-		size := 0
+		size, isFull := 0, false
 		p, err := q.files.scan(at, end.limitFor(at.file), func(m message.Message) bool {
 			batch, size = append(batch, m), size+message.HeaderSize+len(m.Body)
-			return size < pullBytes
+			isFull = size >= pullBytes || len(batch) == browseMessages
+			return !isFull
 		})
 		if err != nil && q.hasPassed(at.file) { // the file was read and removed meanwhile
 			at = at.nextFile()
@@ -47,7 +52,7 @@ func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Messa
 			at.offset += recordHead + int64(len(batch[i].Body))
 		}
 		at.offset = p.end
-		if size < pullBytes { // the scan has met the end of the file, or damage
+		if !isFull { // the scan has met the end of the file, or damage
 			at = at.after(p)
 		}
 	}

@@ -50,3 +50,28 @@ func TestBrowsingContinuesAtABookmarkAndTakesNothing(t *testing.T) {
 		t.Errorf("browsing has changed the queue, which now holds %+v", taken)
 	}
 }
+
+func TestBrowsingSmallMessagesDecodesFewAhead(t *testing.T) {
+	const count = 10_000
+	o := testOptions(t)
+	o.MaxBytesPerFile = 1 << 20
+	q := Open("t", o, nil)
+	defer q.Close(nil)
+	if err := q.Put(numbered(1, count)); err != nil {
+		t.Fatal(err)
+	}
+	browse := func(n int) {
+		seen := 0
+		_, err := q.Browse(0, func(_ uint64, m *message.Message) bool {
+			seen++
+			return seen < n && m.ID == message.ID(seen)
+		})
+		if err != nil || seen != n {
+			t.Errorf("saw %d of %d messages in order: %v", seen, n, err)
+		}
+	}
+	browse(count)
+	if n := testing.AllocsPerRun(3, func() { browse(1) }); n > count/2 { // each decoded message is allocated
+		t.Errorf("browsing one message takes %v allocations", n)
+	}
+}
