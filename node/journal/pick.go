@@ -278,7 +278,7 @@ type picker struct {
 	// of which would otherwise read all the messages that the earlier ones have left.
 	lowest message.ID
 
-	// run is the last one that skips has looked at, or nil.
+	// run holds the previous message, and spares a lookup if it holds the next one too. It may be nil.
 	run *run
 
 	// list has the messages that were taken from deliveryOrder, and not looked at yet.
