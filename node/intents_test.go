@@ -116,7 +116,7 @@ func TestCopyOfAChannelDoesNotSurviveADeleteOnItsWay(t *testing.T) {
 	}
 }
 
-// stalledDisk opens the files of the channel "stalled" only once resume is closed.
+// stalledDisk opens a file with "stalled" in its path only once resume is closed.
 type stalledDisk struct {
 	files.System
 	resume chan struct{}

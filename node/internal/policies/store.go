@@ -119,7 +119,7 @@ func (p *Store) Replicas() []int { return slices.Sorted(maps.Keys(p.now.Load().r
 func (p *Store) Homed() bool { return p.now.Load().homed > 0 }
 
 // store commits the encoded policy of a pattern by Raft, or gossips it if there is no catalog group.
-// An empty text removes the policy. On success the change is in force and on disk on this node.
+// An empty text removes the policy. The caller must then apply the change, and persist the registry.
 func (p *Store) store(ctx context.Context, pattern, text string) error {
 	tooLong := fmt.Errorf("%w: %s is too long", policy.ErrInvalid, pattern)
 	if c := p.o.Catalog; c != nil && c.Active() {
@@ -133,8 +133,7 @@ func (p *Store) store(ctx context.Context, pattern, text string) error {
 	} else if !p.o.Registry.SetPolicy(pattern, text) {
 		return tooLong
 	}
-	p.Apply()
-	return p.o.Registry.Persist()
+	return nil
 }
 
 // maxPolicies limits the policies of the mesh. Only the node that takes a change checks it: if the
