@@ -56,3 +56,17 @@ func TestEchoCatalogPassesOnCreatesAndPauses(t *testing.T) {
 		t.Errorf("the new node has %v and %v, want only a paused channel", newcomer.IntentsOf("t"), newcomer.IntentsOf("gone"))
 	}
 }
+
+func TestEchoCatalogPassesOnADeleteThatANodeHasMissed(t *testing.T) {
+	r, away, newcomer := newBare(t, 1), newBare(t, 2), newBare(t, 3)
+	create := propose(away, Create, "t", "c", false)
+	away.Catalog().Apply(create)
+	away.Echo(Intent{Kind: Create, Topic: "t", Channel: "c"})
+	pull(t, r, away)
+	r.Catalog().Apply(create, propose(r, Delete, "t", "", false))
+	r.EchoCatalog()
+	pull(t, newcomer, r)
+	if newcomer.Known("t", "") || newcomer.RecentlyDeleted("t") {
+		t.Errorf("the new node has %v, want a delete that is not recent", newcomer.IntentsOf("t"))
+	}
+}
