@@ -32,6 +32,15 @@ func TestNodeWhoseCatalogLagsAppliesItsOwnDelete(t *testing.T) {
 	})
 }
 
+func TestCommittedPauseSucceedsAtANodeThatCannotWrite(t *testing.T) {
+	byHand(t, groupWithATopic, func(w *world, take func(string)) {
+		take("disk node=3 fault=writes")
+		if a := w.call(3, nsqdPort, "POST /topic/pause", "", "topic", "orders"); a.outcome != model.OK {
+			t.Errorf("the pause is answered with %s", a.text)
+		}
+	})
+}
+
 func TestUncommittedDeleteHasNoEffect(t *testing.T) {
 	byHand(t, groupWithATopic, func(w *world, take func(string)) {
 		take("disk node=2 fault=writes\ndisk node=3 fault=writes")
