@@ -75,9 +75,13 @@ func (s *Store) noQuorum() error {
 	if st.Leaderless > 0 {
 		leader += fmt.Sprintf(", none for %v", st.Leaderless.Round(100*time.Millisecond))
 	}
-	voters := map[bool]string{} // names, by whether they are alive
+	voters := map[bool]string{} // names, by whether their nodes are up
 	for _, v := range st.Servers {
-		if v.Voter {
+		switch {
+		case !v.Voter:
+		case v.CannotWrite:
+			voters[true] += " " + v.name() + " (cannot write to its disk)"
+		default:
 			voters[v.Alive] += " " + v.name()
 		}
 	}

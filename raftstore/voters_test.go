@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"syscall"
+	"strings"
 	"testing"
 	"time"
 )
@@ -205,6 +206,9 @@ func TestVoterThatCannotWriteDoesNotCount(t *testing.T) {
 			server, _ := n.find(full.name)
 			if voters, alive, _ := st.Seats(); voters != 3 || alive != 2 || !server.CannotWrite {
 				s.t.Errorf("%s sees %+v", n.name, st.Servers)
+			}
+			if err := n.noQuorum(); !strings.Contains(err.Error(), full.name+" (cannot write") {
+				s.t.Errorf("%s would refuse a change with %q", n.name, err)
 			}
 		}
 		full.full.Store(false)
