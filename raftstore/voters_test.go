@@ -3,8 +3,8 @@ package raftstore
 import (
 	"context"
 	"fmt"
-	"syscall"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 )
