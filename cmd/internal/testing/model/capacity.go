@@ -62,9 +62,12 @@ func (m *Model) mayLackRoom(node int, t *topic, bodies []string) bool {
 	return m.capacity.size > 0 && m.capacity.free(node) < needed
 }
 
-// mayBeInMemory reports whether a channel owes a message, and no disk queue is reported to have it.
+// mayBeInMemory reports whether a channel has yet to deliver a message, and no disk queue is reported to have it. That
+// includes one which an earlier stop was allowed to lose, but has saved.
 func (msg *message) mayBeInMemory(channel string) bool {
-	return msg.survives == Stop && msg.owes(channel) && msg.spooled[channel].node == 0 && msg.spooled[""].node == 0
+	d := msg.debts[channel]
+	exists := d.isOwed() || (d != nil && !d.paid && msg.wasSpooled)
+	return msg.survives == Stop && exists && msg.spooled[channel].node == 0 && msg.spooled[""].node == 0
 }
 
 // memoryOf returns the most that the messages in a node's memory would take of its disk.
@@ -103,7 +106,7 @@ func (m *Model) judgeRoomToStop(node int) {
 		invariants.Sometimes("check: a stop on a disk that is nearly full")
 	}
 	c.lacksRoomToStop[node] = c.takenByOthers[node] > 0 && free < stateFiles
-	e := event{kind: stopped, node: node, memory: memory, lacking: memory + stateFiles - free}
+	e := event{kind: stopped, node: node, memory: memory, lacking: memory - max(free-stateFiles, 0)}
 	defer delete(c.memoryAtOverflow, node) // the next process begins with empty memory
 	for _, msg := range m.messages {
 		if e.lacking > 0 && m.forgive(msg, e) {

@@ -111,6 +111,9 @@ type message struct {
 	// spooled says in which disk queue it is, by channel or "" for the topic.
 	spooled map[string]diskQueue
 
+	// wasSpooled is set once any disk queue has had it.
+	wasSpooled bool
+
 	// trimmable has the same keys, and is true where nothing but trimmedUnread has excused it.
 	trimmable map[string]bool
 }

@@ -53,7 +53,7 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 // channel that is paused or has lost its last consumer does that with the messages that it has read
 // ahead, which thus go to the end. A message that is written during its publish keeps its place.
 func (m *Model) spooled(node int, msg *message, channel string) {
-	msg.spooled[channel] = diskQueue{node, m.now()}
+	msg.spooled[channel], msg.wasSpooled = diskQueue{node, m.now()}, true
 	m.noteOverflow(node, msg)
 	ch, d := msg.topic.channels[channel], msg.debts[channel]
 	if ch == nil || d == nil || !m.smallMemory || !msg.acknowledged || !msg.mayHaveBeenSent(channel) {
