@@ -111,11 +111,11 @@ type message struct {
 	// spooled says in which disk queue it is, by channel or "" for the topic.
 	spooled map[string]diskQueue
 
-	// wasSpooled is set once any disk queue has had it.
-	wasSpooled bool
-
 	// trimmable has the same keys, and is true where nothing but trimmedUnread has excused it.
 	trimmable map[string]bool
+
+	// wasSpooled is set once any disk queue has had it.
+	wasSpooled bool
 }
 
 // diskQueue says which node has written a message to a disk queue, and when.
