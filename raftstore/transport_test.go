@@ -96,15 +96,24 @@ func TestLeaderIsConfirmedOnlyWhileNoOtherCanBeElected(t *testing.T) {
 		all := c.formed(3)
 		for range 500 {
 			if time.Sleep(10 * time.Millisecond); !all[0].Confirmed() {
-				t.Fatal("a leader at rest is not confirmed")
+				c.t.Fatal("a leader at rest is not confirmed")
 			}
 		}
-		all[0].host.Freeze()
-		time.Sleep(memberTimeout)
-		if all[0].Confirmed() || all[1].Confirmed() {
-			t.Error("a member is confirmed although no majority has answered it for a timeout")
+		if all[1].Confirmed() {
+			c.t.Fatal("a follower is confirmed")
 		}
-		all[0].host.Thaw()
+
+		// The followers count their timeout from the last heartbeat, so one of them may lead less than a timeout from now.
+		all[0].host.Freeze()
+		defer all[0].host.Thaw()
+		for frozen := time.Now(); all[0].Confirmed(); time.Sleep(time.Millisecond) {
+			if time.Since(frozen) >= memberTimeout {
+				c.t.Fatal("the leader is confirmed although no majority has answered it for a timeout")
+			}
+			if all[1].Status().Leader != all[0].id && all[2].Status().Leader != all[0].id {
+				c.t.Fatal("the leader is confirmed although both followers have given it up, and may elect another")
+			}
+		}
 	})
 }
 
