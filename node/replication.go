@@ -86,6 +86,13 @@ func (rn *Replication) Run(ctx context.Context) error {
 	return rn.replicas.Run(ctx)
 }
 
+// AwaitStart waits until Run has found out whether this node has replicas, or has failed.
+func (rn *Replication) AwaitStart() {
+	if rn.replicas != nil {
+		rn.replicas.AwaitStart()
+	}
+}
+
 // Look makes this node reconsider its replicas soon, as after a change of members or policies. It does not block.
 func (rn *Replication) Look() {
 	if rn.replicas != nil {

@@ -13,17 +13,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
-// A part that is not given the node's disk falls back to the real one. This node has no disk queue and no catalog group, whose libraries
-// open real files.
-func TestNodeOnAnotherDiskLeavesTheRealDirectoryEmpty(t *testing.T) {
-	opts, disk := loopback(t), files.On(simdisk.New(rand.New(rand.NewPCG(1, 1))))
-	opts.Log = slog.New(slog.DiscardHandler)
-	if err := disk.MakeDir(opts.DataPath); err != nil {
+// startOnDisk starts a node whose files are on the given disk, and returns as soon as it has announced itself.
+func startOnDisk(t *testing.T, opts Options, disk files.System) (s *Server, stop func()) {
+	t.Helper()
+	if err := files.On(disk).MakeDir(opts.DataPath); err != nil {
 		t.Fatal(err)
 	}
-	s := New(opts)
-	ctx, stop := context.WithCancel(sockets.WithDisk(t.Context(), disk))
-	defer stop()
+	opts.Log = slog.New(slog.DiscardHandler)
+	s = New(opts)
+	ctx, cancel := context.WithCancel(sockets.WithDisk(t.Context(), disk))
 	ended := make(chan error, 1)
 	go func() { ended <- s.Run(ctx) }()
 	select {
@@ -31,6 +29,19 @@ func TestNodeOnAnotherDiskLeavesTheRealDirectoryEmpty(t *testing.T) {
 	case err := <-ended:
 		t.Fatal(err)
 	}
+	return s, func() {
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	}
+}
+
+// A part that is not given the node's disk falls back to the real one. This node has no disk queue and no catalog group, whose libraries
+// open real files.
+func TestNodeOnAnotherDiskLeavesTheRealDirectoryEmpty(t *testing.T) {
+	opts, disk := loopback(t), files.On(simdisk.New(rand.New(rand.NewPCG(1, 1))))
+	s, stop := startOnDisk(t, opts, disk)
 	for _, name := range []string{AddressFile, "nsqmesh.events"} {
 		testkit.Retry(t, func() error {
 			_, err := disk.Stat(s.file(name))
@@ -45,9 +56,6 @@ func TestNodeOnAnotherDiskLeavesTheRealDirectoryEmpty(t *testing.T) {
 		t.Errorf("got %+v, %v, want at least %d bytes", use, err, ballast)
 	}
 	stop()
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
 	if found, err := os.ReadDir(opts.DataPath); err != nil || len(found) > 0 {
 		t.Errorf("the real directory has %v, %v", found, err)
 	}

@@ -16,6 +16,7 @@ func (s *Server) startReplicas() {
 	}
 	s.life.run("topics of other nodes", s.node.RunMissing)
 	s.life.run("replicated journals", s.node.Replication.Run)
+	s.node.Replication.AwaitStart() // scripts check a new node, or restore into it, as soon as it has announced itself
 }
 
 // Copies lists the replicated journals in the data directory of a stopped node.

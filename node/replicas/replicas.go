@@ -237,6 +237,10 @@ type Replicas struct {
 	// loadedAt is when Run had started the groups that were on disk. It is nil before that.
 	loadedAt atomic.Pointer[time.Time]
 
+	// started is closed by markStarted, and ends AwaitStart.
+	started     chan struct{}
+	markStarted func()
+
 	vacancies vacancies
 
 	// counters counts damage and failures for all replicas together.
@@ -278,8 +282,14 @@ const tick = time.Second
 
 // New returns Replicas that do nothing before Run.
 func New(o Options) *Replicas {
-	return &Replicas{o: o, wake: make(chan struct{}, 1), groups: map[string]*group{}}
+	r := &Replicas{o: o, wake: make(chan struct{}, 1), groups: map[string]*group{}, started: make(chan struct{})}
+	r.markStarted = sync.OnceFunc(func() { close(r.started) })
+	return r
 }
+
+// AwaitStart waits until Run has found out whether this node has replicas, or has failed. Before that, even a new node
+// is not ready, and its counts are incomplete. It does not wait for the replicas to open, which can take long.
+func (r *Replicas) AwaitStart() { <-r.started }
 
 // Look wakes all replicas, without blocking, because nodes, their replicas or policies may have changed.
 func (r *Replicas) Look() {
@@ -293,6 +303,7 @@ func (r *Replicas) Look() {
 func (r *Replicas) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer func() {
+		r.markStarted()
 		cancel()
 		r.runs.Wait()
 	}()
@@ -304,6 +315,7 @@ func (r *Replicas) Run(ctx context.Context) error {
 	}
 	r.announce() // Options.Nodes lists this node only after its first note
 	r.loadedAt.Store(new(time.Now()))
+	r.markStarted()
 	ticks := time.NewTimer(sleep.ToTick(tick))
 	defer ticks.Stop()
 	synced := r.o.Synced
@@ -337,6 +349,9 @@ func (r *Replicas) load() error {
 	all, err := listReplicaDirs(r.o.Disk, r.o.DataPath)
 	if err != nil {
 		return fmt.Errorf("read replicated journals: %w", err)
+	}
+	if len(all) > 0 {
+		r.markStarted()
 	}
 	for _, replica := range all {
 		r.setUnloaded(filepath.Base(replica.dir), r.loadReplica(replica))
