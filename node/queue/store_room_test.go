@@ -13,6 +13,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace/overflow"
 	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 var errNoRoom = errors.New("no room")
@@ -188,5 +189,67 @@ func TestStopKeepsABatchOnDiskThatOneChannelCouldNotStore(t *testing.T) {
 		succeed(t, s.Save())
 		s.restart()
 		s.wantLeft("a", "b")
+	}, withoutMemory)
+}
+
+// pauseOnFullDisk leaves messages in the paused topic, and no space for the channel's copies of them.
+func (s *scene) pauseOnFullDisk(texts ...string) {
+	s.topic().Pause(true)
+	s.fill(texts...)
+	s.disk.Before(func(op testdisk.Op, name string) error {
+		if op == testdisk.Write && strings.HasPrefix(name, "t:c") {
+			return syscall.ENOSPC
+		}
+		return nil
+	})
+}
+
+func TestBacklogOnAFullDiskStaysThereUntilItIsFinished(t *testing.T) {
+	for name, test := range map[string]func(*scene, *Subscription, []message.Message){
+		"a stop loses nothing": func(s *scene, _ *Subscription, _ []message.Message) {
+			wantError(s.t, s.Save(), syscall.ENOSPC)
+			wantError(s.t, s.Close(), syscall.ENOSPC)
+			s.kill()
+			s.wantLeft("a", "b")
+		},
+		"finished jobs do not return": func(s *scene, worker *Subscription, jobs []message.Message) {
+			finishAll(s.t, worker, jobs)
+			s.restart()
+			s.wantLeft()
+		},
+		"long jobs hold nothing up once there is space": func(s *scene, worker *Subscription, _ []message.Message) {
+			s.disk.Mend()
+			s.fill("c")
+			time.Sleep(2 * roomRetry)
+			wantNow(s.t, worker, "c")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, "", func(t *testing.T, s *scene) {
+				s.pauseOnFullDisk("a", "b")
+				worker := s.worker(Terms{})
+				s.topic().Pause(false)
+				test(s, worker, wantNow(t, worker, "a", "b"))
+			}, withoutMemory)
+		})
+	}
+}
+
+// Another node asks for messages only once the channel has some.
+func TestBacklogOnAFullDiskReachesTheConsumersOfAnotherNode(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.pauseOnFullDisk("a", "b")
+		defer s.disk.Mend()
+		node, _ := subscribe(t, s.channel(), 0, Terms{Remote: true})
+		s.topic().Pause(false)
+		if time.Sleep(2 * copyRetry); s.channel().Depth() > 0 {
+			t.Error("messages have left the disk although no consumer is ready")
+		}
+		node.Report(Load{Room: 2})
+		time.Sleep(2 * copyRetry)
+		node.Ask(2, nil)
+		if got := take(node); len(got) != 2 {
+			t.Errorf("the node got %d of %d waiting messages, want 2", len(got), s.channel().Depth())
+		}
 	}, withoutMemory)
 }
