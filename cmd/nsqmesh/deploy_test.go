@@ -222,11 +222,16 @@ func TestTheClusterScriptNamesTheNodeThatEnded(t *testing.T) {
 		t.Skip("there is no bash")
 	}
 	node := filepath.Join(t.TempDir(), "node")
-	if err := os.WriteFile(node, []byte("#!/bin/sh\necho address already in use >&2\nexit 1\n"), 0o700); err != nil {
+	const failsAsNode2 = `#!/bin/sh
+case "$*" in *--node-name=node2*) echo address already in use >&2; exit 1;; esac
+echo ' ready name=' >&2
+exec sleep 60
+`
+	if err := os.WriteFile(node, []byte(failsAsNode2), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	out, err := exec.Command("bash", filepath.Join(deployFolder, "run-cluster"), node).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "node1 has ended") || !strings.Contains(string(out), "address already in use") {
+	if err == nil || !strings.Contains(string(out), "node2 has ended") || !strings.Contains(string(out), "address already in use") {
 		t.Errorf("%v: %s", err, out)
 	}
 }
