@@ -27,16 +27,25 @@ func (b *Broker) RecentHealth() error {
 }
 
 // retryFullDisk clears the error of a full disk if a file can be written again. Once the backlog is consumed,
-// messages pass through memory, so no other write would. Free space alone proves nothing under a quota, or without inodes.
+// messages pass through memory, so no other write would.
 func (b *Broker) retryFullDisk() {
-	const pause, size = 5 * time.Second, 1 << 20
+	const pause = 5 * time.Second
 	err := b.options.health.Err()
 	if !files.NoSpace(err) || b.options.health.ErrWithin(pause) != nil || !b.options.Overflow.MayHaveRecovered() {
 		return
 	}
 	b.options.health.Failed(err) // begins the next pause
-	disk, path := files.On(b.options.Disk), filepath.Join(b.options.DataPath, "nsqmesh.space-probe")
-	if errors.Join(disk.Overwrite(path, make([]byte, min(size, b.options.Overflow.FileSize()))), disk.Remove(path)) == nil {
+	if b.options.canWriteFile() {
 		b.options.health.Wrote()
 	}
+}
+
+// canWriteFile tries the disk with a real file. Free space alone proves nothing under a quota, or without inodes.
+func (o *Options) canWriteFile() bool {
+	size := int64(1 << 20)
+	if o.Overflow != nil {
+		size = min(size, o.Overflow.FileSize())
+	}
+	disk, path := files.On(o.Disk), filepath.Join(o.DataPath, "nsqmesh.space-probe")
+	return errors.Join(disk.Overwrite(path, make([]byte, size)), disk.Remove(path)) == nil
 }

@@ -219,6 +219,13 @@ func awaitNextBatch(channels []*Channel) bool {
 	})
 }
 
+// hasRoomToStop reports whether a disk that was full could take the messages in memory again. The node's health cannot
+// tell, because any small write clears its error, and freed space does not.
+func (o *Options) hasRoomToStop() bool {
+	hasSpace := o.Overflow == nil || o.Overflow.Check(overflow.Write{Kind: overflow.Replacing}) == nil
+	return hasSpace && o.canWriteFile()
+}
+
 // fileSizeForDisk returns the size at which disk queues begin a new file. o.Overflow is not nil.
 func (o *Options) fileSizeForDisk() int64 {
 	full := cmp.Or(max(o.MaxBytesPerFile, 0), never)

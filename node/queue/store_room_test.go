@@ -197,7 +197,7 @@ func (s *scene) pauseOnFullDisk(texts ...string) {
 	s.topic().Pause(true)
 	s.fill(texts...)
 	s.disk.Before(func(op testdisk.Op, name string) error {
-		if op == testdisk.Write && strings.HasPrefix(name, "t:c") {
+		if op == testdisk.Write && (strings.HasPrefix(name, "t:c") || name == "nsqmesh.space-probe") {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -205,12 +205,26 @@ func (s *scene) pauseOnFullDisk(texts ...string) {
 }
 
 func TestBacklogOnAFullDiskStaysThereUntilItIsFinished(t *testing.T) {
+	wantAllAfterStop := func(s *scene) {
+		time.Sleep(2 * roomRetry)
+		wantError(s.t, s.Save(), syscall.ENOSPC)
+		wantError(s.t, s.Close(), syscall.ENOSPC)
+		s.kill()
+		s.wantLeft("a", "b")
+	}
 	for name, test := range map[string]func(*scene, *Subscription, []message.Message){
 		"a stop loses nothing": func(s *scene, _ *Subscription, _ []message.Message) {
-			wantError(s.t, s.Save(), syscall.ENOSPC)
-			wantError(s.t, s.Close(), syscall.ENOSPC)
-			s.kill()
-			s.wantLeft("a", "b")
+			wantAllAfterStop(s)
+		},
+		"another topic's write does not count as space": func(s *scene, _ *Subscription, _ []message.Message) {
+			succeed(s.t, topicOf(s.t, s.Broker, "other").Put(bodies(0, "fits into the last block")))
+			wantAllAfterStop(s)
+		},
+		"a drain that fails loses nothing": func(s *scene, _ *Subscription, _ []message.Message) {
+			s.Suspend(true)
+			_, err := s.topic().Transfer(func([]message.Message) error { return errNoRoom })
+			wantError(s.t, err, errNoRoom)
+			wantAllAfterStop(s)
 		},
 		"finished jobs do not return": func(s *scene, worker *Subscription, jobs []message.Message) {
 			finishAll(s.t, worker, jobs)
@@ -219,8 +233,10 @@ func TestBacklogOnAFullDiskStaysThereUntilItIsFinished(t *testing.T) {
 		},
 		"long jobs hold nothing up once there is space": func(s *scene, worker *Subscription, _ []message.Message) {
 			s.disk.Mend()
+			if time.Sleep(2 * roomRetry); !s.topic().queue.isEmpty() {
+				s.t.Error("the topic still holds the batch")
+			}
 			s.fill("c")
-			time.Sleep(2 * roomRetry)
 			wantNow(s.t, worker, "c")
 		},
 	} {
