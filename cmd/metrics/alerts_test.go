@@ -10,7 +10,14 @@ import (
 	"testing"
 
 	"go.yaml.in/yaml/v2"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
+
+func TestMain(m *testing.M) {
+	testkit.DisableResultCache() // promtool reads the rules
+	m.Run()
+}
 
 func readProjectFile(t *testing.T, name string) string {
 	t.Helper()

@@ -185,6 +185,7 @@ var libraryOwners = map[string]string{
 func TestArchitecture(t *testing.T) {
 	root := filepath.Join("..", "..")
 	comments := map[string]int{}
+	runsTool, uncached := map[string]bool{}, map[string]bool{}
 	err := filepath.WalkDir(root, func(file string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() || !strings.HasSuffix(file, ".go") {
 			return err
@@ -200,6 +201,12 @@ func TestArchitecture(t *testing.T) {
 			return err
 		}
 		checkImports(t, rel, f)
+		if toolCall.Match(source) {
+			runsTool[path.Dir(rel)] = true
+		}
+		if cacheDisabled.Match(source) {
+			uncached[path.Dir(rel)] = true
+		}
 		if !strings.HasSuffix(rel, "_test.go") {
 			checkFileUse(t, rel, source)
 			checkCounts(t, rel, source)
@@ -219,7 +226,17 @@ func TestArchitecture(t *testing.T) {
 			t.Errorf("package %s has %d package comments, want one", dir, n)
 		}
 	}
+	for dir := range runsTool {
+		if !uncached[dir] {
+			t.Errorf("package %s has a tool build or read the project, so its TestMain must call testkit.DisableResultCache", dir)
+		}
+	}
 }
+
+var (
+	toolCall      = regexp.MustCompile(`exec\.Command(Context\([^,]+, |\()"(go|make|helm|promtool|bash)"`)
+	cacheDisabled = regexp.MustCompile(`\t(testkit\.)?DisableResultCache\(\)`)
+)
 
 func checkImports(t *testing.T, rel string, f *ast.File) {
 	dir := path.Dir(rel)

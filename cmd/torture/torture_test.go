@@ -16,6 +16,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // buildPrograms builds nsqmesh, its seeded build and this program, once.
@@ -38,6 +39,7 @@ var buildPrograms = sync.OnceValue(func() (err error) {
 var programs string // the directory that buildPrograms fills
 
 func TestMain(m *testing.M) {
+	testkit.DisableResultCache()
 	status := m.Run()
 	_ = os.RemoveAll(programs)
 	os.Exit(status)

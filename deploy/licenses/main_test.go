@@ -6,7 +6,14 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
+
+func TestMain(m *testing.M) {
+	testkit.DisableResultCache() // the go command lists the program's modules
+	m.Run()
+}
 
 func read(t *testing.T, file string) string {
 	t.Helper()

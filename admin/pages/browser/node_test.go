@@ -27,6 +27,7 @@ var program string
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	testkit.DisableResultCache()
 	dir, err := os.MkdirTemp("", "nsqmesh")
 	if err != nil {
 		log.Fatal(err)

@@ -34,6 +34,7 @@ const (
 
 func TestMain(m *testing.M) {
 	flag.Parse()
+	testkit.DisableResultCache()
 	testkit.Patience = patience
 	if parallel := flag.Lookup("test.parallel"); parallel.Value.String() == parallel.DefValue {
 		_ = parallel.Value.Set("8") // tests mostly wait for nodes

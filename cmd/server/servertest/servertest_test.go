@@ -14,7 +14,13 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
+
+func TestMain(m *testing.M) {
+	testkit.DisableResultCache() // the go command lists the imports
+	m.Run()
+}
 
 // ask sends a request and returns the status and the body of the answer.
 func ask(t *testing.T, method, address, path, body string) (int, string) {
