@@ -47,7 +47,7 @@ func (h *departureSync) learnAbsences(l *link) {
 	request, _ := json.Marshal(q) // strings cannot fail
 	answer, err := l.call(ctx, kindAbsences, request)
 	var theirs absences
-	if err == nil && json.Unmarshal(answer, &theirs) == nil { // 0.12.0 does not know the call
+	if err == nil && json.Unmarshal(answer, &theirs) == nil {
 		h.mergeAbsences(theirs, q.Starting)
 	}
 }

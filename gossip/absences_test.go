@@ -96,7 +96,7 @@ func TestAForgetReachesANodeThatReturnsWithinThirtyDays(t *testing.T) {
 func TestAnOldForgetHidesNoMemberThatHasReturned(t *testing.T) {
 	stale := newSavingNode(t, "stale").meet(1, false).forgetX().restartAfter(0)
 	if list := stale.table.departures(); len(list) > 0 {
-		t.Errorf("a node of 0.12.0 would get %+v", list)
+		t.Errorf("a peer would apply these saved forgets unchecked: %+v", list)
 	}
 	withoutGeneration := newSavingNode(t, "upgraded").meet(0, false).restartAfter(0)
 	withoutGeneration.learnFrom(stale, true).wantStatus(Dead)

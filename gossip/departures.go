@@ -38,7 +38,7 @@ type departure struct {
 
 	// saved is set for a forget from a members' file. The member may have returned while the file's node was off, so
 	// the forget counts only where generations show that it has not. Only kindAbsences carries such forgets, because
-	// 0.12.0 would apply them unchecked.
+	// the answer to kindDepartures has no room for this mark.
 	saved bool
 }
 

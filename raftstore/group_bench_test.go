@@ -111,7 +111,7 @@ func catalogGroup(b *testing.B, servers int) (*Store, *registry.Registry) {
 	var catalogs []*registry.Registry
 	for i := range servers {
 		n := &loopNode{mesh: mesh, name: fmt.Sprint("n", i), at: map[string]net.Listener{}}
-		for _, purpose := range []string{PurposeRaft, purposeOf(""), PurposeFollow} {
+		for _, purpose := range []string{purposeOf(""), PurposeFollow} {
 			l, err := net.Listen("tcp", "127.0.0.1:0")
 			if err != nil {
 				b.Fatal(err)

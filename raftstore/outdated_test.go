@@ -124,22 +124,6 @@ func TestServerWithoutItsLogDoesNotAnnounceItsOldID(t *testing.T) {
 	})
 }
 
-func TestServerOfTheLastReleaseReachesANewOne(t *testing.T) {
-	simulate(t, 34, func(s *sim) {
-		from, to, _ := s.startThree()
-		conn, err := from.o.Network.DialStream(s.t.Context(), to.name, announcement{Server: "any"}.purpose())
-		if err != nil {
-			s.t.Fatal(err)
-		}
-		defer conn.Close()
-		_ = conn.SetDeadline(time.Now().Add(time.Second))
-		_, _ = conn.Write([]byte{0xff}) // raft closes the stream at an unknown request
-		if _, err := conn.Read(make([]byte, 1)); errors.Is(err, os.ErrDeadlineExceeded) {
-			s.t.Error("raft does not read the stream")
-		}
-	})
-}
-
 func TestRecoveredServerHasANewID(t *testing.T) {
 	dir := t.TempDir()
 	d, before, err := openDisk(files.On(nil), dir)

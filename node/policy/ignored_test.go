@@ -21,17 +21,17 @@ func TestSettingsOfALaterReleaseAreNamedAndCanBeUnset(t *testing.T) {
 }
 
 func TestNewSettingIsRefusedUntilAllNodesKnowIt(t *testing.T) {
-	const ofProtocol12 = 36
-	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 12 }); len(old) != ofProtocol12 {
-		t.Errorf("%d settings lack the mark of a later protocol, but 0.12.0 knows %d", len(old), ofProtocol12)
+	const ofProtocol13 = 36
+	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 13 }); len(old) != ofProtocol13 {
+		t.Errorf("%d settings lack the mark of a later protocol, but 0.13.0 knows %d", len(old), ofProtocol13)
 	}
 	defer func(before []Setting) { settings = before }(settings)
-	settings = append(Settings(), Setting{Name: "new", marks: protocol13})
+	settings = append(Settings(), Setting{Name: "new", marks: protocol14})
 	for _, c := range []struct {
 		setting  string
 		protocol int
 		want     error
-	}{{"new", 12, ErrInvalid}, {"new", 13, nil}, {ReplaceSetting, 12, nil}} {
+	}{{"new", 13, ErrInvalid}, {"new", 14, nil}, {ReplaceSetting, 13, nil}} {
 		if err := CheckProtocol(Policy{c.setting: "/id"}, c.protocol); !errors.Is(err, c.want) {
 			t.Errorf("%s with protocol %d: got %v, want %v", c.setting, c.protocol, err, c.want)
 		}

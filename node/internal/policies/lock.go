@@ -22,7 +22,7 @@ import (
 //  2. It catches up with the keeper, makes its change, and closes the stream.
 //  3. The keeper catches up with it, and frees the lock. So each change builds on the one before.
 //
-// Nothing is stored. If the keeper is silent or of an earlier release, the change goes ahead without a
+// Nothing is stored. If the keeper is silent, the change goes ahead without a
 // lock, because each side of a split must be able to change policies.
 
 const (
