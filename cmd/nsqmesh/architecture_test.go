@@ -89,6 +89,7 @@ var allowedImports = map[string][]string{
 	"node/internal/limits":        {},
 	"node/internal/timing":        {},
 	"node/internal/groupcommit":   {},
+	"node/internal/parallel":      {},
 	"node/internal/dirty":         {},
 	"node/internal/stack":         {},
 	"node/internal/clocks":        {"node/files", "node/internal/peers", "node/message"},
@@ -157,7 +158,7 @@ var allowedImports = map[string][]string{
 }
 
 // anywhere are the packages that all others may import.
-var anywhere = []string{"node/internal/dirty", "node/invariants", "node/loglimit", "node/sleep", "node/syserr", "node/typed", "node/field", "node/plaintext", "node/proxyheader"}
+var anywhere = []string{"node/internal/dirty", "node/internal/parallel", "node/invariants", "node/loglimit", "node/sleep", "node/syserr", "node/typed", "node/field", "node/plaintext", "node/proxyheader"}
 
 // libraryOwners says which package alone may import a third-party library.
 var libraryOwners = map[string]string{

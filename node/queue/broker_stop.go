@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/parallel"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
@@ -51,7 +52,7 @@ func (b *Broker) Save() error {
 			}
 		}
 	}
-	return inParallel(len(saves), closingQueues, func(i int) error { return saves[i]() })
+	return errors.Join(parallel.Map(saves, closingQueues, func(save func() error) error { return save() })...)
 }
 
 // Stopping reports whether Save has been called.

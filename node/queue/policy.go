@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/parallel"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -18,9 +19,9 @@ func (b *Broker) Enforce() { EnforceAll(b.Topics()) }
 // EnforceAll calls Enforce for several topics at once.
 func EnforceAll(topics []*Topic) {
 	const together = 512 // topics that share a write to a journal
-	_ = inParallel(len(topics), together, func(i int) error {
-		topics[i].Enforce()
-		return nil
+	parallel.Map(topics, together, func(t *Topic) struct{} {
+		t.Enforce()
+		return struct{}{}
 	})
 }
 

@@ -44,27 +44,3 @@ func (d *Drainer) atOnce(batchBytes int64) int {
 	fitting := (memory.Budget - memory.Used) / (copies * max(batchBytes, d.node.MaxMsgSize))
 	return int(min(max(fitting, 1), maxAtOnce))
 }
-
-// inParallel calls do for all items, at most width at a time, and returns those for which it has reported true.
-func inParallel[T any](items []T, width int, do func(T) bool) (passed []T) {
-	results, next := make([]bool, len(items)), make(chan int)
-	var workers sync.WaitGroup
-	for range min(width, len(items)) {
-		workers.Go(func() {
-			for i := range next {
-				results[i] = do(items[i])
-			}
-		})
-	}
-	for i := range items {
-		next <- i
-	}
-	close(next)
-	workers.Wait()
-	for i, item := range items {
-		if results[i] {
-			passed = append(passed, item)
-		}
-	}
-	return passed
-}
