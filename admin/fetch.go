@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"errors"
@@ -309,3 +310,14 @@ func (c Coverage) And(d Coverage) Coverage {
 }
 
 func milliseconds(d time.Duration) float64 { return float64(d.Microseconds()) / 1000 }
+
+// VitalsOf asks the member with an id for its vitals. The answer is never cached.
+func (a *Admin) VitalsOf(ctx context.Context, id string) (v api.Vitals, err error) {
+	members, err := a.recentMembers(ctx)
+	i := slices.IndexFunc(members, func(m *member) bool { return m.ID == id })
+	if i < 0 {
+		return v, cmp.Or(err, errors.New("it is no member of the mesh"))
+	}
+	err = a.nsqd(members[i]).get(ctx, vitalTarget, &v)
+	return v, err
+}

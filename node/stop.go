@@ -3,6 +3,10 @@ package node
 import (
 	"context"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/diskspace"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // EndForwarding makes a stopping node refuse publishes instead of forwarding them. Those under
@@ -18,4 +22,13 @@ func (n *Node) SendLastAnswers(ctx context.Context) {
 		n.relaying.relay.Flush(ctx)
 	}
 	n.sender.AwaitForwards(ctx)
+}
+
+// Rescue moves the messages that a stop could not save to the nodes that have disk space to spare, and
+// returns how many each has taken. vitalsOf asks the node with an id, and must not use a cache.
+func (n *Node) Rescue(ctx context.Context, unsaved *queue.Rescue, vitalsOf func(context.Context, string) (api.Vitals, error)) (map[string]int, error) {
+	return n.sender.Rescue(ctx, unsaved, func(ctx context.Context, node string) (diskspace.Report, error) {
+		v, err := vitalsOf(ctx, node)
+		return diskspace.Report{Free: v.DiskFree, Total: v.DiskTotal, Claimed: v.UnsavedBytes}, err
+	})
 }

@@ -226,8 +226,8 @@ func (s *Server) Run(ctx context.Context) error {
 // Ready returns a channel that is closed once the node serves clients. It stays open if the start fails, so also wait for Run.
 func (s *Server) Ready() <-chan struct{} { return s.announced }
 
-// Hurry makes a stop skip its waits for consumers, and for other nodes to take over replicated
-// journals. It does not begin a stop. Messages in memory are still written to disk.
+// Hurry makes a stop skip its waits for consumers, and for other nodes to take over replicated journals
+// or the messages that the disk refuses. It does not begin a stop. Messages in memory are still written to disk.
 func (s *Server) Hurry() { s.cancelGrace() }
 
 // Reload reloads certificates, gossip keys and users in the background, and checks the config file. It never blocks,

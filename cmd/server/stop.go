@@ -9,6 +9,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/seeded"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -22,11 +23,12 @@ import (
 //  4. Wait for the running jobs, whatever their durability and their workers' protocol.
 //     They may need to publish, so publishes are forwarded to other nodes until this step ends.
 //  5. Let the last answers reach the nodes that store those jobs, and the last forwards get theirs.
-//  6. Stop the node's parts in the reverse order of their start, which leaves the mesh.
+//  6. Only if step 1 has failed: move the messages that the disk still refuses to other nodes.
+//  7. Stop the node's parts in the reverse order of their start, which leaves the mesh.
 //
-// Until step 6 the node is a full member: its replicas vote, its relay carries answers both ways,
+// Until step 7 the node is a full member: its replicas vote, its relay carries answers both ways,
 // and consumers' lookups list it, because some clients close their connections to unlisted nodes.
-// Steps 3 and 4 share the deadline of --stop-grace. Hurry ends the waits of steps 3 to 5.
+// Steps 3 and 4 share the deadline of --stop-grace. Hurry ends the waits of steps 3 to 6.
 
 const (
 	// jobPoll is the time between two looks at the running jobs, each of which visits all channels.
@@ -42,6 +44,10 @@ const (
 	// lastAnswersTimeout limits step 5, in which a journal may have no leader. A shorter one repeats
 	// finished jobs on a busy machine, and a longer one holds up the stop of a whole mesh.
 	lastAnswersTimeout = 2 * time.Second
+
+	// rescueTimeout limits step 6. With the default grace, a stop then waits for less than the 30 seconds
+	// after which Kubernetes kills a pod.
+	rescueTimeout = 20 * time.Second
 )
 
 // stop stops the node, or those parts of it that have started.
@@ -53,8 +59,10 @@ func (s *Server) stop() error {
 	if s.node != nil {
 		s.node.Workers.Refuse(queue.ErrExiting)
 	}
+	saveFailed := false
 	if s.broker != nil {
 		if err := s.broker.Save(); err != nil {
+			saveFailed = true
 			s.log.Error("failed to save messages, trying again at the end of the stop", "err", err)
 		} else {
 			s.log.Info("messages saved")
@@ -62,6 +70,10 @@ func (s *Server) stop() error {
 	}
 	if s.ready.started.Load() {
 		s.finishWork()
+		if saveFailed {
+			rescue := s.rescue()
+			defer s.logRescue(rescue) // after the last save, which is a part of step 7
+		}
 	}
 	return s.life.stop()
 }
@@ -85,6 +97,35 @@ func (s *Server) finishWork() {
 	last, cancel := context.WithTimeout(s.graceCtx, min(lastAnswersTimeout, s.opts.StopGrace))
 	defer cancel()
 	s.node.SendLastAnswers(last)
+}
+
+// rescue takes step 6 of a stop.
+func (s *Server) rescue() *queue.Rescue {
+	ctx, cancel := context.WithTimeout(s.graceCtx, rescueTimeout)
+	defer cancel()
+	s.drainer.End() // it would send the same messages
+	r := s.broker.BeginRescue()
+	if r.Unsaved() == 0 || ctx.Err() != nil || seeded.Sometimes(seeded.SkipRescue, 1) {
+		return r
+	}
+	s.log.Warn("trying to move the unsaved messages to other nodes; a second signal ends that", "messages", r.Unsaved(), "limit", rescueTimeout)
+	movedTo, err := s.node.Rescue(ctx, r, s.admin.VitalsOf)
+	for _, name := range slices.Sorted(maps.Keys(movedTo)) {
+		s.log.Info("another node took unsaved messages", "node", name, "messages", movedTo[name])
+	}
+	if err != nil {
+		s.log.Error("failed to move all unsaved messages", "err", err)
+	}
+	return r
+}
+
+func (s *Server) logRescue(r *queue.Rescue) {
+	saved, moved, lost := r.Result()
+	if counts := []any{"saved", saved, "moved", moved, "lost", lost}; lost > 0 {
+		s.log.Error("failed to save or move all messages", counts...)
+	} else {
+		s.log.Warn("all messages were saved or moved", counts...)
+	}
 }
 
 // awaitJobs returns when no job runs, or ctx is done. began is when the grace began.

@@ -23,7 +23,7 @@ import (
 //	arriving later      they go straight to that
 //	in flight           copies them to a second queue    moves those that are not finished, and removes the copies
 //
-// A start that finds copies appends them to the disk queue.
+// A start that finds copies appends them to the disk queue. If Save fails, a Rescue may come before Close.
 
 // Save begins a stop: it ends deliveries for good, and writes nsqd.dat and all messages that are
 // only in memory. It waits for nothing but the disk. Consumers can still answer. Memory topics
@@ -96,6 +96,9 @@ func (q *contents) unlockAndSave(batch []message.Message, keep func([]message.Me
 	q.saving = 0
 	if errors.Is(err, spool.ErrClosed) { // the queue was deleted
 		return nil
+	}
+	if q.options.stopping.Load() {
+		q.options.saved.Add(int64(n))
 	}
 	keep(batch[n:])
 	return err

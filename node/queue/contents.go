@@ -501,6 +501,9 @@ func (q *contents) close() error {
 	if q.disk == nil {
 		return nil
 	}
+	if r := q.options.rescue.Load(); r != nil {
+		return r.closeDisk(q, rest)
+	}
 	return q.disk.Close(rest)
 }
 

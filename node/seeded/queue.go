@@ -12,6 +12,7 @@ const (
 	KeepExpired     Fault = "keep-expired"     // only a delivery drops an expired message
 	DeleteUnasked   Fault = "delete-unasked"   // a channel that is idle on one node is deleted, whatever the others say
 	FilterFieldless Fault = "filter-fieldless" // a filter drops bodies that lack its field
+	SkipRescue      Fault = "skip-rescue"      // a stop moves no message that its disk refuses
 	SkipGrace       Fault = "skip-grace"       // a stopping node waits for no job
 	DisclaimAtStop  Fault = "disclaim-at-stop" // a stopping node tells the next leader that its consumers hold nothing
 	DropReleased    Fault = "drop-released"    // a release in the last attempt drops the message
@@ -20,4 +21,4 @@ const (
 )
 
 var ofQueues = []Fault{SkipChannel, MissChannel, KeepEphemeral, DropTimedOut, ChangeID, ReverseBatch, RequeueToFront, KeepExpired, DeleteUnasked,
-	FilterFieldless, SkipGrace, DisclaimAtStop, DropReleased, KeepBatchWhole, SkipPolicyLock}
+	FilterFieldless, SkipRescue, SkipGrace, DisclaimAtStop, DropReleased, KeepBatchWhole, SkipPolicyLock}

@@ -37,6 +37,9 @@ func AcceptMayRecover(err error) bool {
 // NoSpace reports whether a disk, or a quota on it, is full.
 func NoSpace(err error) bool { return is(err, syscall.ENOSPC, syscall.EDQUOT) }
 
+// TooManyFiles reports whether the process or the system has used up its file descriptors.
+func TooManyFiles(err error) bool { return is(err, syscall.EMFILE, syscall.ENFILE) }
+
 // IO reports whether an error is one with which a disk reports a bad sector, among other troubles.
 func IO(err error) bool { return is(err, syscall.EIO) }
 

@@ -3,20 +3,24 @@ package e2e
 import (
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync"
+	"syscall"
 	"testing"
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-func TestBacklogThatFillsAllDisksSurvivesARestart(t *testing.T) {
-	long(t)
+// startOnSmallDisks starts three nodes with the channel jobs/c, each on a disk of 16 MB.
+func startOnSmallDisks(t *testing.T, more ...string) []*process {
 	var nodes []*process
 	for range 3 {
-		flags := append(fixedPorts(t), "--mem-queue-size=200")
+		flags := append(fixedPorts(t), more...)
 		if len(nodes) > 0 {
 			flags = append(flags, "--gossip-seed="+nodes[0].addr.Gossip)
 		}
@@ -27,6 +31,32 @@ func TestBacklogThatFillsAllDisksSurvivesARestart(t *testing.T) {
 		post(t, node.nsqd("/topic/create?topic=jobs"), "")
 		post(t, node.nsqd("/channel/create?topic=jobs&channel=c"), "")
 	}
+	return nodes
+}
+
+// consumeByLookups waits until go-nsq has got all the jobs with these names.
+func consumeByLookups(t *testing.T, at *process, acknowledged map[string]bool) {
+	t.Logf("%d messages were acknowledged", len(acknowledged))
+	var mu sync.Mutex
+	consumer := newConsumer(t, "jobs", "c", 100, func(m *nsq.Message) error {
+		mu.Lock()
+		defer mu.Unlock()
+		delete(acknowledged, strings.TrimSpace(string(m.Body)))
+		return nil
+	})
+	if err := consumer.ConnectToNSQLookupd(at.addr.LookupHTTP); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Wait(t, "all acknowledged messages", func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return len(acknowledged) == 0
+	})
+}
+
+func TestBacklogThatFillsAllDisksSurvivesARestart(t *testing.T) {
+	long(t)
+	nodes := startOnSmallDisks(t, "--mem-queue-size=200")
 	const size, fitsOneDisk = 10_000, 1600
 	acknowledged := map[string]bool{}
 	for _, node := range nodes {
@@ -54,27 +84,44 @@ func TestBacklogThatFillsAllDisksSurvivesARestart(t *testing.T) {
 	for _, node := range nodes {
 		node.start()
 	}
-	t.Logf("%d messages were acknowledged", len(acknowledged))
-	var mu sync.Mutex
-	consumer := newConsumer(t, "jobs", "c", 100, func(m *nsq.Message) error {
-		mu.Lock()
-		defer mu.Unlock()
-		delete(acknowledged, strings.TrimSpace(string(m.Body)))
-		return nil
-	})
-	if err := consumer.ConnectToNSQLookupd(nodes[0].addr.LookupHTTP); err != nil {
-		t.Fatal(err)
-	}
-	testkit.Wait(t, "all acknowledged messages", func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return len(acknowledged) == 0
-	})
+	consumeByLookups(t, nodes[0], acknowledged)
 	for _, node := range nodes {
 		if status, answer := request(http.MethodPost, node.nsqd("/pub?topic=jobs"), strings.NewReader("again")); status != http.StatusOK {
 			t.Errorf("an emptied node answers %d %s", status, answer)
 		}
 	}
+}
+
+func TestStopOnAFilledDiskMovesItsMessagesToTheOtherNodes(t *testing.T) {
+	long(t)
+	nodes := startOnSmallDisks(t)
+	acknowledged := map[string]bool{}
+	for _, node := range nodes {
+		var batch [][]byte
+		for range 1500 {
+			name := fmt.Sprint(len(acknowledged))
+			batch, acknowledged[name] = append(batch, fmt.Appendf(nil, "%-500s", name)), true
+		}
+		if err := newProducer(t, node.addr.TCP).MultiPublish("jobs", batch); err != nil {
+			t.Fatal(err)
+		}
+	}
+	full := nodes[0]
+	if status, out, errOut := runTool(t, full, "", "mesh", "--check", "--expect=3", "--wait="+patience.String()); status != 0 {
+		t.Fatal(out, errOut)
+	}
+	if err := os.WriteFile(filepath.Join(full.dir, "other-program"), make([]byte, 16<<20), 0o600); !syserr.NoSpace(err) {
+		t.Fatalf("got %v, want a full disk", err)
+	}
+	full.Signal(syscall.SIGTERM)
+	full.Await()
+	wantWords(t, full.Log.String(), "trying to move the unsaved messages", "all messages were saved or moved", "lost=0")
+	for _, node := range nodes[1:] { // they still have the room for that
+		node.stop()
+		node.start()
+	}
+	full.start() // the node's own files may have freed a few blocks for messages
+	consumeByLookups(t, nodes[1], acknowledged)
 }
 
 func TestStatusWarnsOfAStopWithoutRoom(t *testing.T) {

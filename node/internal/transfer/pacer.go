@@ -57,11 +57,15 @@ func (p *Pacer) Send(ctx context.Context, batch []message.Message, send func() e
 	return err
 }
 
-func (p *Pacer) enqueue(batch []message.Message) *turn {
-	t := &turn{come: make(chan struct{})}
+func sizeOf(batch []message.Message) (bytes int) {
 	for i := range batch {
-		t.bytes += message.HeaderSize + len(batch[i].Body)
+		bytes += message.HeaderSize + len(batch[i].Body)
 	}
+	return bytes
+}
+
+func (p *Pacer) enqueue(batch []message.Message) *turn {
+	t := &turn{bytes: sizeOf(batch), come: make(chan struct{})}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.waiting = append(p.waiting, t)

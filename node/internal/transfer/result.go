@@ -16,6 +16,7 @@
 //	pacer.go       limits how many of their bytes are under way
 //	stalls.go      gives up on a node that does not store them
 //	stop.go        what a stopping node still forwards
+//	rescue.go      sends the messages that a stop could not save
 //	forecast.go    asks the same nodes whether they would take a publish
 //	origins.go     where dead letters come from
 //

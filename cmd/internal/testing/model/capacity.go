@@ -1,6 +1,7 @@
 package model
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -70,6 +71,10 @@ func (msg *message) mayBeInMemory(channel string) bool {
 	return msg.survives == Stop && exists && msg.spooled[channel].node == 0 && msg.spooled[""].node == 0
 }
 
+func (msg *message) mayBeInAnyMemory() bool {
+	return slices.ContainsFunc(slices.Collect(maps.Keys(msg.debts)), msg.mayBeInMemory)
+}
+
 // memoryOf returns the most that the messages in a node's memory would take of its disk.
 func (m *Model) memoryOf(node int) (bytes int64) {
 	for _, msg := range m.messages {
@@ -108,11 +113,35 @@ func (m *Model) judgeRoomToStop(node int) {
 	c.lacksRoomToStop[node] = c.takenByOthers[node] > 0 && free < stateFiles
 	e := event{kind: stopped, node: node, memory: memory, lacking: memory - max(free-stateFiles, 0)}
 	defer delete(c.memoryAtOverflow, node) // the next process begins with empty memory
+	if e.lacking <= 0 {
+		return
+	}
+	isRescued := free == 0 && c.lacksRoomToStop[node] && m.hasRescuer(node)
+	if isRescued {
+		invariants.Sometimes("check: other nodes take all that a stop cannot save")
+	}
 	for _, msg := range m.messages {
-		if e.lacking > 0 && m.forgive(msg, e) {
+		if m.mayStore(node, msg) && msg.mayBeInAnyMemory() && len(m.up) > 1 { // the stop may move it
+			msg.mayBeElsewhere = true
+			msg.markInexact()
+		}
+		if !isRescued && m.forgive(msg, e) {
 			c.lacksRoomToStop[node] = true
 		}
 	}
+}
+
+// hasRescuer reports whether a healthy mesh has a node with room for the memory of all nodes.
+// The guarantees promise nothing even then, but the node that stops has no reason to lose a message.
+func (m *Model) hasRescuer(stopping int) bool {
+	c := &m.capacity
+	needed := c.size/16 + m.memoryOf(stopping) // the margin, and batches that count twice while they arrive
+	for _, node := range m.Members() {
+		needed += m.memoryOf(node)
+	}
+	return m.isStable() && needed <= c.size/4 && slices.ContainsFunc(m.Members(), func(node int) bool {
+		return node != stopping && !slices.Contains(c.sidecars, node) && c.free(node) >= c.size/2
+	})
 }
 
 // checkCopies checks that full disks have not multiplied a message. Stops and drains keep its attempts, so a number that

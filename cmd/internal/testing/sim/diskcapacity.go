@@ -104,6 +104,14 @@ func (p *planner) fillDisks() {
 	} else if p.IntN(3) == 0 {
 		p.add("pause node=NODE TOPIC")
 	}
+	if node := 1 + p.IntN(p.nodes); p.nodes > 1 && p.IntN(2) == 0 { // it cannot save its memory, while the others have room
+		p.add("pile-up node=%d TOPIC size={2000,9000} bytes={20000,50000,400000}", node)
+		p.add("crowd-out node=%d", node)
+		p.add("wait for=6s")
+		p.add("stop node=%d", node)
+		p.add("start node=%d", node)
+		p.add("wait")
+	}
 	for range 1 + p.IntN(3) {
 		p.add("pile-up node=NODE TOPIC count={1,1,3} size={9000,20000,20000} by={tcp-batch,http-batch} {,,,bytes=1500000}")
 		switch p.IntN(8) {

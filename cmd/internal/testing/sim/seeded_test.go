@@ -168,6 +168,7 @@ var controls = map[string][]control{
 		{"changes of different settings hold in a group", seeded.SkipPolicyLock, "policy", "mesh nodes=3 raft-bootstrap-expect=3; change-settings"},
 		{"changes of different settings hold in a large mesh", seeded.SkipPolicyLock, "policy", "mesh nodes=12 delay=20ms; change-settings"},
 		{"a backlog leaves room for a stop", fillStopRoom, "stop", "mesh disk-size=1000000 mem-queue-size=5; create; wait; pile-up; stop"},
+		{"a stop moves what its disk refuses", seeded.SkipRescue, missing, "stop-moves-what-its-disk-refuses"},
 		{"a full channel repeats no job of another", fillStopRoom, "again",
 			"mesh nodes=2 disk-size=1000000 mem-queue-size=3; create; create channel=audit; consume work=1ms; wait; pile-up"},
 		{"max-depth", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-depth=2; wait for=6s; publish count=3"},

@@ -1,0 +1,165 @@
+package queue
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/node/message"
+)
+
+// failToSave begins a stop on a disk that fails the writes to the files with a prefix.
+func (s *scene) failToSave(prefix string, err error) {
+	s.t.Helper()
+	s.disk.Before(func(op testdisk.Op, name string) error {
+		if op == testdisk.Write && strings.HasPrefix(name, prefix) {
+			return err
+		}
+		return nil
+	})
+	wantError(s.t, s.Save(), err)
+}
+
+// wantRescued moves the unsaved messages, and compares them as "QUEUE BODY" in alphabetical order.
+func (s *scene) wantRescued(r *Rescue, want ...string) {
+	s.t.Helper()
+	var mu sync.Mutex
+	var got []string
+	_ = r.Move(s.t.Context(), func(topic, channel string) func([]message.Message) error {
+		return func(batch []message.Message) error {
+			mu.Lock()
+			defer mu.Unlock()
+			for _, m := range batch {
+				if m.Due > time.Now().UnixNano() {
+					m.Body += " later"
+				}
+				got = append(got, QueueName(topic, channel)+" "+m.Body)
+			}
+			return nil
+		}
+	})
+	slices.Sort(got)
+	wantBodies(s.t, got, want...)
+}
+
+// endRescue closes the broker, checks the result, and starts again on a working disk.
+func (s *scene) endRescue(r *Rescue, saved, moved, lost int64) {
+	s.t.Helper()
+	if err := s.Close(); err == nil && lost > 0 {
+		s.t.Error("a stop that loses messages reports no error")
+	}
+	if a, b, c := r.Result(); a != saved || b != moved || c != lost {
+		s.t.Errorf("got %d saved, %d moved and %d lost, want %d, %d and %d", a, b, c, saved, moved, lost)
+	}
+	s.kill()
+}
+
+func TestRescueMovesMessagesInEveryState(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		channelOf(t, s.topic(), "tail#ephemeral")
+		s.run(Terms{}, "running")
+		s.fill("waiting")
+		deferred := bodies(0, "deferred")
+		deferred[0].Due = time.Now().Add(time.Minute).UnixNano()
+		succeed(t, s.topic().Put(deferred))
+		for _, topic := range []string{"t2", "t#ephemeral", "fits"} {
+			succeed(t, topicOf(t, s.Broker, topic).Put(bodies(0, "unread")))
+		}
+		s.failToSave("t", syscall.ENOSPC)
+		r := s.BeginRescue()
+		if r.Unsaved() != 4 {
+			t.Errorf("%d messages count as unsaved, want 4", r.Unsaved())
+		}
+		s.wantRescued(r, "t2 unread", "t:c deferred later", "t:c running", "t:c waiting")
+		s.endRescue(r, 1, 4, 0)
+		s.wantLeft()
+	})
+}
+
+func TestRescueMovesNothingThatADiskHas(t *testing.T) {
+	for name, stop := range map[string]func(*scene){
+		"space has returned": func(s *scene) {
+			s.channel()
+			s.fill("a", "b")
+			s.failToSave("t", syscall.ENOSPC)
+			s.disk.Mend()
+		},
+		"the jobs in flight have copies": func(s *scene) {
+			s.run(Terms{}, "a", "b")
+			s.failToSave("nsqd.dat", syscall.ENOSPC)
+			s.disk.Fail(testdisk.Write, "*")
+		},
+		"the topic has kept the batch": func(s *scene) {
+			s.restart(withoutMemory)
+			s.pauseOnFullDisk("a", "b")
+			worker := s.worker(Terms{})
+			s.topic().Pause(false)
+			wantNow(s.t, worker, "a", "b")
+			wantError(s.t, s.Save(), syscall.ENOSPC)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, "", func(t *testing.T, s *scene) {
+				stop(s)
+				r := s.BeginRescue()
+				s.wantRescued(r)
+				s.endRescue(r, 2, 0, 0)
+				s.wantLeft("a", "b")
+			})
+		})
+	}
+}
+
+func TestRescueLeavesDurableMessagesInTheirJournal(t *testing.T) {
+	inScene(t, "durability=disk", func(t *testing.T, s *scene) {
+		s.run(Terms{}, "a")
+		succeed(t, s.Save())
+		r := s.BeginRescue()
+		s.wantRescued(r)
+		s.endRescue(r, 0, 0, 0)
+		s.wantLeft("a")
+	})
+}
+
+func TestRescueLeavesALackOfDescriptorsToTheLastSave(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.channel()
+		s.fill("a")
+		s.failToSave("t", syscall.EMFILE)
+		r := s.BeginRescue()
+		s.wantRescued(r)
+		s.disk.Mend()
+		s.endRescue(r, 1, 0, 0)
+		s.wantLeft("a")
+	})
+}
+
+func TestMessagesThatNoNodeTakesGetALastSave(t *testing.T) {
+	refuse := func(string, string) func([]message.Message) error {
+		return func([]message.Message) error { return errNoRoom }
+	}
+	for _, spaceReturns := range []bool{true, false} {
+		inScene(t, "", func(t *testing.T, s *scene) {
+			s.channel()
+			s.fill("a", "b")
+			s.failToSave("t", syscall.ENOSPC)
+			r := s.BeginRescue()
+			wantError(t, r.Move(t.Context(), refuse), errNoRoom)
+			ended, cancel := context.WithCancel(t.Context())
+			cancel()
+			wantError(t, r.Move(ended, refuse), context.Canceled)
+			if !spaceReturns {
+				s.endRescue(r, 0, 0, 2)
+				return
+			}
+			s.disk.Mend()
+			s.endRescue(r, 2, 0, 0)
+			s.wantLeft("a", "b")
+		})
+	}
+}
