@@ -3,6 +3,8 @@ package node
 import (
 	"context"
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -110,6 +112,23 @@ func TestDrainSendsSeveralQueuesAtOnce(t *testing.T) {
 			t.Errorf("16 %s took %v, and one %v", name, took[16], took[1])
 		}
 	}
+}
+
+func TestDrainMovesTheSmallestLargeLogBeforeItBeginsAnother(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := meshOf(t, onDisk, holder{}, holder{})
+		halfMB := strings.Repeat("x", 1<<19)
+		all[0].put(t, "large", slices.Repeat([]string{halfMB}, 6)...)
+		all[0].put(t, "smaller", slices.Repeat([]string{halfMB}, 5)...)
+		d, streams := startDrainer(t, all...)
+		streams.after = func(string) error {
+			if all[1].broker.FindTopic("large") != nil && d.Status().Moved < 5 {
+				t.Error("the logs share the link, so a deadline could cost both")
+			}
+			return nil
+		}
+		timeDrain(t, d, 0)
+	})
 }
 
 func TestStalledTargetCostsADrainOneTimeout(t *testing.T) {
