@@ -183,13 +183,22 @@ type stamped struct {
 	// and for kindJoined that the node had a history before it joined.
 	flag bool
 
-	// shared is Channel.Shared, in an entry about a channel. In a delete it marks an echo.
+	// shared is Channel.Shared, in an entry about a channel. A delete uses the same bit for isEcho.
 	shared bool
 
 	stamp Stamp
 
 	// text is an encoded policy or home or, in an intent of the catalog, a meshTag.
 	text string
+}
+
+// isEcho reports whether the value of a delete is that of an echo.
+func (s stamped) isEcho() bool { return s.shared }
+
+// asEcho returns the value of a delete, marked as an echo.
+func (s stamped) asEcho() stamped {
+	s.shared = true
+	return s
 }
 
 // encode returns the value as it is stored in owner's document. The stamp's node is left out if it is that owner.
