@@ -149,3 +149,26 @@ func TestMemberThatHasLostItsLogNeverStartsRaft(t *testing.T) {
 		}
 	})
 }
+
+func TestNodeMayLagOnlyWhileItsGroupIsOutOfReach(t *testing.T) {
+	simulate(t, 34, func(s *sim) {
+		voter, follower := s.start(0, 1), s.start(1, 0)
+		s.formed(1, 0)
+		s.waitAgreed()
+		want := func(when string, mayLag bool) {
+			if got := follower.MayLag(s.t.Context()); got != mayLag {
+				s.t.Errorf("%s: got %v", when, got)
+			}
+		}
+		want("in a healthy group", false)
+		voter.crash()
+		want("while the voter is down", true)
+		voter.startDelay = time.Minute
+		voter = s.start(0, 1)
+		want("while the voter starts", true)
+		voter.crash()
+		voter.startDelay = 0
+		s.start(0, 0)
+		s.within(time.Minute, "the end of the group", func() bool { return !follower.MayLag(s.t.Context()) })
+	})
+}

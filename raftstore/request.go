@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 )
@@ -170,6 +171,14 @@ func (s *Store) send(b, previous *batch) {
 func (s *Store) ReadBarrier(ctx context.Context) error {
 	_, err := s.askLeader(ctx, askRead, nil)
 	return err
+}
+
+// MayLag reports whether this node's machine may yet get a command that was committed before the call. It gets
+// none once it has passed a ReadBarrier, or if no node, up or down, has a log of its group any more.
+func (s *Store) MayLag(ctx context.Context) bool {
+	cluster := s.replica.position().Cluster
+	hasGroup := s.o.LacksNotes() || slices.ContainsFunc(s.peers(), func(p peer) bool { return p.State && !p.foreignTo(cluster) })
+	return hasGroup && s.ReadBarrier(ctx) != nil
 }
 
 // askLeader sends a request to the leader, retrying after any error, and returns when this node has

@@ -53,6 +53,7 @@ func (r *Registry) JoinMesh(counter uint64, founder bool) error {
 	for _, left := range r.orphans {
 		r.docs.withdraw(left.document)
 	}
+	r.dropAllAhead(r.ahead.entries)
 	clear(r.copying)
 	for _, k := range r.own.liveKeys() {
 		r.rewriteForJoin(k, joined, founder)

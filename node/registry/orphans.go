@@ -189,7 +189,7 @@ func (x *index) hasEnoughCopies(copies []*document) bool {
 func (s topicState) copiesOfIntent(kind byte, channel string) (copies []*document) {
 	i, inForce := s.intent(IntentKind(kind), channel)
 	for _, stmt := range s.statements(kind, channel) {
-		if inForce && stmt.stamp == i.Stamp {
+		if inForce && stmt.stamp == i.Stamp && stmt.from.doc.owner != catalogOwner { // no other node sees Registry.ahead
 			copies = append(copies, stmt.from.doc)
 		}
 	}

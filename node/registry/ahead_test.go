@@ -1,0 +1,113 @@
+package registry
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// lag is two nodes whose catalogs have the channels t/c and t/d. Only the author's gets further commands.
+type lag struct {
+	t               *testing.T
+	author, lagging *Registry
+}
+
+func newLag(t *testing.T) lag {
+	l := lag{t, newBare(t, 1), newBare(t, 2)}
+	for _, channel := range []string{"c", "d"} {
+		create := propose(l.author, Create, "t", channel, false)
+		l.author.Catalog().Apply(create)
+		l.lagging.Catalog().Apply(create)
+	}
+	return l
+}
+
+// deleteBriefly commits a delete, lets the lagging node see its echo come and go, and returns the command.
+func (l lag) deleteBriefly(channel string) []byte {
+	cmd := propose(l.author, Delete, "t", channel, false)
+	l.author.Catalog().Apply(cmd)
+	l.author.Echo(Intent{Kind: Delete, Topic: "t", Channel: channel})
+	pull(l.t, l.lagging, l.author)
+	l.author.EchoOfDelete("t", channel)()
+	pull(l.t, l.lagging, l.author)
+	return cmd
+}
+
+func (l lag) wantKnown(channel string, want bool) {
+	l.t.Helper()
+	if got := l.lagging.Known("t", channel); got != want {
+		l.t.Errorf("the lagging node knows channel %s: %v, want %v", channel, got, want)
+	}
+}
+
+func TestDeleteStaysInForceUntilTheCatalogHasIt(t *testing.T) {
+	for _, deleted := range []string{"c", ""} {
+		l := newLag(t)
+		earlier, again := l.deleteBriefly(deleted), propose(l.author, Create, "t", "c", false)
+		l.author.Catalog().Apply(again)
+		cmd := l.deleteBriefly(deleted)
+		l.lagging.Catalog().Apply(earlier, again)
+		l.wantKnown("c", false)
+		newcomer := newBare(t, 3)
+		if pull(t, newcomer, l.lagging); len(newcomer.IntentsOf("t")) > 0 {
+			t.Errorf("the lagging node gossips %v", newcomer.IntentsOf("t"))
+		}
+		l.lagging.Catalog().Apply(cmd)
+		l.wantKnown("c", false)
+		if n := len(l.lagging.ahead.entries) + len(l.author.ahead.entries); n > 0 {
+			t.Errorf("%d deletes are kept beside catalogs that have them", n)
+		}
+	}
+}
+
+func TestKeptDeleteCanBeEchoedAgain(t *testing.T) {
+	l := newLag(t)
+	l.deleteBriefly("c")
+	if !l.lagging.Echo(Intent{Kind: Delete, Topic: "t", Channel: "c"}) {
+		t.Error("a delete that no other node can see counts as gossiped")
+	}
+}
+
+func TestKeptDeleteEndsWithItsHistory(t *testing.T) {
+	for name, replace := range map[string]func(*Registry) error{
+		"another mesh": func(r *Registry) error { return r.JoinMesh(0, false) },
+		"a recovered catalog": func(r *Registry) error {
+			var older bytes.Buffer
+			return errors.Join(r.Catalog().Snapshot()(&older), r.Catalog().Restore(&older))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLag(t)
+			l.deleteBriefly("c")
+			if err := replace(l.lagging); err != nil {
+				t.Fatal(err)
+			}
+			l.wantKnown("c", true)
+		})
+	}
+}
+
+func TestKeptDeleteEndsIfACurrentCatalogLacksIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLag(t)
+		var isCurrent atomic.Bool
+		go l.lagging.Catalog().DropStrayDeletes(t.Context(), func(context.Context) bool {
+			if !isCurrent.Swap(false) {
+				return true
+			}
+			l.deleteBriefly("d") // the answer does not cover this one
+			return false
+		})
+		l.deleteBriefly("c")
+		time.Sleep(10 * echoLife)
+		l.wantKnown("c", false)
+		isCurrent.Store(true)
+		time.Sleep(3 * aheadReview)
+		l.wantKnown("c", true)
+		l.wantKnown("d", false)
+	})
+}
