@@ -70,13 +70,22 @@ type JournalCopy struct {
 }
 
 // MergeJournals merges the answers of several nodes, sorted by owner. Each journal appears once, preferably as its leader reports
-// it. One that no leader reports has a warning.
+// it. One that no leader reports has a warning. One without a leader also has those of its closed replicas, because
+// only they know why they have stopped.
 func MergeJournals(all []Journal) []Journal {
 	rank := map[string]int{"leader": -2, "follower": -1}
 	slices.SortStableFunc(all, func(a, b Journal) int {
 		return cmp.Or(cmp.Compare(a.ID, b.ID), cmp.Compare(rank[a.Role], rank[b.Role]), cmp.Compare(b.waiting(), a.waiting()),
 			cmp.Compare(b.Replicas, a.Replicas))
 	})
+	var shown *Journal
+	for i, j := range all {
+		if shown == nil || j.ID != shown.ID {
+			shown = &all[i]
+		} else if j.Role == "closed" && shown.Leader == "" {
+			shown.Warnings = slices.Concat(shown.Warnings, j.Warnings)
+		}
+	}
 	all = slices.CompactFunc(all, func(a, b Journal) bool { return a.ID == b.ID })
 	slices.SortStableFunc(all, func(a, b Journal) int { return cmp.Compare(a.Owner, b.Owner) }) // last, because not every replica knows it
 	for i := range all {

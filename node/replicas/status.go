@@ -179,7 +179,7 @@ func (g *group) warnOfDamage(j *Journal, s state, nodes map[string]Node) {
 		j.warn("the replica on %s is damaged and has no vote; if the journal has no majority without it, %s",
 			nameOf(s.Server, nodes), g.recoveryAdvice(nodes))
 	case s.fault != "":
-		j.warn("the replica on this node cannot be used: %s", s.fault)
+		j.warn("the replica on %s cannot be used: %s", nodes[g.o.Node].Name, s.fault)
 	}
 }
 

@@ -264,6 +264,11 @@ func (d *recoveryDrill) snapshot(p *process) (restore func()) {
 
 // overwrite destroys all files with a name in a folder of a node's data directory.
 func (d *recoveryDrill) overwrite(p *process, folder, name string) {
+	d.rewrite(p, folder, name, func(content []byte) []byte { return bytes.Repeat([]byte("x"), len(content)) })
+}
+
+// rewrite changes all files with a name in a folder of a node's data directory.
+func (d *recoveryDrill) rewrite(p *process, folder, name string, change func([]byte) []byte) {
 	missing := fmt.Errorf("%s has no file %s", folder, name)
 	d.check(filepath.WalkDir(filepath.Join(p.dir, folder), func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.Name() != name {
@@ -271,7 +276,7 @@ func (d *recoveryDrill) overwrite(p *process, folder, name string) {
 		}
 		missing = nil
 		content, err := os.ReadFile(path)
-		return errors.Join(err, os.WriteFile(path, bytes.Repeat([]byte("x"), len(content)), 0o600))
+		return errors.Join(err, os.WriteFile(path, change(content), 0o600))
 	}))
 	d.check(missing)
 }

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -10,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -64,6 +66,46 @@ func TestRecoveryProceduresEndWithAWorkingMesh(t *testing.T) {
 			t.Run(heading, drill)
 		})
 	}
+}
+
+// The procedure for damaged replicas also serves those that a bug has made contradict their log.
+func TestContradictedReplicasAreRecoveredWhereTheStatusSays(t *testing.T) {
+	long(t)
+	d := startDrill(t, threeVoters)
+	d.follow("Most replicas are damaged")
+	markDisputed := func(sealed []byte) []byte {
+		var fields map[string]json.RawMessage
+		d.check(json.Unmarshal(sealed, &fields))
+		delete(fields, "check")
+		fields["damaged"], fields["disputed"] = []byte("true"), []byte("10")
+		text, err := json.Marshal(fields)
+		d.check(err)
+		return files.Seal(text)
+	}
+	ids := d.stoppedJournals(func() {
+		for _, p := range []*process{d.a, d.b, d.c} {
+			p.Kill()
+		}
+		for _, p := range []*process{d.b, d.c} {
+			d.rewrite(p, "journal/replicas", "group", markDisputed)
+			d.rewrite(p, "journal/replicas", "group.copy", markDisputed)
+		}
+		d.start(d.a, d.b, d.c)
+	})
+	testkit.Wait(t, "advice for both replicas", func() bool {
+		out, _ := d.try(d.a, "journal status")
+		return strings.Contains(out, "on "+d.names[d.b]+" has stopped") && strings.Contains(out, "on "+d.names[d.c]+" has stopped")
+	})
+	d.stop(d.a, d.b, d.c)
+	recoverJournal, discard := d.next("journal recover"), d.next("journal discard")
+	for _, id := range ids {
+		d.must(d.b, recoverJournal, "JOURNAL", id)
+		d.must(d.c, recoverJournal, "JOURNAL", id)
+		d.must(d.a, discard, "JOURNAL", id)
+	}
+	d.start(d.a, d.b, d.c)
+	d.chooseHomes()
+	d.checkResult()
 }
 
 func startDiskElsewhere(d *recoveryDrill) {

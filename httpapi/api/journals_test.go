@@ -1,0 +1,27 @@
+package api
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestJournalWithoutALeaderKeepsTheWarningsOfItsClosedReplicas(t *testing.T) {
+	report := func(id, role, leader string, warnings ...string) Journal {
+		return Journal{ID: id, Role: role, Leader: leader, Warnings: warnings}
+	}
+	merged := MergeJournals([]Journal{
+		report("stopped", "closed", "", "recover b"), report("stopped", "follower", "", "no leader"),
+		report("stopped", "follower", "", "none here either"), report("stopped", "closed", "", "recover c"),
+		report("works", "closed", "", "recover b"), report("works", "leader", "a"),
+		report("all closed", "closed", "", "recover a"), report("all closed", "closed", "", "recover b"),
+	})
+	want := map[string][]string{"stopped": {"no leader", "recover b", "recover c"}, "works": nil, "all closed": {"recover a", "recover b"}}
+	if len(merged) != len(want) {
+		t.Fatalf("got %+v", merged)
+	}
+	for _, j := range merged {
+		if !slices.Equal(j.Warnings, want[j.ID]) {
+			t.Errorf("%s: got %q, want %q", j.ID, j.Warnings, want[j.ID])
+		}
+	}
+}
