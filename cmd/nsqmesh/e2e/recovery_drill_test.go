@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"bytes"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
@@ -300,16 +302,22 @@ func (d *recoveryDrill) checkResult() {
 			return !st.Authority || st.ClusterID != want.ClusterID || st.AppliedIndex != want.AppliedIndex || st.Retired != ""
 		})
 	})
-	status := d.next("status") + " --all"
+	status := d.next("status") + " --all -o json"
 	testkit.Retry(d.t, func() error {
 		out, err := d.try(nodes[0], status)
-		for line := range strings.Lines(out) {
-			// No procedure can help it if the test machine's disk is busy or well filled.
-			expected := strings.Contains(line, "lately") || strings.Contains(line, "its disk")
-			if strings.HasPrefix(line, "warning") && !expected {
-				return errors.New(out)
-			}
+		var answer struct{ Alerts []admin.Alert }
+		if err = errors.Join(err, json.Unmarshal([]byte(out), &answer)); err != nil {
+			return err
 		}
-		return err
+		if left := slices.DeleteFunc(answer.Alerts, isExcusedAfterRecovery); len(left) > 0 {
+			return fmt.Errorf("status has the alerts %+v", left)
+		}
+		return nil
 	})
+}
+
+// isExcusedAfterRecovery reports whether no procedure can help a warning: the test machine's disk is busy or
+// well filled, or publishes were refused during the trouble.
+func isExcusedAfterRecovery(a admin.Alert) bool {
+	return !a.Grave && (a.Kind == "slow-disk" || a.Kind == "disk" || (a.Kind == admin.Refusing && a.Refuses == ""))
 }
