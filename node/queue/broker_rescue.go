@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -29,7 +30,7 @@ type Rescue struct {
 	unsaved int64
 
 	// onDisk holds the messages of each channel that the next start will find although they are in
-	// memory. They would come twice if they were moved. It never changes.
+	// memory. They would come twice if they were moved. Only the channel's own turn in Move adds to its set.
 	onDisk map[*contents]map[fingerprint]bool
 
 	moved, lost atomic.Int64
@@ -70,15 +71,15 @@ func (r *Rescue) add(q unsavedQueue) {
 }
 
 // unsavedIn selects the messages of a queue that would be lost with the process.
-func (r *Rescue) unsavedIn(q *contents) selection {
+func (r *Rescue) unsavedIn(q *contents, in states) selection {
 	onDisk := r.onDisk[q]
-	return selection{states: anyState, wants: func(m *message.Message) bool { return onlyInMemory(m) && !onDisk[fingerprintOf(m)] }}
+	return selection{states: in, wants: func(m *message.Message) bool { return onlyInMemory(m) && !onDisk[fingerprintOf(m)] }}
 }
 
 func (r *Rescue) count(q *contents) int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	return q.countLoaded(r.unsavedIn(q))
+	return q.countLoaded(r.unsavedIn(q, anyState))
 }
 
 // Unsaved returns how many messages had no copy on any disk when the rescue began.
@@ -96,24 +97,40 @@ func (r *Rescue) Move(ctx context.Context, sendFor func(topic, channel string) f
 }
 
 func (r *Rescue) saveOrMove(q unsavedQueue, send func([]message.Message) error) error {
-	unsaved, keep := r.unsavedIn(q.contents), q.memory.PushFront
-	if q.channel != nil {
-		keep, send = q.pushLoaded, q.channel.countingMoved(send)
-	}
-	q.mu.Lock()
-	err := q.unlockAndSave(q.take(unsaved), keep)
+	err := r.saveAgain(q)
 	if err == nil || syserr.TooManyFiles(err) { // Close comes after the clients have gone, and must not wait for a slow link
 		return err
 	}
-	m := move{selection: unsaved, send: send}
-	err = q.moveLoaded(&m)
-	r.moved.Add(int64(m.done))
-	return err
+	if q.channel != nil {
+		send = q.channel.countingMoved(send)
+	}
+	for _, in := range [...]states{notInFlight, anyState} { // jobs in flight go last, because they may yet be finished
+		m := move{selection: r.unsavedIn(q.contents, in), send: send}
+		err := q.moveLoaded(&m)
+		if r.moved.Add(int64(m.done)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// saveAgain repeats Broker.Save for the unsaved messages of a queue.
+func (r *Rescue) saveAgain(q unsavedQueue) error {
+	keep := q.memory.PushFront
+	var copyErr error
+	if q.channel != nil {
+		var copied []message.Message
+		copied, copyErr = q.channel.flightCopies.write(q.contents, r.unsavedIn(q.contents, isInFlight))
+		maps.Copy(r.onDisk[q.contents], fingerprints(copied))
+		keep = q.pushLoaded
+	}
+	q.mu.Lock()
+	return errors.Join(copyErr, q.unlockAndSave(q.take(r.unsavedIn(q.contents, notInFlight)), keep))
 }
 
 // closeDisk writes the last messages of a queue and closes its files. It counts those that are lost.
 func (r *Rescue) closeDisk(q *contents, rest []message.Message) error {
-	unsaved, copied := memqueue.Split(rest, r.unsavedIn(q).wants)
+	unsaved, copied := memqueue.Split(rest, r.unsavedIn(q, anyState).wants)
 	n, err := q.disk.Save(unsaved)
 	r.options.saved.Add(int64(n + len(copied)))
 	r.lost.Add(int64(len(unsaved) - n))

@@ -94,6 +94,11 @@ func TestRescueMovesNothingThatADiskHas(t *testing.T) {
 			s.failToSave("nsqd.dat", syscall.ENOSPC)
 			s.disk.Fail(testdisk.Write, "*")
 		},
+		"their copies fit by now": func(s *scene) {
+			s.run(Terms{}, "a", "b")
+			s.failToSave("t", syscall.ENOSPC)
+			s.disk.Fail(testdisk.Write, "t:c.*")
+		},
 		"the topic has kept the batch": func(s *scene) {
 			s.restart(withoutMemory)
 			s.pauseOnFullDisk("a", "b")
@@ -113,6 +118,25 @@ func TestRescueMovesNothingThatADiskHas(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestJobThatEndsDuringARescueIsNotMoved(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		worker := s.worker(Terms{})
+		s.fill("running")
+		jobs := wantNow(t, worker, "running")
+		worker.SetReady(0)
+		s.fill("waiting")
+		s.failToSave("t", syscall.ENOSPC)
+		r := s.BeginRescue()
+		succeed(t, r.Move(t.Context(), func(string, string) func([]message.Message) error {
+			return func([]message.Message) error {
+				finishAll(t, worker, jobs)
+				return nil
+			}
+		}))
+		s.endRescue(r, 0, 1, 0)
+	})
 }
 
 func TestRescueLeavesDurableMessagesInTheirJournal(t *testing.T) {

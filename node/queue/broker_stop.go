@@ -67,8 +67,10 @@ func (q *topicQueue) save() error {
 // save writes the channel's messages that are only in memory to disk, at the beginning of a stop.
 func (c *Channel) save() error {
 	q := &c.contents
-	q.disk.Halt()                      // a batch may be on its way to memory
-	copyErr := c.flightCopies.write(q) // first, as the disk queue's next sync forgets the messages that it has delivered
+	q.disk.Halt() // a batch may be on its way to memory
+
+	// The copies come first, as the disk queue's next sync forgets the messages that it has delivered.
+	_, copyErr := c.flightCopies.write(q, selection{states: isInFlight, wants: onlyInMemory})
 
 	c.mu.Lock()
 	waiting := q.take(selection{states: isWaiting, wants: onlyInMemory})
@@ -144,21 +146,22 @@ func (q *contents) openCopies() *spool.Queue {
 	return spool.Open(QueueName(q.topic, q.name)+copiesSuffix, q.options.spool(&spool.Health{}), nil)
 }
 
-// write saves the messages in flight that are only in memory, in case the node is killed while it stops.
-func (f *flightCopies) write(q *contents) error {
+// write saves the selected messages in flight, in case the node is killed while it stops. It returns those
+// that the disk has taken.
+func (f *flightCopies) write(q *contents, sel selection) ([]message.Message, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	q.mu.Lock() // f.mu stays held, or Channel.Empty could call f.remove before the listed messages are written
-	batch := q.list(selection{states: isInFlight, wants: onlyInMemory})
+	batch := q.list(sel)
 	q.mu.Unlock()
 	if len(batch) == 0 {
-		return nil
+		return nil, nil
 	}
 	if f.queue.Load() == nil {
 		f.queue.Store(&copyQueue{Queue: q.openCopies()})
 	}
-	_, err := f.queue.Load().Save(batch)
-	return err
+	n, err := f.queue.Load().Save(batch)
+	return batch[:n], err
 }
 
 // remove deletes the copies, once their messages are finished, dropped or in the disk queue.
