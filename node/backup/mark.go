@@ -154,10 +154,10 @@ func (r *Restorer) openTopics(ctx context.Context) error {
 // preventOverflowDrops turns off drop-oldest for topics that would lose messages on being opened. That happens if a node
 // has accepted the batches that were planned for another.
 func (r *Restorer) preventOverflowDrops(ctx context.Context, pattern string) error {
-	const firstNode = 0
+	query, opening := url.Values{"pattern": {pattern}, "action": {string(policy.Merge)}}, markChange(pattern, "").Body()
 	for changed := true; changed; { // a preview names only some of the topics, so repeat it
 		var report api.PolicyChange
-		if err := r.post(ctx, firstNode, "/policy/preview", url.Values{"pattern": {pattern}, "action": {string(policy.Merge)}}, markChange(pattern, "").Body(), &report); err != nil {
+		if err := r.mesh.retry(ctx, func() error { return r.postPolicy(ctx, "preview", query, opening, &report) }); err != nil {
 			return err
 		}
 		changed = false

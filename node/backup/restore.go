@@ -94,6 +94,9 @@ type Restorer struct {
 	// tallies has an entry for each durable topic with messages. Only their stored records can be counted.
 	tallies map[string]*tally
 
+	// policyNode is the index of the node that gets the changes of policies.
+	policyNode int
+
 	// maybeTwice becomes Restored.MaybeTwice.
 	maybeTwice int64
 
@@ -212,8 +215,8 @@ func (r *Restorer) Run(ctx context.Context) (*Restored, error) {
 }
 
 // post sends an idempotent request to the node with an index, and retries it until Mesh.Wait is over.
-func (r *Restorer) post(ctx context.Context, node int, path string, query url.Values, content []byte, into any) error {
-	return r.mesh.retry(ctx, func() error { return r.mesh.Client.Post(ctx, r.before.nodes[node].HTTP, path, query, content, into) })
+func (r *Restorer) post(ctx context.Context, node int, path string, query url.Values) error {
+	return r.mesh.retry(ctx, func() error { return r.mesh.Client.Post(ctx, r.before.nodes[node].HTTP, path, query, nil, nil) })
 }
 
 // deleteTopics deletes the topics that are restored from scratch, which also ends their subscriptions. Topics that resume an
@@ -292,15 +295,24 @@ func (r *Restorer) setPolicies(ctx context.Context) error {
 	return r.awaitPolicies(ctx)
 }
 
-// changePolicy sends a change to the first node. Any other node might not have received the previous change yet.
 func (r *Restorer) changePolicy(ctx context.Context, c policy.Change) error {
 	return r.mesh.retry(ctx, func() error {
-		err := r.mesh.Client.Post(ctx, r.before.nodes[0].HTTP, "/policy/"+string(c.Verb), url.Values{"pattern": {c.Pattern}}, c.Body(), nil)
+		err := r.postPolicy(ctx, string(c.Verb), url.Values{"pattern": {c.Pattern}}, c.Body(), nil)
 		if codeOf(err) == "POLICY_NOT_FOUND" { // it was to be removed
 			return nil
 		}
 		return err
 	})
+}
+
+// postPolicy sends all requests about policies to one node, because another might not have received the previous
+// change yet. It leaves a node whose catalog lags, as on a full disk: the group orders the changes anyway.
+func (r *Restorer) postPolicy(ctx context.Context, verb string, query url.Values, content []byte, into any) error {
+	err := r.mesh.Client.Post(ctx, r.before.nodes[r.policyNode].HTTP, "/policy/"+verb, query, content, into)
+	if codeOf(err) == "NO_QUORUM" {
+		r.policyNode = (r.policyNode + 1) % len(r.before.nodes)
+	}
+	return err
 }
 
 // awaitPolicies waits until all nodes follow the same policies of the mesh.
@@ -362,8 +374,8 @@ func (r *Restorer) create(ctx context.Context, node int, topic string, c Channel
 		kind = "/channel"
 		query.Set("channel", c.Name)
 	}
-	if err := r.post(ctx, node, kind+"/create", query, nil, nil); err != nil || !c.Paused {
+	if err := r.post(ctx, node, kind+"/create", query); err != nil || !c.Paused {
 		return err
 	}
-	return r.post(ctx, node, kind+"/pause", query, nil, nil)
+	return r.post(ctx, node, kind+"/pause", query)
 }
