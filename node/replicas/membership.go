@@ -162,14 +162,13 @@ func (c replicaDir) write(s membership) error {
 }
 
 // remove removes the replica's files. If the journal has ended, the membership file stays, so that members that were
-// away can learn of the end.
+// away can learn of the end. So does its copy, because no leader would replace it after a bad sector.
 func (c replicaDir) remove(s membership) error {
-	if err := c.disk.RemoveAll(c.memberDir(s)); err != nil {
+	if err := c.disk.RemoveAll(c.memberDir(s)); err != nil || s.Ended != 0 {
 		return err
 	}
 	// The copy goes first, because without its original it would look like damage.
-	second := c.file().CopyPath
-	if err := c.disk.RemoveAll(second); err != nil || s.Ended != 0 {
+	if err := c.disk.RemoveAll(c.file().CopyPath); err != nil {
 		return err
 	}
 	return c.disk.RemoveAll(c.dir)

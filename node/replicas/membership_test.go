@@ -82,6 +82,18 @@ func TestFailedCreationLeavesNoDirectory(t *testing.T) {
 	}
 }
 
+func TestRecordOfAnEndSurvivesDamageToItsFile(t *testing.T) {
+	id := newID()
+	replica := replicaDirOf(new(testdisk.Disk), t.TempDir(), id)
+	ended := membership{Format: membershipFormat, ID: id, Server: "a/" + id, Ended: 1}
+	if err := errors.Join(replica.create(ended), replica.remove(ended), os.WriteFile(replica.file().Path, []byte("x"), 0o600)); err != nil {
+		t.Fatal(err)
+	}
+	if got, _, err := replica.read("a"); err != nil || got.Ended != ended.Ended {
+		t.Errorf("got %+v, %v", got, err)
+	}
+}
+
 func TestStartRemovesOnlyReplicasThatCannotHaveMessages(t *testing.T) {
 	for name, c := range map[string]struct {
 		endedAgo time.Duration // 0 if the directory has no membership file

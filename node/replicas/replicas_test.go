@@ -308,14 +308,17 @@ func TestJournalWithoutOwnerIsServedUntilItIsEmpty(t *testing.T) {
 		w.change(func() { w.nodes["a"] = old }) // it comes back, with the old replica
 		w.boot("a")
 		wait(time.Minute)
-		if files, _ := filepath.Glob(filepath.Join(old.dir, replicasDir, id, "*")); len(files) > 1 {
-			t.Errorf("the old replica has the files %v, want at most the membership file", files)
+		if files, _ := filepath.Glob(filepath.Join(old.dir, replicasDir, id, "*")); slices.ContainsFunc(files, isNoRecord) {
+			t.Errorf("the old replica has the files %v, want at most the membership file and its copy", files)
 		}
 		if now := w.journalOf("a"); now == id || w.leaders()[now] != "a" {
 			t.Error("the node that returned has no new journal")
 		}
 	})
 }
+
+// isNoRecord reports whether a file is neither a membership file nor its copy.
+func isNoRecord(path string) bool { return strings.TrimSuffix(filepath.Base(path), ".copy") != "group" }
 
 func TestJournalsEndWithTheirPolicy(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
@@ -332,8 +335,8 @@ func TestJournalsEndWithTheirPolicy(t *testing.T) {
 		}
 		for name, h := range w.nodes {
 			for _, id := range ids {
-				if files, _ := filepath.Glob(filepath.Join(h.dir, replicasDir, id, "*")); len(files) > 1 {
-					t.Errorf("%s has files %v, want at most the membership file", name, files)
+				if files, _ := filepath.Glob(filepath.Join(h.dir, replicasDir, id, "*")); slices.ContainsFunc(files, isNoRecord) {
+					t.Errorf("%s has files %v, want at most the membership file and its copy", name, files)
 				}
 			}
 			if h.node.Note != noteVersion {
