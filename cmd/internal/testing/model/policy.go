@@ -73,6 +73,11 @@ func effective(config, mesh Settings) policy {
 	return p
 }
 
+// HasKeys reports whether a topic may be ordered by a key.
+func (m *Model) HasKeys(topic string) bool {
+	return m.anyPolicy(m.topic(topic), func(p policy) bool { return p.key != "" })
+}
+
 // SlowDiskMayLead reports whether the messages of a replicated topic may belong on the node that took them,
 // which then keeps its journal on a slow disk.
 func (m *Model) SlowDiskMayLead() bool {

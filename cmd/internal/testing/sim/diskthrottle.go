@@ -73,6 +73,16 @@ func (w *world) awaitProgress(s Step) {
 	}
 }
 
+// mayCrawl reports whether a topic has the known issue that each of its jobs waits for several slow commits: it is
+// ordered, and a node is down, so that the majority needs a disk whose syncs take seconds.
+func (w *world) mayCrawl(topic string) (may bool) {
+	needsSlowDisk := len(w.running()) < len(w.nodes) && slices.ContainsFunc(w.running(), func(n *node) bool {
+		return n.disk.currentFault() == throttled && time.Duration(n.disk.throttledSync.Load()) >= 2*time.Second
+	})
+	w.tell(func(m *model.Model) { may = needsSlowDisk && m.HasKeys(topic) })
+	return may
+}
+
 // obstacleToProgress returns the first thing that awaitProgress still waits for, or "".
 func (w *world) obstacleToProgress(topic string) string {
 	var all []api.Journal

@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"math"
 	"net"
 	"net/http"
 	"strings"
@@ -73,10 +74,14 @@ func (w *world) follow(s Step) {
 // awaitEmpty waits until the consumers that are running have emptied a channel on all nodes.
 func (w *world) awaitEmpty(s Step) {
 	queue := [2]string{s.topic(), s.text("channel", "billing")}
+	fewest := math.MaxInt
 	for began := time.Now(); ; time.Sleep(model.Settle) {
 		counts, complete := w.counts()
 		if complete && counts[queue] == (model.Counts{}) {
 			return
+		}
+		if left := counts[queue].Waiting + counts[queue].InFlight; complete && left < fewest && w.mayCrawl(s.topic()) {
+			began, fewest = time.Now(), left // each job gets the whole patience
 		}
 		if time.Since(began) > patience {
 			w.broken("progress", "after %v the consumers have left %+v in %s/%s", patience, counts[queue], queue[0], queue[1])
