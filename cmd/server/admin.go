@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"net"
 	"net/http"
 	"net/netip"
@@ -57,7 +58,7 @@ func (s *Server) newAdmin() error {
 		MeshMembers:  s.meshMembers,
 		Weaknesses:   s.securityMonitor.weaknesses,
 		RemovedEarly: s.disk.TakeRemoved,
-		TLS:          s.tls.peers, Secure: s.tls.secure, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
+		TLS:          s.tls.peers, Secure: s.preparePeerTransport, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
 		HTTPSPort: s.httpsPortFor,
 		AuditFile: s.file("nsqmesh.audit"), EventFile: s.file(admin.EventFileName), CopyFile: s.file("nsqmesh.events-of-others"), Disk: s.volume,
 		Share: s.node.Witnesses.Tell, Known: s.registry.Known, CatchUp: s.node.CatchUpWith,
@@ -85,6 +86,16 @@ func (s *Server) newAdmin() error {
 	}
 	s.life.run("history", s.history.Run)
 	return a.Load()
+}
+
+// preparePeerTransport makes the HTTP calls to other nodes follow reloaded CAs, and stay within a simulated network.
+func (s *Server) preparePeerTransport(t *http.Transport) {
+	if s.network != nil {
+		t.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) { return s.network.Dial(ctx, address) }
+	}
+	if s.tls.secure != nil {
+		s.tls.secure(t)
+	}
 }
 
 // lateBoundHandler forwards the Admin's requests to an API of this node that is set later. The Admin has checked its user.
