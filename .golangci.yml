@@ -1,4 +1,4 @@
-# The linter's rules. The import rules are the arrows of docs/design.md; an architecture test checks the same from Go.
+# The linter's rules. The import rules are the arrows of docs/contributors/design.md; an architecture test checks the same from Go.
 version: "2"
 run:
   timeout: 40m

@@ -181,7 +181,7 @@ platforms: ## compile and link the program for the other platforms of a release
 ##@ Longer searches for faults
 
 .PHONY: sim
-sim: ## check whole nodes against the guarantees, on virtual time; takes SEARCH=5m, SEED and LIKE (docs/appendix/testing.md)
+sim: ## check whole nodes against the guarantees, on virtual time; takes SEARCH=5m, SEED and LIKE (docs/contributors/testing.md)
 	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/testing/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
 
 .PHONY: sim-replay
@@ -205,7 +205,7 @@ workloads: ## compare WORKLOADS (5000) drawn workloads with plain NSQ, on virtua
 	go test -count=1 -timeout 100m -v -run NoWorkloadIsWorseOff ./node/relay -workloads=$(WORKLOADS)
 
 .PHONY: torture
-torture: build ## run a mesh under load while faults strike it, and check that nothing promised is lost (docs/appendix/testing.md)
+torture: build ## run a mesh under load while faults strike it, and check that nothing promised is lost (docs/contributors/testing.md)
 	go build -C cmd/torture -o $(CURDIR)/bin/torture
 	go build $(TEST_TAGS) -o bin/nsqmesh-seeded ./cmd/nsqmesh
 	bin/torture -bin=$(BIN) -seeded=bin/nsqmesh-seeded -nodes=$(NODES) -seconds=$(SECONDS_OF_FAULTS) -seed=$(SEED) -faults=$(FAULTS) -setting=$(SETTING) -other=$(OTHER) $(FLAGS)

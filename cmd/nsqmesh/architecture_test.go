@@ -16,7 +16,7 @@ import (
 
 const module = "github.com/nsqmesh/nsqmesh/"
 
-// allowedImports says which of our packages a package may import (docs/design.md). A package that is not named may not exist.
+// allowedImports says which of our packages a package may import (docs/contributors/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
 	"cmd/nsqmesh":     {"cmd/internal/daemons", "cmd/internal/service", "cmd/internal/logbuffer", "httpapi/nodehttp", "cmd/internal/queuearg", "cmd/internal/tomlfile", "cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
 	"cmd/server":      {"node/seeded", "httpapi/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "cmd/internal/headerlimit", "node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},

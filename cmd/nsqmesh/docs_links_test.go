@@ -79,8 +79,8 @@ func TestReadmeMatchesTheDocs(t *testing.T) {
 	readme, figures := readPage(t, "../../README.md"), readPage(t, "../../docs/performance.md")
 	files, _ := filepath.Glob("../../docs/*.md")
 	for _, file := range files {
-		if name := filepath.Base(file); name == "raft.md" || name == "design.md" {
-			continue // a signpost for released alerts, and a page for contributors
+		if filepath.Base(file) == "raft.md" {
+			continue // a signpost for released alerts
 		}
 		if page := "docs/" + filepath.Base(file); !strings.Contains(readme, "("+page) {
 			t.Errorf("no link to %s", page)
@@ -97,7 +97,8 @@ func TestReadmeMatchesTheDocs(t *testing.T) {
 func TestCommandsInDocsParse(t *testing.T) {
 	files, _ := filepath.Glob("../../docs/*.md")
 	appendix, _ := filepath.Glob("../../docs/appendix/*.md")
-	for _, file := range slices.Concat(files, appendix, []string{"../../README.md", "../../deploy/README.md", "../../deploy/examples/README.md"}) {
+	contributors, _ := filepath.Glob("../../docs/contributors/*.md")
+	for _, file := range slices.Concat(files, appendix, contributors, []string{"../../README.md", "../../deploy/README.md", "../../deploy/examples/README.md"}) {
 		for _, words := range exampleCommands(readPage(t, file)) {
 			if _, found := commands().Find(words); !found {
 				continue // prose in a table

@@ -90,7 +90,7 @@ func (t *torture) strike(ctx context.Context, rng *rand.Rand) {
 	}
 }
 
-// revive restarts a node that has exited by itself. That fails the run, except for the one exit that docs/design.md describes.
+// revive restarts a node that has exited by itself. That fails the run, except for the one exit that docs/contributors/design.md describes.
 func (t *torture) revive(n *node) {
 	if n.running() {
 		return

@@ -56,7 +56,7 @@
 // No lock named mu is held while waiting for a disk or another node, except for that of flightCopies
 // at a start or stop. So a slow disk holds up publishers, and the deletes, drains, stops and new durable
 // channels that wait for them. Everything else continues: consumers that take from memory, pauses,
-// counters, and other topics. docs/design.md has the order of all locks.
+// counters, and other topics. docs/contributors/design.md has the order of all locks.
 //
 // Times of type int64 are in nanoseconds. Deadlines and timers use the channel's monotonic clock,
 // which begins when the channel is opened. Timestamps and stored due times use the wall clock.

@@ -26,7 +26,7 @@
 //	load.go       restores a backup
 //	migrate.go    what earlier releases have left in journals
 //
-// It knows neither raft nor other nodes. docs/design.md has the order of the locks.
+// It knows neither raft nor other nodes. docs/contributors/design.md has the order of the locks.
 package durable
 
 import (

@@ -1,5 +1,5 @@
 // Package sim runs a mesh of whole nodes in one process, on virtual time, and holds it to package model. It uses the nodes as their users
-// do, by TCP and HTTP, on a simulated network and simulated disks. docs/appendix/testing.md says how to run it.
+// do, by TCP and HTTP, on a simulated network and simulated disks. docs/contributors/testing.md says how to run it.
 //
 // A Script is a list of steps. Plan draws one from a seed, Run runs it, and Shrink cuts one that breaks a promise down to the steps that
 // matter. Scripts worth keeping are in testdata.
