@@ -23,7 +23,9 @@ var errNoRoomToStop = fmt.Errorf("%w, and the rest is kept for a clean stop", jo
 // mostKept limits the room for a stop together with its margin, so that a small disk stays useful beside much memory.
 func mostKept(total int64) int64 { return total / 4 }
 
-// wholeMargin has room for the state files, and for at least one file of a disk queue.
+// wholeMargin has room for the state files, and for at least one file of a disk queue, so that a paused topic's backlog
+// can be copied to its channels. With a disk of 10 GB and 300 MB in memory, a large backlog is refused when 428 MB are
+// left. One of 10 MB needs only stateMargin and its own size, and goes on until 314 MB are left.
 func wholeMargin(total int64) int64 { return min(total/16, largestMargin) }
 
 const largestMargin = 128 << 20
