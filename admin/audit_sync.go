@@ -293,3 +293,6 @@ func (l memberList) longestRunning() memberList {
 	})
 	return others[:min(routineSources, len(others))]
 }
+
+// Package nodehttp finds this method by type assertion.
+var _ interface{ ReadStream(io.Reader) error } = (*auditAnswer)(nil)

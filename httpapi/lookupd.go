@@ -207,6 +207,8 @@ type tombstoner interface {
 	Tombstone(topic, node string) error
 }
 
+var _ tombstoner = node.Lookup{}
+
 // tombstone hides a producer from the lookups of a topic or, for Untombstone, lists it again.
 func (a *lookupdAPI) tombstone(_ *http.Request, q *params, act admin.Action) (any, error) {
 	topic, node := q.required("topic"), q.required("node")

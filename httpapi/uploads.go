@@ -123,3 +123,6 @@ func (u *upload) end() {
 		u.counted.End()
 	}
 }
+
+// http.ResponseController finds this method by type assertion.
+var _ interface{ Unwrap() http.ResponseWriter } = (*upload)(nil)

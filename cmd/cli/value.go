@@ -229,3 +229,9 @@ func (o *Once) Set(s string) error {
 	*o.Text, o.given = s, true
 	return nil
 }
+
+// These are found by type assertion.
+var (
+	_ List                           = (*listValue[string])(nil)
+	_ interface{ IsBoolFlag() bool } = plainValue[bool]{}
+)

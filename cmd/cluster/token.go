@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/nsqio/go-nsq"
+
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
@@ -168,3 +169,9 @@ func (c *Client) RoundTrip(req *http.Request) (*http.Response, error) {
 	}
 	return port.Send(req.Context(), r)
 }
+
+// Package client finds these methods by type assertion.
+var _ interface {
+	CloseWrite() error
+	Configure(*nsq.Config)
+} = guardedConn{}

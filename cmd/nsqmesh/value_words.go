@@ -93,3 +93,6 @@ func wordAt(words []string, i int) string {
 	}
 	return words[i]
 }
+
+// Package flag finds this method by type assertion.
+var _ interface{ IsBoolFlag() bool } = (*tlsRequired)(nil)

@@ -38,3 +38,6 @@ func (w *refusalWriter) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 func asksForHTTPSPort(req *http.Request) bool {
 	return req.TLS == nil && access.BearerToken(req) == "" && strings.Contains(req.Header.Get("Accept"), "application/vnd.nsq")
 }
+
+// http.ResponseController finds this method by type assertion.
+var _ interface{ Unwrap() http.ResponseWriter } = (*refusalWriter)(nil)

@@ -94,3 +94,9 @@ func (d anchoredDisk) Names(dir string) ([]string, error) {
 func (d anchoredDisk) SyncDir(dir string) error     { return cmp.Or(d.check(), d.NodeOS.SyncDir(dir)) }
 func (d anchoredDisk) Rename(from, to string) error { return d.explain(d.NodeOS.Rename(from, to)) }
 func (d anchoredDisk) Remove(path string) error     { return d.explain(d.NodeOS.Remove(path)) }
+
+// A files.Volume finds these methods by type assertion.
+var _ interface {
+	Stat(string) (files.Entry, error)
+	Names(string) ([]string, error)
+} = anchoredDisk{}

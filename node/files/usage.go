@@ -7,9 +7,7 @@ import (
 
 // Names returns the names in a directory. A System may have that method itself, if it is quicker than a listing with sizes.
 func (v Volume) Names(dir string) (names []string, err error) {
-	if s, ok := v.System.(interface {
-		Names(string) ([]string, error)
-	}); ok {
+	if s, ok := v.System.(nameLister); ok {
 		return s.Names(dir)
 	}
 	all, err := v.List(dir)
@@ -30,7 +28,7 @@ func (OS) Names(dir string) (names []string, err error) {
 
 // Usage is like Stat, but Size is the space that the entry takes on disk. On a System without that method it is Stat.
 func (v Volume) Usage(path string) (Entry, error) {
-	if s, ok := v.System.(interface{ Usage(string) (Entry, error) }); ok {
+	if s, ok := v.System.(usageReporter); ok {
 		return s.Usage(path)
 	}
 	return v.Stat(filepath.Clean(path))

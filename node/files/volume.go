@@ -33,7 +33,7 @@ func (v Volume) Scale(n int) int {
 
 // Stat describes a file or a directory. A System may have that method itself, if it is quicker than a listing.
 func (v Volume) Stat(path string) (Entry, error) {
-	if s, ok := v.System.(interface{ Stat(string) (Entry, error) }); ok {
+	if s, ok := v.System.(statter); ok {
 		return s.Stat(path)
 	}
 	all, err := v.List(filepath.Dir(path))
@@ -175,3 +175,18 @@ func (v Volume) DirSize(dir string) (bytes int64) {
 	}
 	return bytes
 }
+
+// A Volume finds these methods of its System by type assertion, and otherwise takes a slower way.
+type (
+	statter    interface{ Stat(string) (Entry, error) }
+	nameLister interface {
+		Names(string) ([]string, error)
+	}
+	usageReporter interface{ Usage(string) (Entry, error) }
+)
+
+var (
+	_ statter       = OS{}
+	_ nameLister    = OS{}
+	_ usageReporter = OS{}
+)

@@ -89,9 +89,6 @@ func (r *Replica) giveUp(damaged topicRun, err error) {
 	}
 }
 
-// Package replicas finds this method by type assertion.
-var _ interface{ Repairing() bool } = (*Replica)(nil)
-
 // Repairing reports whether this replica has messages that it cannot read and has yet to fetch. Channels that need them wait.
 func (r *Replica) Repairing() bool { return r.repairing.Load() }
 

@@ -58,6 +58,8 @@ type socket interface {
 	CloseWrite() error
 }
 
+var _, _ socket = (*net.TCPConn)(nil), (*net.UnixConn)(nil)
+
 func (l *listener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	if s, ok := conn.(socket); ok {

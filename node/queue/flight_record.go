@@ -5,15 +5,13 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/attempts"
+	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // A channel records how its deliveries end, for users who ask what became of a job. It records all
 // failures and retries. It records a first success only if the topic retains its messages, because
 // that is nearly every delivery, and only then can the message still be found by its text.
-
-// nodeConsumer is a Consumer that stands for another node.
-type nodeConsumer interface{ NodeID() string }
 
 // records returns the channel's records, which it allocates on first use. c.mu is held.
 func (c *Channel) records() *attempts.Records {
@@ -70,7 +68,7 @@ func (s *Subscription) ending(outcome string) attempts.Ending {
 	e.Role, e.IsStandIn = attempts.Source, true
 	if s.isProxy() {
 		e.Role = attempts.Adopted
-	} else if node, ok := s.consumer.(nodeConsumer); ok {
+	} else if node, ok := s.consumer.(optional.NodeConsumer); ok {
 		e.NodeID = node.NodeID()
 	}
 	return e

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/absence"
@@ -78,13 +79,10 @@ func (f *fieldChecks) addStats(s *api.Topic, r *route) {
 	if index, ok := r.sink.(Canceller); ok {
 		s.JobIDs = index.JobIDs()
 	}
-	if window, ok := r.sink.(deduplicator); ok {
+	if window, ok := r.sink.(optional.Deduplicator); ok {
 		s.RememberedIDs = window.RememberedIDs()
 	}
 }
-
-// deduplicator is a Stream that can count the ids in its dedupe-window.
-type deduplicator interface{ RememberedIDs() int64 }
 
 // incidents counts something that needs attention while it goes on.
 type incidents struct {

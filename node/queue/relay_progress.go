@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -31,14 +32,6 @@ type ProgressWatcher interface {
 	// Progressed reports a worker's progress with a relayed message, before the answer for that
 	// message. tag is its RelayTag. The channel is locked, so Progressed must not block or call it.
 	Progressed(tag uint32, p Progress)
-}
-
-// progressSpreader is an Outlet that tells the nodes which hold messages of the channel of the
-// progress here.
-type progressSpreader interface {
-	// Progressed reports that a local worker has answered or touched a message of this node. The
-	// channel is locked, so Progressed must be quick and must not call it.
-	Progressed(Progress)
 }
 
 const (
@@ -156,7 +149,7 @@ func (s *Subscription) forwardProgress(m *message.Message, took int64) {
 	case isRelayed && c.inlet != nil && c.inlet.progress != nil && m.RelayTag() != noSourceNode:
 		c.inlet.progress.Progressed(m.RelayTag(), p)
 	case !isRelayed && c.dispatcher.HasRelayed():
-		if outlet, ok := c.outlet.(progressSpreader); ok {
+		if outlet, ok := c.outlet.(optional.ProgressSpreader[Progress]); ok {
 			outlet.Progressed(p)
 		}
 	}

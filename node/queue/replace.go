@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -73,13 +74,6 @@ func (t *Topic) RoomForIDs(more int64) error {
 	return fmt.Errorf("%w: topic %s has as many unfinished ids as this node's memory allows (replace)", errNoRoomForIDs, t.name)
 }
 
-// rescheduler is a Stream that can replace one certain message.
-type rescheduler interface {
-	// Reschedule stores a batch with one copy of the message old in its place, if that is still
-	// unfinished. It reports whether a consumer got the old one first.
-	Reschedule(old message.ID, batch []message.Message) (ran bool, _ error)
-}
-
 // Reschedule replaces the unfinished message old with m, which has the same body, if this node leads
 // the topic's home. It fails like Put, but dedupe does not take m for a repeat. It reports whether a
 // consumer got the old message first.
@@ -104,7 +98,7 @@ type rescheduling struct {
 // store writes the batch in place of the old message, and records in s.ran whether a consumer got
 // the old message first. It returns ErrNoReplace if sink cannot replace messages.
 func (s *rescheduling) store(t *Topic, r *route, sink Stream, batch []message.Message) (err error) {
-	home, isDurable := sink.(rescheduler)
+	home, isDurable := sink.(optional.Rescheduler)
 	if !isDurable {
 		return ErrNoReplace
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
@@ -93,14 +94,9 @@ func (q *contents) unreadable() error {
 // mayHaveOnDisk is false only if the disk queue is known to be empty.
 func (q *contents) mayHaveOnDisk() bool { return q.unreadable() != nil || q.disk.stored() > 0 }
 
-// cursorKeeper is a Durable that knows the channels in its journals, also those that are not open.
-type cursorKeeper interface {
-	MayHaveMessagesFor(channel string) bool
-}
-
 // mayHideMessages is false only if a channel that has failed to open is known to have no stored message.
 func (c *Channel) mayHideMessages() bool {
-	journals, hasJournals := c.durable.(cursorKeeper)
+	journals, hasJournals := c.durable.(optional.CursorKeeper)
 	return c.contents.mayHaveOnDisk() || (hasJournals && journals.MayHaveMessagesFor(c.name))
 }
 

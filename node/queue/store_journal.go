@@ -82,11 +82,6 @@ type Picker interface {
 	Pick(wants func(*message.Message) bool) func(n int) (Front, error)
 }
 
-// idPicker is a Picker that need not read the messages whose ids are below a given one.
-type idPicker interface {
-	PickFrom(lowest message.ID, wants func(*message.Message) bool) func(n int) (Front, error)
-}
-
 // Dropper is a Backlog that counts the messages while it drops them, so that traffic does not
 // falsify the number.
 type Dropper interface {

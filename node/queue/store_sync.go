@@ -1,20 +1,18 @@
 package queue
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/optional"
+)
 
 // A disk queue and a journal with durability=disk sync a little later, so a power cut costs only new
 // messages. But a moved message may be old, and its original synced long ago. So whatever stores
 // copies syncs them before it returns, and thus before their originals go.
 
-// copySyncer is a Stream that may sync later than it stores.
-type copySyncer interface {
-	// SyncCopies returns when the originals of n messages that were just stored may go.
-	SyncCopies(n int, originals Replaced) error
-}
-
 // syncCopies syncs n messages that the topic has just stored in sink or, if that is nil, in its queues.
 func (t *Topic) syncCopies(sink Stream, n int, originals Replaced) error {
-	if s, ok := sink.(copySyncer); ok {
+	if s, ok := sink.(optional.CopySyncer[Replaced]); ok {
 		return s.SyncCopies(n, originals)
 	}
 	err := t.queue.disk.syncCopies() // first, because messages move from there to the channels

@@ -169,9 +169,14 @@ type state struct {
 // isUsable reports whether the replica is open or being opened.
 func (s state) isUsable() bool { return s.Ended == 0 && !s.Damaged && s.fault == "" }
 
+// repairer is a Replica that can fetch damaged messages again.
+type repairer interface{ Repairing() bool }
+
+var _ repairer = (*journal.Replica)(nil)
+
 // isRepairing reports whether the replica is open, and has messages that it must fetch again.
 func (s state) isRepairing() bool {
-	r, ok := s.replica.(interface{ Repairing() bool })
+	r, ok := s.replica.(repairer)
 	return ok && r.Repairing()
 }
 

@@ -134,3 +134,9 @@ func beganWithText(err error) bool {
 	isFirst, recordType := bad.Conn != nil, bad.RecordHeader[0]
 	return isBadRecord && isFirst && 'A' <= recordType && recordType <= 'Z'
 }
+
+// Servers find these methods by type assertion.
+var _ interface {
+	CloseRead() error
+	CloseWrite() error
+} = (*conn)(nil)

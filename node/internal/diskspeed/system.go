@@ -64,3 +64,9 @@ func (f *file) Sync() error {
 	defer f.meter.endSync(f.meter.begin(), f.unsynced.Swap(0))
 	return f.Handle.Sync()
 }
+
+// Package files finds these by type assertion.
+var (
+	_ files.Simulated                    = simulatedSystem{}
+	_ interface{ Unwrap() files.Handle } = (*file)(nil)
+)
