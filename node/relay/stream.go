@@ -41,9 +41,8 @@ type stream struct {
 	wake chan struct{}
 
 	// writing is held while frames are written, which keeps their order. It guards spare, and is
-	// taken before mu. It is a semaphore, because a wait for a mutex would stop virtual time while the
-	// holder waits for a full socket.
-	writing chan struct{}
+	// taken before mu.
+	writing sleep.Mutex
 
 	// spare is the buffer of the last write. A flush swaps it with buf, so that senders go on
 	// meanwhile.
@@ -62,7 +61,7 @@ type stream struct {
 }
 
 func newStream(conn net.Conn, linger time.Duration) *stream {
-	return &stream{conn: conn, linger: linger, wake: make(chan struct{}, 1), writing: make(chan struct{}, 1)}
+	return &stream{conn: conn, linger: linger, wake: make(chan struct{}, 1)}
 }
 
 // send queues a frame whose content write appends, and wakes writeLoop to flush it. It does not
@@ -112,8 +111,8 @@ func (s *stream) writeLoop() {
 // flush writes all queued frames, and returns false if close was called before. A failed write
 // closes the connection, which ends the reader, but does not change the result.
 func (s *stream) flush() bool {
-	s.writing <- struct{}{}
-	defer func() { <-s.writing }()
+	s.writing.Lock()
+	defer s.writing.Unlock()
 	s.mu.Lock()
 	b, open := s.buf, !s.closed
 	s.buf = s.spare[:0]
