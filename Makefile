@@ -6,6 +6,7 @@ SHELL := bash
 
 BIN      := bin/nsqmesh
 PKG      := ./...
+CORES     = $(shell getconf _NPROCESSORS_ONLN)
 RACE_PKG := $(PKG)
 COVER_PKG := ./node/...
 # Modules of their own, whose dependencies are not those of nsqmesh.
@@ -21,6 +22,10 @@ SEARCH ?= 5m
 SEEDS ?= 1000
 RUNS ?= 20
 WORKLOADS ?= 5000
+TESTS ?= .
+BUSY ?= $(CORES)
+# The releases whose Go clients make upgrade builds: all, or the oldest and the last (ends).
+CLIENTS ?= all
 SIMULATIONS := TestSimChaos|TestSimPartition|TestSimOneWayLoss|TestSimEveryChange|TestSimANodeThatIsCutOff
 
 # The tests of a package may take this long. It is for machines that do much else: what hangs ends by itself within a minute.
@@ -84,20 +89,22 @@ build: ## build bin/nsqmesh
 	go build -ldflags '$(LDFLAGS)' -o $(BIN) ./cmd/nsqmesh
 
 # The linter does the vetting. Tests often wait, so more packages run at once than there are cores.
+QUICK = -short -vet=off -p=$$(($(CORES) + 2))
+
 .PHONY: test
 test: ## run the quick tests of every package and of a mesh of real nodes (some minutes); needs nothing but Go
-	go test -short -vet=off -p=$$(($$(getconf _NPROCESSORS_ONLN) + 2)) -timeout $(PATIENCE) $(PKG)
+	go test $(QUICK) -timeout $(PATIENCE) $(PKG)
 
 # Packages that share memory between goroutines all the time. make check runs the race detector only on these, and the nightly
 # workflow on all.
 MESSAGING := ./httpapi/follow ./node/client/... ./node/internal/transfer ./node/journal ./node/nsqd ./node/queue ./node/relay
 
 # Two parts run at a time, because tests with real nodes often wait, and the longest begins first. A part that fails stops no other.
-# Windows differs most from Linux; the nightly workflow builds the other platforms, and runs the fuzzers on new inputs.
+# The nightly workflow builds the other platforms and all released clients, and runs the fuzzers on new inputs.
 .PHONY: check
 check: needs build ## run the linter and all tests that make test leaves out
-	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync sim-fixed lint processes controls long upgrade browser race conformance platforms \
-		RACE_PKG='$(MESSAGING)' PLATFORMS=windows/amd64
+	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync sim-fixed lint processes controls long upgrade browser race conformance \
+		RACE_PKG='$(MESSAGING)' CLIENTS=ends
 
 .PHONY: fmt
 fmt: ## format the code
@@ -163,22 +170,18 @@ controls: ## check that the torture suite and the simulation find deliberate bug
 
 .PHONY: upgrade
 upgrade: build ## upgrade a mesh of the last release and roll it back, and run released clients and commands against today's nodes; needs the git history
-	.ci/build-releases bin/releases
+	.ci/build-releases bin/releases $(CLIENTS)
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE) -run '^TestRelease' -releases=$(CURDIR)/bin/releases -current=$(CURDIR)/$(BIN)
 
 .PHONY: conformance
 conformance: build ## replay the transcripts of stock NSQ for memory, fsync and replicas=3; FLAGS=-all for every case on replicas (cmd/conformance/README.md)
 	cd cmd/conformance && go test . && go run . -bin=$(CURDIR)/$(BIN) $(FLAGS)
 
-# Nobody runs these programs, so the compiler need not optimize them. make build covers this machine's platform.
-.PHONY: platforms
-platforms: ## compile and link the program for the other platforms of a release
-	for platform in $(or $(PLATFORMS),$$(grep -vx "$$(go env GOOS)/$$(go env GOARCH)" deploy/platforms)); do \
-		echo $$platform; \
-		GOOS=$${platform%/*} GOARCH=$${platform#*/} go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/nsqmesh; \
-	done
-
 ##@ Longer searches for faults
+
+.PHONY: repeat
+repeat: ## run the quick tests RUNS (20) times on a busy machine, to find those that fail by chance; takes PKG=./node/queue, TESTS=PATTERN and FLAGS
+	.ci/repeat $(BUSY) $(QUICK) -count=$(RUNS) -timeout 5h -run '$(value TESTS)' $(FLAGS) $(PKG)
 
 .PHONY: sim
 sim: ## check whole nodes against the guarantees, on virtual time; takes SEARCH=5m, SEED and LIKE (docs/contributors/testing.md)
@@ -286,6 +289,14 @@ bounds scheduled: build
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers $(MEASURE) $(FLAGS)
 
 ##@ Releases
+
+# Nobody runs these programs, so the compiler need not optimize them. make build covers this machine's platform.
+.PHONY: platforms
+platforms: ## compile and link the program for the other platforms of a release
+	for platform in $(or $(PLATFORMS),$$(grep -vx "$$(go env GOOS)/$$(go env GOARCH)" deploy/platforms)); do \
+		echo $$platform; \
+		GOOS=$${platform%/*} GOARCH=$${platform#*/} go build -gcflags='all=-N -l -dwarf=false' -ldflags='-s -w' -o /dev/null ./cmd/nsqmesh; \
+	done
 
 .PHONY: dist
 dist: ## build all files of a release into an empty dist/: binaries, packages, chart, checksums (needs helm)

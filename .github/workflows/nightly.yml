@@ -1,5 +1,6 @@
-# Finds what no single change should be blamed for: rare failures of the simulation, new finds of the fuzzers, and vulnerabilities
-# that were published since. It also does what .ci/run leaves out: the other platforms, and the race detector on everything.
+# Finds what no single change should be blamed for: rare failures of tests and of the simulation, new finds of the fuzzers, and
+# vulnerabilities that were published since. It also does what .ci/run leaves out: the other platforms, the clients of all releases, and
+# the race detector on everything.
 name: nightly
 on:
   schedule: [{cron: "17 2 * * *"}]
@@ -73,15 +74,15 @@ jobs:
   others:
     strategy:
       fail-fast: false
-      matrix: {target: [race, fuzz, platforms, govulncheck]}
+      matrix: {target: [repeat, race, fuzz, platforms, upgrade, govulncheck]}
     runs-on: ubuntu-latest
-    timeout-minutes: 120
+    timeout-minutes: 180
     steps:
       - uses: actions/checkout@v7
-        with: {persist-credentials: false}
+        with: {persist-credentials: false, fetch-depth: 0} # make upgrade builds earlier releases
       - uses: actions/setup-go@v7
         with: {go-version: "1.26", check-latest: true}
-      - run: make ${{ matrix.target }} FUZZTIME=1m
+      - run: make ${{ matrix.target }} FUZZTIME=1m RUNS=10
       - name: Keep the inputs that failed a fuzzer
         if: failure() && matrix.target == 'fuzz'
         uses: actions/upload-artifact@v7
