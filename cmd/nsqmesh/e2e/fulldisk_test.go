@@ -110,7 +110,8 @@ func TestStopOnAFilledDiskMovesItsMessagesToTheOtherNodes(t *testing.T) {
 	if status, out, errOut := runTool(t, full, "", "mesh", "--check", "--expect=3", "--wait="+patience.String()); status != 0 {
 		t.Fatal(out, errOut)
 	}
-	if err := os.WriteFile(filepath.Join(full.dir, "other-program"), make([]byte, 16<<20), 0o600); !syserr.NoSpace(err) {
+	filler := filepath.Join(full.dir, "other-program")
+	if err := os.WriteFile(filler, make([]byte, 16<<20), 0o600); !syserr.NoSpace(err) {
 		t.Fatalf("got %v, want a full disk", err)
 	}
 	full.Signal(syscall.SIGTERM)
@@ -119,6 +120,9 @@ func TestStopOnAFilledDiskMovesItsMessagesToTheOtherNodes(t *testing.T) {
 	for _, node := range nodes[1:] { // they still have the room for that
 		node.stop()
 		node.start()
+	}
+	if err := os.Remove(filler); err != nil {
+		t.Fatal(err)
 	}
 	full.start() // the node's own files may have freed a few blocks for messages
 	consumeByLookups(t, nodes[1], acknowledged)
