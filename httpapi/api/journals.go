@@ -3,6 +3,7 @@ package api
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // Journals is the answer of /journals: the replicas on one node.
@@ -82,8 +83,8 @@ func MergeJournals(all []Journal) []Journal {
 	for i, j := range all {
 		if shown == nil || j.ID != shown.ID {
 			shown = &all[i]
-		} else if j.Role == "closed" && shown.Leader == "" {
-			shown.Warnings = slices.Concat(shown.Warnings, j.Warnings)
+		} else if j.Role == "closed" && shown.Leader == "" && !shown.knowsOfLostMajority() {
+			shown.extendLastWarning(j.Warnings)
 		}
 	}
 	all = slices.CompactFunc(all, func(a, b Journal) bool { return a.ID == b.ID })
@@ -94,6 +95,30 @@ func MergeJournals(all []Journal) []Journal {
 		}
 	}
 	return all
+}
+
+// knowsOfLostMajority reports whether an open replica counts too few usable voters. Its own warning then names all nodes
+// on which to recover the journal.
+func (j *Journal) knowsOfLostMajority() bool {
+	voters, alive := 0, 0
+	for _, m := range j.Members {
+		if m.Voter {
+			voters++
+		}
+		if m.Voter && m.Alive {
+			alive++
+		}
+	}
+	return voters > 0 && 2*alive <= voters
+}
+
+// extendLastWarning appends to the last warning, because tables and alerts show only that one. An operator would discard
+// a replica that it does not name.
+func (j *Journal) extendLastWarning(more []string) {
+	if len(more) > 0 {
+		last := max(len(j.Warnings)-1, 0)
+		j.Warnings = append(slices.Clip(j.Warnings[:last]), strings.Join(slices.Concat(j.Warnings[last:], more), "; "))
+	}
 }
 
 func (j *Journal) waiting() (messages int64) {

@@ -14,8 +14,12 @@ func TestJournalWithoutALeaderKeepsTheWarningsOfItsClosedReplicas(t *testing.T) 
 		report("stopped", "follower", "", "none here either"), report("stopped", "closed", "", "recover c"),
 		report("works", "closed", "", "recover b"), report("works", "leader", "a"),
 		report("all closed", "closed", "", "recover a"), report("all closed", "closed", "", "recover b"),
+		report("damaged", "closed", "", "recover b"),
+		{ID: "damaged", Role: "follower", Members: []JournalCopy{{Voter: true, Alive: true}, {Voter: true}}, Warnings: []string{"recover all"}},
 	})
-	want := map[string][]string{"stopped": {"no leader", "recover b", "recover c"}, "works": nil, "all closed": {"recover a", "recover b"}}
+	want := map[string][]string{
+		"stopped": {"no leader; recover b; recover c"}, "works": nil, "all closed": {"recover a; recover b"}, "damaged": {"recover all"},
+	}
 	if len(merged) != len(want) {
 		t.Fatalf("got %+v", merged)
 	}

@@ -2,6 +2,7 @@ package e2e
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -92,9 +93,14 @@ func TestContradictedReplicasAreRecoveredWhereTheStatusSays(t *testing.T) {
 		}
 		d.start(d.a, d.b, d.c)
 	})
-	testkit.Wait(t, "advice for both replicas", func() bool {
+	testkit.Retry(t, func() error {
 		out, _ := d.try(d.a, "journal status")
-		return strings.Contains(out, "on "+d.names[d.b]+" has stopped") && strings.Contains(out, "on "+d.names[d.c]+" has stopped")
+		for _, p := range []*process{d.b, d.c} {
+			if strings.Count(out, "the replica on "+d.names[p]+" has stopped") < len(ids) {
+				return errors.New(out)
+			}
+		}
+		return nil
 	})
 	d.stop(d.a, d.b, d.c)
 	recoverJournal, discard := d.next("journal recover"), d.next("journal discard")
