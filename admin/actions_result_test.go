@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 func TestAFailedNodeFailsOnlyActionsThatNeedIt(t *testing.T) {
@@ -57,5 +58,13 @@ func TestEmptyIsCompleteIfReplicasStandInForADeadNode(t *testing.T) {
 				t.Errorf("got %+v, %v, want %q", r, err, want)
 			}
 		})
+	}
+}
+
+func TestResultHasTheStatusOfARefusal(t *testing.T) {
+	r := Result{Action: Action{Kind: SendBack}, Nodes: []NodeResult{{err: &nodehttp.StatusError{Status: 429}}, {err: errTimeout}}}
+	r.summarize(false)
+	if r.Nodes[0].Status != 429 || r.Nodes[1].Status != 0 {
+		t.Errorf("got %+v", r.Nodes)
 	}
 }

@@ -220,6 +220,10 @@ type NodeResult struct {
 	// Text describes the success or the error in words.
 	Text string `json:"text"`
 
+	// Status is the HTTP status with which the node has refused the action. It is absent after a success,
+	// if the node gave no answer, and in release 0.13.0.
+	Status int `json:"status,omitempty"`
+
 	TookMs float64 `json:"took_ms"`
 
 	// Away is set if the node is down, and was not called.

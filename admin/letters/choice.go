@@ -4,9 +4,10 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"maps"
+	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -228,9 +229,12 @@ func (ch *Choice) take(perform Perform) (n int64, mayRepeat bool, failed error) 
 	return n, mayRepeat, failed
 }
 
-// isUnavailable reports whether a node that has failed gave no answer, or says that it stops or has no quorum. Only the
-// text of its result tells that.
+// isUnavailable reports whether a node that has failed gave no answer, or says that it stops or has no quorum.
+// The only conflict that a drop or send-back can meet is BUSY.
 func isUnavailable(r admin.NodeResult) bool {
-	status, hasAnswered := strings.CutPrefix(r.Text, "answered ")
-	return !hasAnswered || strings.HasPrefix(status, "503 ") || strings.HasPrefix(status, "409 BUSY")
+	status := r.Status
+	if status == 0 { // release 0.13.0 has the status only in the text
+		_, _ = fmt.Sscanf(r.Text, "answered %d", &status)
+	}
+	return status == 0 || status == http.StatusServiceUnavailable || status == http.StatusConflict
 }

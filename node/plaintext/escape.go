@@ -53,17 +53,19 @@ func isInvisible(r, before rune) bool {
 	return unicode.In(r, unicode.Cf, unicode.Other_Default_Ignorable_Code_Point)
 }
 
+// cutMark stands for the part of a text that is left out.
+const cutMark = "..."
+
 // Brief is OneLine in at most limit bytes, of which the last three are "..." if text was cut. Its cost does not grow with the length of
 // text, and a second call changes nothing.
 func Brief(text string, limit int) string {
-	const mark = "..."
 	line := OneLine(text[:min(len(text), limit+utf8.UTFMax)])
 	if len(line) <= limit {
 		return line
 	}
-	end := limit - len(mark)
+	end := limit - len(cutMark)
 	for end > 0 && !utf8.RuneStart(line[end]) {
 		end--
 	}
-	return line[:end] + mark
+	return line[:end] + cutMark
 }

@@ -10,7 +10,7 @@ import (
 // The limits of a Failure's texts, in bytes.
 const (
 	MaxWorker = 160
-	MaxError  = 256
+	MaxError  = plaintext.MaxError
 )
 
 // Failure says who failed a delivery, and why. It travels between nodes.
