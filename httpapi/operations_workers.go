@@ -8,7 +8,7 @@ import (
 // The routes of workers.
 var (
 	receiptArg = openapi.Text("receipt", "from /receive, at any node. More may be in the body, one a line; 1,000 in all").Repeated()
-	errorArg   = openapi.Text("error", "why, for the channel's errors and the dead letter; 256 bytes are kept")
+	errorArg   = openapi.Text("error", "why, for the channel's errors and the dead letter; 256 bytes are kept, and stack frames give way first")
 
 	opReceive = openapi.Operation{
 		ID: "receive", Route: "POST /receive", Tag: openapi.Consuming,

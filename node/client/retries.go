@@ -12,8 +12,9 @@ import (
 // dead letter, delay its retry by minutes, and pause all other messages. So a node reports whether the channel has such a policy, and the
 // consumer then drops their counterparts, unless its program has chosen them. outage.go says when the backoff returns.
 
-// maxErrorText is a little more than the 256 bytes at which nodes cut an error, so that they see and mark the cut.
-const maxErrorText = 264
+// maxErrorText leaves a node enough of an error to find the cause behind its stack frames. Escapes may double it,
+// and a node closes a connection whose line exceeds 16 KiB.
+const maxErrorText = 4 << 10
 
 var lineEnds = strings.NewReplacer("\n", `\n`, "\r", `\r`)
 
@@ -23,8 +24,8 @@ func errorLine(err error) string {
 	return lineEnds.Replace(text[:min(len(text), maxErrorText)])
 }
 
-// Fail requeues a message as if its handler had returned err, for programs that answer messages themselves. An nsqmesh node shows the
-// first 256 bytes of err among the channel's latest errors, and with the dead letter.
+// Fail requeues a message as if its handler had returned err, for programs that answer messages themselves. An nsqmesh node shows up
+// to 256 bytes of err among the channel's latest errors, and with the dead letter.
 func Fail(m *nsq.Message, err error) { answerWith(m, err, func() { m.Requeue(defaultDelay) }) }
 
 // defaultDelay is go-nsq's delay for a requeue that leaves the choice to the consumer.

@@ -66,3 +66,10 @@ func TestAPolicyOverridesOnlyDefaults(t *testing.T) {
 		})
 	}
 }
+
+func TestErrorLineReachesALateCauseAndFitsACommand(t *testing.T) {
+	line := errorLine(errors.New(strings.Repeat("\n", 4000) + "refused" + strings.Repeat("\n", 30_000)))
+	if !strings.Contains(line, "refused") || len(line) > 15<<10 {
+		t.Errorf("the line has %d bytes, or lacks the cause", len(line))
+	}
+}

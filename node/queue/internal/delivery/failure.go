@@ -31,6 +31,6 @@ type Failure struct {
 // Cleaned returns f with texts that are within their limits, print as one line, and share no memory
 // with those of f.
 func (f Failure) Cleaned() Failure {
-	f.Worker, f.Error = strings.Clone(plaintext.Brief(f.Worker, MaxWorker)), strings.Clone(plaintext.Brief(f.Error, MaxError))
+	f.Worker, f.Error = strings.Clone(plaintext.Brief(f.Worker, MaxWorker)), strings.Clone(plaintext.BriefError(f.Error))
 	return f
 }

@@ -22,3 +22,10 @@ func FuzzCleanedTextsAreShortLines(f *testing.F) {
 		}
 	})
 }
+
+func TestFailureKeepsACauseThatFollowsFrames(t *testing.T) {
+	f := Failure{Error: strings.Repeat("\tat a.B\n", 99) + "refused"}.Cleaned()
+	if !strings.Contains(f.Error, "refused") {
+		t.Errorf("got %s", f.Error)
+	}
+}
