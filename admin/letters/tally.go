@@ -41,7 +41,6 @@ func (t *Tally) Add(m *api.FoundMessage) {
 	}
 	t.letters++
 	g.add(1, m.Timestamp, m.Timestamp)
-	g.hasWholeError = g.hasWholeError || !isCut(m.Letter)
 }
 
 func (t *Tally) makeRoom() {

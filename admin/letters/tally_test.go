@@ -48,6 +48,8 @@ func TestLongErrorsAreComparedAsFarAsTheyAreKnown(t *testing.T) {
 		"ids of several lengths": {[]string{cut(1, "refused"), cut(30, "refused"), cut(9, "refused"), cut(99, "refused")}, []int64{4}},
 		"two causes":             {[]string{cut(1, "refused"), cut(30, "refused"), cut(1, "invalid")}, []int64{2, 1}},
 		"a cause is cut off":     {[]string{cut(1, "refused"), cut(1, "invalid"), cut(99, "refused")}, []int64{1, 1, 1}},
+		"a whole error":          {[]string{"7" + trace + " invalid", cut(90, "refused"), cut(99, "refused")}, []int64{2, 1}},
+		"a cut within an id":     {[]string{"7 404", "7 " + cut(300, "refused")[2:]}, []int64{1, 1}},
 		"a worker's own dots":    {[]string{trace + " refused...", trace + " refused for good..."}, []int64{1, 1}},
 	} {
 		var tally Tally

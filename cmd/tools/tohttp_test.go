@@ -16,6 +16,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/node/client"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 var messageID = nsq.MessageID([]byte("0123456789abcdef"))
@@ -178,5 +179,15 @@ func TestToHTTPFinishesOnlyWhatAServerHasAccepted(t *testing.T) {
 			start(t, ToHTTP(), silent, "t", flag, node.flag())
 			node.await(t, answer)
 		}
+	}
+}
+
+func TestEachStatusIsAnErrorOfItsOwn(t *testing.T) {
+	kindOf := func(status int) string {
+		answer := &http.Response{StatusCode: status, Status: strconv.Itoa(status)} // Tomcat sends no words after it
+		return plaintext.WithoutIDs(statusError(http.MethodPost, answer, statusList{}).Error())
+	}
+	if kindOf(400) == kindOf(500) {
+		t.Errorf("both count as %q", kindOf(400))
 	}
 }

@@ -66,3 +66,11 @@ func FuzzBriefError(f *testing.F) {
 		}
 	})
 }
+
+func TestAnswersAnnouncesACodeOnlyAfterAMethod(t *testing.T) {
+	for words, isCode := range map[string]bool{"POST answers": true, "GET answers": true, "grade answers": false, "answers": false} {
+		if differ := WithoutIDs(words+" 400") != WithoutIDs(words+" 500"); differ != isCode {
+			t.Errorf("%q should announce a code: %t", words, isCode)
+		}
+	}
+}
