@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin/letters"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 func TestGroupActionTakesOnlyTheConfirmedLetters(t *testing.T) {
@@ -53,5 +54,30 @@ func TestGroupActionTakesOnlyTheConfirmedLetters(t *testing.T) {
 		if strings.Join(taken, " ") != c.taken || !strings.Contains(text, c.says) {
 			t.Errorf("%s: took %q, want %q and the words %q: %s", name, taken, c.taken, c.says, text)
 		}
+	}
+}
+
+// lettersWith returns a letter of t/c for each error, the oldest first. They wait in orders.
+func lettersWith(errors ...string) (found api.Found) {
+	for i, text := range errors {
+		found.Messages = append(found.Messages, api.FoundMessage{
+			Topic: "orders", ID: fmt.Sprint(i), Timestamp: time.Unix(int64(i), 0), Body: new(fmt.Sprint("body-", i)),
+			Places: []api.Location{{Node: "n1", State: api.Waiting}},
+			Letter: &api.Letter{Topic: "t", Channel: "c", OriginalID: "0", Error: text},
+		})
+	}
+	return found
+}
+
+func TestConfirmationShowsASecondCodeAndSaysThatErrorsAreCut(t *testing.T) {
+	var errors []string
+	for i := range 41 {
+		errors = append(errors, plaintext.BriefError(fmt.Sprint(10+i, " returned ", 400+i/40, " ", strings.Repeat("x", 300))))
+	}
+	found := lettersWith(errors...)
+	h := site(t, singleNode(fakeNode{"GET /messages/find": found}), access.Admin)
+	text, _ := read(t, h, "/dead-letters/drop-waiting?group="+letters.GroupKey(&found.Messages[0]))
+	if !strings.Contains(text, "returned 401") || !strings.Contains(text, "was cut in 41 letters") {
+		t.Errorf("the page says %s", text)
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
@@ -136,6 +137,28 @@ func TestCountOfErrorsSaysIfItIsIncomplete(t *testing.T) {
 		succeed(t, json.Unmarshal(out.Bytes(), &got))
 		if len(got.Groups) != 1 || got.Groups[0].Letters != 2 || got.Complete != (name == "complete") {
 			t.Errorf("%s: got %s", name, &out)
+		}
+	}
+}
+
+// runLetters runs the command against a fake mesh.
+func runLetters(t *testing.T, m *fakeMesh, line string) (status int, out, errOut string) {
+	var o, e locked.Buffer
+	c := DeadLetters()
+	status = cli.RunTool(t.Context(), c.Name, c.Manual, c.Tool, append(strings.Fields(line), m.flag()), cli.Stdio{Out: &o, Err: &e})
+	return status, o.String(), e.String()
+}
+
+func TestPreviewShowsWhatAnErrorMatches(t *testing.T) {
+	found := lettersOn("a", "1", "2", "3")
+	for i, text := range []string{"a1: got 400", "b400: got 503\x1b", "c1: timeout"} {
+		found.Messages[i].Letter.Error = text
+	}
+	m := startMesh(t, map[string][]any{"find": {found}})
+	for line, want := range map[string]bool{"drop t --error=400": true, "send-back t --error=400 -o json": true, "drop t --all": false} {
+		_, out, errOut := runLetters(t, m, line+" --preview")
+		if strings.Contains(errOut, `got 503\x1b`) != want || strings.Contains(errOut, "timeout") || strings.Contains(out, "got") {
+			t.Errorf("%s: printed %q and %q", line, out, errOut)
 		}
 	}
 }
