@@ -384,6 +384,7 @@ func (p *planner) planMove(ctx context.Context) {
 		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("%s stores the messages less safely than %s", p.act.To, p.act.Topic))
 	}
 	p.planLostDelays(ctx)
+	p.plan.Notes = append(p.plan.Notes, OverflowWarnings(rules, p.act.To)...) // as a note, it makes no command ask
 	if !from.Replace.IsZero() {
 		p.plan.Notes = append(p.plan.Notes, fmt.Sprintf("a cancel or reschedule in %s no longer reaches a job that was moved", p.act.Topic))
 	}
@@ -409,13 +410,6 @@ func (p *planner) planLostDelays(ctx context.Context) {
 		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("this ends the delay of %s, which %s delivers at once", Plural(deferred, "message"), p.act.To))
 	case unsure:
 		p.plan.Notes = append(p.plan.Notes, "a message with a delay loses it, and is delivered at once")
-	}
-}
-
-// planSendBack warns if the dead letters may be jobs, because cancels and reschedules do not reach those.
-func (p *planner) planSendBack(ctx context.Context) {
-	if p.rules(ctx, "").HasJobsIn(p.act.Topic) {
-		p.plan.Ends = append(p.plan.Ends, api.SendBackRevives)
 	}
 }
 

@@ -170,6 +170,10 @@ func (f *fakeFleet) lookup(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	switch req.URL.Path {
+	case "/messages/find":
+		if found := f.answers[req.URL.Path]; found != nil {
+			_ = json.NewEncoder(w).Encode(found)
+		}
 	case "/mesh":
 		view := MeshView{}
 		for i, n := range f.nodes {

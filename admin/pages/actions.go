@@ -2,6 +2,7 @@ package pages
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"fmt"
 	"net/http"
@@ -140,9 +141,7 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 	}
 	if err == nil && form.Problem == "" {
 		// A form that is not filled in has no plan, and its error is shown when it is sent.
-		if r, err := p.Admin.Preview(v.ctx(), form.Action); err == nil {
-			form.Plan = r.Plan
-		}
+		form.Plan, _ = p.planOf(v.ctx(), form.Action)
 	}
 	v.Title, v.Body = kindLabel(a.Kind)+" "+subject(a), form
 	return err
@@ -187,8 +186,23 @@ func (p *Pages) needsConsent(req *http.Request, a admin.Action) (bool, error) {
 	if req.FormValue("consent") == consentFor(a) {
 		return false, nil
 	}
-	r, err := p.Admin.Preview(req.Context(), a)
-	return err == nil && len(r.Plan.Warnings()) > 0, err
+	plan, err := p.planOf(req.Context(), a)
+	return len(plan.Warnings()) > 0, err
+}
+
+// planOf returns the preview of an action. The note that the target of a move may overflow becomes a warning, because
+// the user types that target into the form, and only a warning brings the form back.
+func (p *Pages) planOf(ctx context.Context, a admin.Action) (api.Plan, error) {
+	r, err := p.Admin.Preview(ctx, a)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	plan := r.Plan
+	if i := slices.IndexFunc(plan.Notes, admin.IsOverflowWarning); i >= 0 {
+		plan.Doubts = append(plan.Doubts, plan.Notes[i])
+		plan.Notes = slices.Delete(plan.Notes, i, i+1)
+	}
+	return plan, nil
 }
 
 // loadSubject adds the details of the channel, topic or node that the action concerns to the form.

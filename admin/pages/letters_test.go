@@ -12,6 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 func TestGroupActionTakesOnlyTheConfirmedLetters(t *testing.T) {
@@ -79,5 +80,23 @@ func TestConfirmationShowsASecondCodeAndSaysThatErrorsAreCut(t *testing.T) {
 	text, _ := read(t, h, "/dead-letters/drop-waiting?group="+letters.GroupKey(&found.Messages[0]))
 	if !strings.Contains(text, "returned 401") || !strings.Contains(text, "was cut in 41 letters") {
 		t.Errorf("the page says %s", text)
+	}
+}
+
+func TestEveryWayBackWarnsOfDropOldest(t *testing.T) {
+	found := lettersWith("refused")
+	rules := policy.Rules{{Pattern: "t", Policy: policy.Policy{"max-depth": "9", "when-full": "drop-oldest"}}}
+	h := site(t, singleNode(fakeNode{"GET /messages/find": found, "GET /policy": map[string]any{"rules": rules}}), access.Admin)
+	const warning = "This may lose messages"
+	group := "?group=" + letters.GroupKey(&found.Messages[0])
+	for path, want := range map[string]bool{
+		"/actions/send-back?topic=orders": true, "/dead-letters/send-back" + group: true, "/dead-letters/drop-waiting" + group: false,
+	} {
+		if text, _ := read(t, h, path); strings.Contains(text, warning) != want {
+			t.Errorf("%s says %s", path, text)
+		}
+	}
+	if text := send(t, h, "/actions/move-waiting", "topic=orders&to=t"); !strings.Contains(text, warning) {
+		t.Errorf("a move says %s", text)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // lettersOn returns the result of a search for dead letters that wait on one node.
@@ -141,10 +142,9 @@ func TestCountOfErrorsSaysIfItIsIncomplete(t *testing.T) {
 	}
 }
 
-// runLetters runs the command against a fake mesh.
-func runLetters(t *testing.T, m *fakeMesh, line string) (status int, out, errOut string) {
+// runLine runs a command against a fake mesh.
+func runLine(t *testing.T, c cli.Command, m *fakeMesh, line string) (status int, out, errOut string) {
 	var o, e locked.Buffer
-	c := DeadLetters()
 	status = cli.RunTool(t.Context(), c.Name, c.Manual, c.Tool, append(strings.Fields(line), m.flag()), cli.Stdio{Out: &o, Err: &e})
 	return status, o.String(), e.String()
 }
@@ -156,9 +156,29 @@ func TestPreviewShowsWhatAnErrorMatches(t *testing.T) {
 	}
 	m := startMesh(t, map[string][]any{"find": {found}})
 	for line, want := range map[string]bool{"drop t --error=400": true, "send-back t --error=400 -o json": true, "drop t --all": false} {
-		_, out, errOut := runLetters(t, m, line+" --preview")
+		_, out, errOut := runLine(t, DeadLetters(), m, line+" --preview")
 		if strings.Contains(errOut, `got 503\x1b`) != want || strings.Contains(errOut, "timeout") || strings.Contains(out, "got") {
 			t.Errorf("%s: printed %q and %q", line, out, errOut)
+		}
+	}
+}
+
+func TestCommandsWarnOfDropOldestWithoutAsking(t *testing.T) {
+	rules := policy.Rules{{Pattern: "t", Policy: policy.Policy{"max-depth": "9", "when-full": "drop-oldest"}}}
+	m := startMesh(t, map[string][]any{"find": {lettersOn("a", "1")}, "actions": {took(1)}, "policy": {map[string]any{"rules": rules}}})
+	for _, c := range []struct {
+		command  cli.Command
+		line     string
+		warnings int // a question would repeat the warning
+	}{
+		{DeadLetters(), "send-back t --all", 1},
+		{DeadLetters(), "send-back t --all --preview", 1},
+		{DeadLetters(), "drop t --all", 0},
+		{Message(), "move dead/c t 0000000000000001", 1},
+	} {
+		status, out, errOut := runLine(t, c.command, m, c.line)
+		if status != cli.ExitOK || strings.Count(errOut, "drop-oldest") != c.warnings || strings.Count(out, "\n") != 1 {
+			t.Errorf("%s: ended with %d, and printed %q and %q", c.line, status, out, errOut)
 		}
 	}
 }

@@ -90,6 +90,9 @@ func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []st
 		return err
 	}
 	parts, wanted := admin.SplitByIDs(act), int64(len(act.IDs))
+	if act.To != "" && !t.review.Preview { // a preview has this among its notes
+		cli.PrintLines(std.Err, "warning: ", admin.OverflowWarnings(readableRules(ctx, mesh, act.To), act.To))
+	}
 	approved, err := t.review.Approve(ctx, std, question(words[0], cli.Plural(wanted, "message")), planOf(ctx, mesh, parts...))
 	if !approved {
 		return err
