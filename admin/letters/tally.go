@@ -1,5 +1,5 @@
-// Package letters counts dead letters by their error, and sends chosen ones back or drops them. The commands and the
-// web UI share it.
+// Package letters counts dead letters by their error, finds the newest, and sends chosen ones back or drops them. The
+// commands and the web UI share it.
 //
 // It works on the results of a search, and names letters to the nodes only by id. A node that did not know a filter
 // would ignore it, and take all letters.

@@ -3,7 +3,9 @@ package tools
 import (
 	"bytes"
 	"encoding/json"
+	"fmt"
 	"io"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -41,29 +43,31 @@ func TestOnlyChosenLettersThatCanBeTakenAreTaken(t *testing.T) {
 		taken    string
 		succeeds bool
 	}{
-		"send back":            {"send-back t --all", asFound, "1 2", true},
-		"drop without origin":  {"drop t --all", noOrigin, "1 2", true},
-		"unknown origin":       {"send-back t --all", noOrigin, "1", false},
-		"ephemeral origin":     {"send-back t --all", func(f *api.Found) { f.Messages[1].Letter.Channel = "c#ephemeral" }, "1", false},
-		"in flight":            {"drop t --all", func(f *api.Found) { f.Messages[1].Places[0].State = api.InFlight }, "1", false},
-		"several channels":     {"drop t --all", func(f *api.Found) { f.Messages[1].Places[1].Channel = "audit" }, "", false},
-		"node is down":         {"drop t --all", func(f *api.Found) { f.Missing = []api.Unsearched{{Node: "b"}} }, "1 2", false},
-		"unknown id":           {"drop t --id=3", func(f *api.Found) { f.Messages = nil }, "", false},
-		"preview":              {"drop t --all --preview", asFound, "", true},
-		"list":                 {"list t", asFound, "", true},
-		"by error":             {"send-back t --error=Refused", refused, "2", true},
-		"error in other case":  {"drop t --error=refused", refused, "", true},
-		"error in any case":    {"drop t --error=REFUSED --ignore-case", refused, "2", true},
-		"error of two lines":   {"drop t --error=a\nb", func(f *api.Found) { f.Messages[1].Letter.Error = `a\nb` }, "2", true},
-		"error without origin": {"drop t --error=a", noOrigin, "", true},
-		"empty error":          {"drop t --all --error=", refused, "", false},
-		"list by empty error":  {"list t --error=", refused, "", false},
-		"no choice":            {"drop t", asFound, "", false},
-		"two choices":          {"drop t --all --text=x", asFound, "", false},
-		"empty id":             {"drop t --id=", asFound, "", false},
-		"empty text":           {"drop t --id=1 --text=", asFound, "", false},
-		"empty topic":          {"drop  --all", asFound, "", false},
-		"empty channel":        {"drop t --all --channel=", asFound, "", false},
+		"send back":             {"send-back t --all", asFound, "1 2", true},
+		"drop without origin":   {"drop t --all", noOrigin, "1 2", true},
+		"unknown origin":        {"send-back t --all", noOrigin, "1", false},
+		"ephemeral origin":      {"send-back t --all", func(f *api.Found) { f.Messages[1].Letter.Channel = "c#ephemeral" }, "1", false},
+		"in flight":             {"drop t --all", func(f *api.Found) { f.Messages[1].Places[0].State = api.InFlight }, "1", false},
+		"several channels":      {"drop t --all", func(f *api.Found) { f.Messages[1].Places[1].Channel = "audit" }, "", false},
+		"node is down":          {"drop t --all", func(f *api.Found) { f.Missing = []api.Unsearched{{Node: "b"}} }, "1 2", false},
+		"unknown id":            {"drop t --id=3", func(f *api.Found) { f.Messages = nil }, "", false},
+		"preview":               {"drop t --all --preview", asFound, "", true},
+		"list":                  {"list t", asFound, "", true},
+		"by error":              {"send-back t --error=Refused", refused, "2", true},
+		"error in other case":   {"drop t --error=refused", refused, "", true},
+		"error in any case":     {"drop t --error=REFUSED --ignore-case", refused, "2", true},
+		"error of two lines":    {"drop t --error=a\nb", func(f *api.Found) { f.Messages[1].Letter.Error = `a\nb` }, "2", true},
+		"error without origin":  {"drop t --error=a", noOrigin, "", true},
+		"empty error":           {"drop t --all --error=", refused, "", false},
+		"list by empty error":   {"list t --error=", refused, "", false},
+		"drop of the newest":    {"drop t --all -n 1 --newest", asFound, "", false},
+		"another list's cursor": {"list t --newest --next=more", asFound, "", false},
+		"no choice":             {"drop t", asFound, "", false},
+		"two choices":           {"drop t --all --text=x", asFound, "", false},
+		"empty id":              {"drop t --id=", asFound, "", false},
+		"empty text":            {"drop t --id=1 --text=", asFound, "", false},
+		"empty topic":           {"drop  --all", asFound, "", false},
+		"empty channel":         {"drop t --all --channel=", asFound, "", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			found, ids, args := lettersOn("a", "1", "2"), strings.Fields(c.taken), strings.Split(c.args, " ")
@@ -180,5 +184,32 @@ func TestCommandsWarnOfDropOldestWithoutAsking(t *testing.T) {
 		if status != cli.ExitOK || strings.Count(errOut, "drop-oldest") != c.warnings || strings.Count(out, "\n") != 1 {
 			t.Errorf("%s: ended with %d, and printed %q and %q", c.line, status, out, errOut)
 		}
+	}
+}
+
+func TestNewestListsTheLatestMatchesPageByPage(t *testing.T) {
+	older, later := lettersOn("a", "id1", "id4", "id2"), lettersOn("b", "id3", "id4", "id5")
+	for _, m := range slices.Concat(older.Messages, later.Messages[:2]) {
+		m.Letter.Error = "refused"
+	}
+	older.Next, older.Missing = "more", []api.Unsearched{{Node: "c", Reason: "is down"}}
+	ids, next := regexp.MustCompile(`id\d`), regexp.MustCompile(`--next=\S+`)
+	for _, form := range []string{"", "-o json"} {
+		var cursor string
+		for _, want := range []string{"[id4 id3 id2]", "[id1]"} {
+			m := startMesh(t, map[string][]any{"find": {older, later}})
+			status, out, errOut := runLine(t, DeadLetters(), m, "list --newest -n 3 --error=refused "+form+" "+cursor)
+			if got := fmt.Sprint(ids.FindAllString(out, -1)); got != want || status == cli.ExitOK || !strings.Contains(out+errOut, "c is down") {
+				t.Errorf("%q: got %s, want %s and the absent node; it ended with %d: %s", form, got, want, status, errOut)
+			}
+			cursor = next.FindString(errOut)
+		}
+		if cursor != "" {
+			t.Errorf("%q: the last page offers %s", form, cursor)
+		}
+	}
+	m := startMesh(t, map[string][]any{"find": {older, nil}})
+	if _, out, errOut := runLine(t, DeadLetters(), m, "list --newest -o json"); ids.MatchString(out) || next.MatchString(errOut) {
+		t.Errorf("a search that broke off printed %q and %q", out, errOut)
 	}
 }
