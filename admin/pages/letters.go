@@ -5,6 +5,8 @@ import (
 	"context"
 	"errors"
 	"hash/maphash"
+	"maps"
+	"net/url"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -44,8 +46,24 @@ type letterSearch struct {
 
 // each calls use once with each wanted letter.
 func (s *letterSearch) each(ctx context.Context, a *admin.Admin, use func(*api.FoundMessage) error) error {
-	q := admin.Params("topic", s.Topic, "channel", s.Channel, "state", api.Dead, "max", "1000")
-	seed, seen := maphash.MakeSeed(), map[uint64]bool{} // a search may find a message twice
+	seed, seen := maphash.MakeSeed(), map[uint64]bool{}
+	return s.scan(ctx, a, admin.Params("topic", s.Topic, "channel", s.Channel), func(m *api.FoundMessage) error {
+		key := maphash.Comparable(seed, letters.IdentityOf(m))
+		if seen[key] {
+			return nil
+		}
+		seen[key] = true
+		s.Stopped = len(seen) > maxLettersRead
+		return use(m)
+	})
+}
+
+// scan calls use with each wanted letter that passes the filters of a search. It may find a letter twice.
+func (s *letterSearch) scan(ctx context.Context, a *admin.Admin, filters url.Values, use func(*api.FoundMessage) error) error {
+	q := maps.Clone(filters)
+	q.Set("state", api.Dead)
+	q.Set("max", "1000")
+	q.Del("next")
 	s.Missing = map[string]string{}
 	for !s.Stopped {
 		found, err := a.Find(ctx, q)
@@ -58,21 +76,20 @@ func (s *letterSearch) each(ctx context.Context, a *admin.Admin, use func(*api.F
 		}
 		for i := range found.Messages {
 			m := &found.Messages[i]
-			key := maphash.Comparable(seed, letters.IdentityOf(m))
-			if seen[key] || (s.wants != nil && !s.wants(m)) {
+			if s.wants != nil && !s.wants(m) {
 				continue
 			}
-			seen[key] = true
 			if err := use(m); err != nil {
 				return err
 			}
 		}
 		if found.Next == "" {
+			s.Stopped = false
 			break
 		}
 		q.Set("next", found.Next)
 		isLate := !s.deadline.IsZero() && time.Now().After(s.deadline)
-		s.Stopped = isLate || len(seen) >= maxLettersRead
+		s.Stopped = s.Stopped || isLate
 	}
 	return nil
 }
@@ -93,6 +110,10 @@ type letterErrors struct {
 
 type letterGroup struct {
 	letters.Group
+
+	// Path leads to the letters themselves.
+	Path string
+
 	Actions []link
 }
 
@@ -116,10 +137,11 @@ func (p *Pages) letterErrors(v *visit) error {
 	} else if err != nil {
 		return err
 	}
-	body.Bar = []link{{Label: "View the letters", Path: p.BasePath + "/messages" + admin.Query("state", api.Dead, "topic", s.Topic, "channel", s.Channel)}}
+	body.Bar = []link{{Label: "View the letters", Path: p.lettersLink(s, "")}}
 	body.Counts = tally.Largest(groupsShown)
 	for _, g := range body.Groups {
-		body.Rows = append(body.Rows, letterGroup{g, p.groupActions(v, s, &g, channels[g.In])})
+		view := link{Label: "View", Path: p.lettersLink(s, g.Key), Of: describeGroup(&g)}
+		body.Rows = append(body.Rows, letterGroup{g, view.Path, append([]link{view}, p.groupActions(v, s, &g, channels[g.In])...)})
 	}
 	return nil
 }
@@ -132,13 +154,20 @@ func (p *Pages) groupActions(v *visit, s *letterSearch, g *letters.Group, channe
 			fitsOrigin = v.MayOn(kind, g.Topic, g.Channel)
 		}
 		if fitsOrigin && v.MayOn(kind, g.In, channel) {
-			all = append(all, link{
-				Label: groupLabels[kind], Path: p.groupLink(kind, s.Topic, s.Channel, g.Key),
-				Of: plural(g.Letters, "letter") + " in " + g.In + ": " + cmp.Or(g.Error, "no known error"),
-			})
+			all = append(all, link{Label: groupLabels[kind], Path: p.groupLink(kind, s.Topic, s.Channel, g.Key), Of: describeGroup(g)})
 		}
 	}
 	return all
+}
+
+// describeGroup tells a screen reader to which row a link belongs.
+func describeGroup(g *letters.Group) string {
+	return plural(g.Letters, "letter") + " in " + g.In + ": " + cmp.Or(g.Error, "no known error")
+}
+
+// lettersLink leads to the letters of a search or, with the key of a group, only to those.
+func (p *Pages) lettersLink(s *letterSearch, group string) string {
+	return p.BasePath + "/messages" + admin.Query("state", api.Dead, "topic", s.Topic, "channel", s.Channel, "group", group)
 }
 
 // letterErrorsLink leads to the counts of a topic or channel or, without a topic, of all dead letters.

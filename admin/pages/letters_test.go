@@ -2,9 +2,13 @@ package pages
 
 import (
 	"fmt"
+	"html"
 	"net/http"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -99,4 +103,58 @@ func TestEveryWayBackWarnsOfDropOldest(t *testing.T) {
 	if text := send(t, h, "/actions/move-waiting", "topic=orders&to=t"); !strings.Contains(text, warning) {
 		t.Errorf("a move says %s", text)
 	}
+}
+
+// pathOfLink returns the target of a page's first link whose text begins with label, or "".
+func pathOfLink(page, label string) string {
+	if match := regexp.MustCompile(`href="([^"]*)"[^>]*>` + label).FindStringSubmatch(page); match != nil {
+		return html.UnescapeString(match[1])
+	}
+	return ""
+}
+
+func TestLettersOfARowOrOfAllAreListedNewestFirst(t *testing.T) {
+	found := lettersWith(append(slices.Repeat([]string{"refused"}, messagesShown+2), "invalid")...)
+	found.Missing = []api.Unsearched{{Node: "n2", Reason: "is down"}}
+	h := site(t, singleNode(fakeNode{"GET /messages/find": func(req *http.Request) any {
+		if req.FormValue("next") != "" || req.FormValue("topic") != "orders" {
+			t.Errorf("the node was asked for %s", req.URL)
+		}
+		return found
+	}}), access.Admin)
+	for _, c := range []struct {
+		from, label string
+		letters     int
+	}{
+		{"/dead-letters?topic=orders", "View<", messagesShown + 2},
+		{"/messages?state=dead&topic=orders", "Newest first", messagesShown + 3},
+	} {
+		var got, want []string
+		text, page := read(t, h, c.from)
+		for path := pathOfLink(page, c.label); path != ""; path = pathOfLink(page, "Next") {
+			text, page = read(t, h, path)
+			got = append(got, regexp.MustCompile(`body-\d+`).FindAllString(text, -1)...)
+		}
+		for _, m := range slices.Backward(found.Messages[:c.letters]) {
+			want = append(want, *m.Body)
+		}
+		if got = slices.Compact(got); !slices.Equal(got, want) {
+			t.Errorf("%s: got %q", c.from, got)
+		}
+		if listsAll := c.letters == len(found.Messages); strings.Contains(text, "Send back all") != listsAll || !strings.Contains(text, "n2 is down") {
+			t.Errorf("%s leads to %s", c.from, text)
+		}
+	}
+}
+
+func TestListSaysIfItHasNotReachedTheNewestLetters(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := site(t, singleNode(fakeNode{"GET /messages/find": func(*http.Request) any {
+			time.Sleep(time.Second) // of virtual time
+			return api.Found{Next: "more"}
+		}}), access.Admin)
+		if text, _ := read(t, h, "/messages?state=dead&order=newest"); !strings.Contains(text, "lacks the newest letters") {
+			t.Errorf("the page says %s", text)
+		}
+	})
 }

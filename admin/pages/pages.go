@@ -387,7 +387,7 @@ func (p *Pages) functions() template.FuncMap {
 		"channelNames": func(all []admin.ChannelRow) string {
 			return joinNames(mapSlice(all, func(c admin.ChannelRow) string { return c.Name }))
 		},
-		"capital": capital, "oneLine": admin.OneLine,
+		"capital": capital, "oneLine": admin.OneLine, "errorLines": errorLines,
 		"less": func(a, b any) int64 { return int64(number(a) - number(b)) },
 
 		"describePlace": admin.DescribePlace, "nsqlookupds": p.Admin.Nsqlookupds,

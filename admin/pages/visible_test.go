@@ -28,3 +28,16 @@ func TestUsersTextHidesNothing(t *testing.T) {
 		t.Errorf("a form would send another body: %+q", page)
 	}
 }
+
+func TestErrorsGetTheirLineBreaksBackAndKeepTheirPaths(t *testing.T) {
+	for stored, want := range map[string]string{
+		`failed:\r\n\t\tat a\n\ngoroutine 1\x1b`: "failed:\n\t\tat a\n\ngoroutine 1\\x1b",
+		`C:\new\temp\n  at b\nError`:             "C:\\new\\temp\n  at b\nError",
+		`app\lib\node.js`:                        `app\lib\node.js`,
+		`"a\\n b"`:                               `"a\\n b"`,
+	} {
+		if got := errorLines(stored); got != want {
+			t.Errorf("%s became %q, want %q", stored, got, want)
+		}
+	}
+}

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"net/url"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/node/testkit"
@@ -13,7 +14,7 @@ import (
 // failJob publishes a job to jobs/workers, and fails it with an error.
 func failJob(t *testing.T, node *process, token, text string) {
 	t.Helper()
-	post(t, node.nsqd("/pub?topic=jobs"), "job")
+	post(t, node.nsqd("/pub?topic=jobs"), "job for "+text)
 	asWorker := func(path string) string {
 		req, _ := http.NewRequest(http.MethodPost, node.nsqd(path), nil)
 		req.Header.Set("Authorization", "Bearer "+token)
@@ -41,14 +42,24 @@ func TestDeadLettersAreSentBackAndDroppedByTheirError(t *testing.T) {
 	page.fill("pattern", "jobs", "set.max-attempts", "1", "set.dead-letter-topic", "dead")
 	page.press("Set the policy")
 	const invalid = "invalid <b>address</b>"
-	for _, text := range []string{"mail 1: refused", "mail 2: refused", "mail 3: refused", invalid, invalid, "mail 4: refused for good", ""} {
+	const refused = ": refused\n\tat <i>send</i>"
+	for _, text := range []string{"mail 1" + refused, "mail 2" + refused, "mail 3" + refused, invalid, invalid, "mail 4: refused for good", ""} {
 		failJob(t, node, token, text)
 	}
 	page.says("/topics/dead", "Dead letters by error")
 	page.press("Dead letters by error")
 	counts := page.path()
-	page.says(counts, "7 dead letters", "mail 1: refused 3 jobs / workers", invalid+" 2", "no known error 1")
+	page.says(counts, "7 dead letters", "mail 1: refused at <i>send</i> 3 jobs / workers", invalid+" 2", "no known error 1")
 
+	page.click("td.act a")
+	page.says(page.path(), "3 messages, the newest first", "job for mail 1")
+	if got := page.value(`document.querySelector(".message .cause").innerText`); !strings.HasSuffix(got, refused) {
+		t.Errorf("the first letter of the row has the error %q", got)
+	}
+	page.press("All letters")
+	page.says(page.path(), "7 messages, the newest first")
+
+	page.visit(counts)
 	page.press("Send back")
 	page.says(page.path(), "Send back 3 dead letters?")
 	page.press("Send back")
@@ -65,4 +76,5 @@ func TestDeadLettersAreSentBackAndDroppedByTheirError(t *testing.T) {
 	page.click(`form[action="/logout"] button`)
 	page.logIn("vera", "secret of vera")
 	page.says(counts, "0 dead letters", "to which you lack the right")
+	page.says("/messages?state=dead&order=newest", "0 messages", "to which you lack the right")
 }
