@@ -80,6 +80,27 @@ func (m *Model) noteRevival(t *topic, c *channel, node int, began time.Duration)
 	}
 }
 
+// noteRevivalAtStart records a known issue of two nodes that start together. One has missed the delete of a
+// replicated topic that exists again. The other then gets that topic for its replicas, with the first one's old
+// channels, because the catalog does not tell it that the delete is recent.
+func (m *Model) noteRevivalAtStart(t *topic) {
+	if !m.hasCatalog || !m.anyPolicy(t, func(p policy) bool { return p.replicas > 1 }) {
+		return
+	}
+	starting := slices.DeleteFunc(m.Members(), func(node int) bool { return !m.up[node] || !m.within(time.Second, m.nodeFaultEnded[node]) })
+	for _, del := range t.deletes {
+		hasMissedIt := func(node int) bool { return !del.isKnownTo(node) }
+		if t.used < del.at || !slices.ContainsFunc(starting, del.isKnownTo) || !slices.ContainsFunc(starting, hasMissedIt) {
+			continue
+		}
+		for _, c := range t.channels {
+			if c.used > 0 {
+				c.used = m.now()
+			}
+		}
+	}
+}
+
 // channelsOf returns the channel of a name, or all channels if the name is empty.
 func (t *topic) channelsOf(name string) []*channel {
 	if name != "" {

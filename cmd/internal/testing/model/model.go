@@ -77,10 +77,11 @@ type Model struct {
 	// timeout is the nodes' --msg-timeout.
 	timeout time.Duration
 
-	// These hold for the whole run, and are set by ExpectReports, SmallMemory, NoMemoryQueues, Skew and NonVoters.
+	// These hold for the whole run, and are set by ExpectReports, SmallMemory, NoMemoryQueues, Skew and CatalogGroup.
 	hasReports, smallMemory, noMemory bool
 	skew                              time.Duration
 	nonVoters                         int
+	hasCatalog                        bool
 
 	// breach is the first promise that was broken, or nil.
 	breach *Breach
@@ -186,8 +187,8 @@ func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model
 // NoMemoryQueues says that all nodes have --mem-queue-size=0.
 func (m *Model) NoMemoryQueues() { m.noMemory = true }
 
-// NonVoters says that the mesh has a catalog group of three, in which the first n nodes have no vote.
-func (m *Model) NonVoters(n int) { m.nonVoters = n }
+// CatalogGroup says that the mesh has a catalog group, in which the first nonVoters nodes have no vote.
+func (m *Model) CatalogGroup(nonVoters int) { m.hasCatalog, m.nonVoters = true, nonVoters }
 
 // Members returns the numbers of all nodes, sorted.
 func (m *Model) Members() []int { return slices.Sorted(maps.Keys(m.up)) }

@@ -75,6 +75,9 @@ func (m *Model) Up(node int) {
 	m.noteDisruption()
 	m.lastStarted, m.missedAtStart = node, missed
 	m.up[node], m.nodeFaultEnded[node] = true, m.now()
+	for _, t := range m.topics {
+		m.noteRevivalAtStart(t)
+	}
 }
 
 // Drained says that a node has left empty, and will return with its data directory.

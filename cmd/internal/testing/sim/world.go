@@ -169,7 +169,9 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 	w.model = model.New(first, msgTimeout, func() time.Duration { return time.Since(w.began) })
 	w.model.ExpectReports()
 	w.layOut()
-	w.model.NonVoters(script[0].number("non-voters", 0))
+	if script[0].number("raft-bootstrap-expect", 0) > 0 {
+		w.model.CatalogGroup(script[0].number("non-voters", 0))
+	}
 	w.model.DiskSize(int64(script[0].number("disk-size", 0)), w.freeBytesOf)
 	w.model.Skew(script.skew())
 	if script[0].number("memory-limit", 0) > 0 {
