@@ -81,6 +81,9 @@ type Config struct {
 	// plain.
 	Keys [][]byte
 
+	// KeyStep makes Keys optional while a running mesh gets its first key. Otherwise it is empty.
+	KeyStep KeyStep
+
 	// TLS serves both ends of links. It must verify the other end, whatever its address. If it is
 	// nil, Keys secure the links.
 	TLS *tls.Config

@@ -102,7 +102,7 @@ func (k *linker) newHandshake(ms *membership, to, purpose string) handshake {
 	// Joining a mesh raises the state's change counter, and then changes the mesh id. Reading them in the opposite order
 	// ensures that a hello never has the new id with the old counter.
 	self.mesh = k.identity.proposal()
-	return handshake{keys: keys, admit: k.admit, policies: k.cfg.PolicyDigest, mine: hello{
+	return handshake{keys: keys, step: k.cfg.KeyStep, admit: k.admit, policies: k.cfg.PolicyDigest, mine: hello{
 		meta: self, cluster: k.cfg.Cluster, uptime: uint64(time.Since(k.started).Milliseconds()), gossip: k.advertise,
 		purpose: purpose, keyed: len(keys) > 0, nonce: newNonce(), to: to, counter: k.history().Counter(),
 		encrypts: len(keys) > 0 && k.cfg.TLS == nil, unused: !self.mesh.final && !k.cfg.InUse(),

@@ -27,9 +27,10 @@ const (
 const checksumSize = 5 // the type and four bytes
 
 // admitPacket rejects packets that our memberlist never sends and that are expensive to decode: compressed messages, at the top or
-// inside a compound, and nested compounds. Encrypted packets are not checked, because only members have the key.
-func admitPacket(b []byte, label string, encrypted bool) bool {
-	if encrypted {
+// inside a compound, and nested compounds. Nothing is checked if the key is required, because only members have it.
+// Otherwise an encrypted packet passes too: it begins with its version, 0 or 1, which is none of those types.
+func admitPacket(b []byte, label string, requiresKey bool) bool {
+	if requiresKey {
 		return true
 	}
 	headerSize := 2 + len(label) // a type byte, a length byte and the label
@@ -90,7 +91,7 @@ type streamGuard struct {
 	// self is this node's id. A stream that names another id as its recipient is refused.
 	self string
 
-	// plain is set if gossip is not encrypted, so that anybody may have written the stream.
+	// plain is set if gossip need not be encrypted, so that anybody may have written the stream.
 	plain bool
 
 	// cluster is the label that an accepted stream must have. It is empty for a dialled stream,

@@ -168,6 +168,9 @@ type handshake struct {
 	// keys holds the gossip keys, the primary first.
 	keys [][]byte
 
+	// step says when this side does without its keys.
+	step KeyStep
+
 	// admit may refuse a hello that has passed all other checks. It is optional.
 	admit func(hello) error
 
@@ -195,6 +198,9 @@ type handshakeResult struct {
 // run performs the handshake on a new connection. It returns the connection to go on with.
 func (hs handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ net.Conn, peer handshakeResult, err error) {
 	defer setTimeout(conn, timeout)()
+	if dialler && hs.step.sendsPlain() {
+		hs.omitKeys()
+	}
 	var mine []byte
 	sayHello := func() []byte { // a listener knows the purpose by now
 		if hs.policies != nil && hs.mine.purpose == purposeLink && peer.purpose == purposeLink {
@@ -204,8 +210,13 @@ func (hs handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ n
 		return mine
 	}
 	theirs, err := hs.exchange(conn, dialler, frameHello, sayHello, func(theirs []byte) (err error) {
-		peer.hello, err = hs.checkHello(theirs)
-		return err
+		if peer.hello, err = decodeHello(theirs); err != nil {
+			return err
+		}
+		if !dialler && !peer.keyed && hs.step.admitsPlain() {
+			hs.omitKeys()
+		}
+		return hs.checkHello(peer.hello)
 	})
 	if err != nil {
 		return nil, handshakeResult{}, err
@@ -223,6 +234,9 @@ func (hs handshake) run(conn net.Conn, dialler bool, timeout time.Duration) (_ n
 	}
 	return conn, peer, err
 }
+
+// omitKeys makes this one handshake that of a node without keys. Its hello must not be sent yet.
+func (hs *handshake) omitKeys() { hs.keys, hs.mine.keyed, hs.mine.encrypts = nil, false, false }
 
 // exchangeProofs makes both ends prove that they hold a gossip key, by a MAC over both hellos, the dialler's first.
 // binding is empty, or a secret of the TLS session that makes the proofs useless on any other connection.
@@ -265,24 +279,21 @@ func (hs handshake) exchange(conn net.Conn, first bool, t frameType, mine func()
 	return theirs, err
 }
 
-// checkHello decodes the peer's hello, and returns an error if this node must refuse the peer.
-func (hs handshake) checkHello(raw []byte) (hello, error) {
-	peer, err := decodeHello(raw)
+// checkHello returns an error if this node must refuse the peer.
+func (hs handshake) checkHello(peer hello) error {
 	switch {
-	case err != nil:
-		return hello{}, err
 	case peer.cluster != hs.mine.cluster:
-		return hello{}, errRefused{refusedCluster}
+		return errRefused{refusedCluster}
 	case peer.keyed != (len(hs.keys) > 0):
-		return hello{}, errRefused{refusedKey}
+		return errRefused{refusedKey}
 	case peer.to != anyNode && peer.to != hs.mine.id:
-		return hello{}, errRefused{refusedAddress}
+		return errRefused{refusedAddress}
 	case !hs.mine.mesh.admits(peer.mesh):
-		return hello{}, errRefused{refusedMesh}
+		return errRefused{refusedMesh}
 	case hs.admit != nil:
-		return peer, hs.admit(peer)
+		return hs.admit(peer)
 	}
-	return peer, nil
+	return nil
 }
 
 // prove shows that this side holds a key: a MAC over both hellos, hence over both nonces, and over the side, so that a

@@ -186,7 +186,7 @@ func withPort(s, placeholder string, bound net.Addr) string {
 func TestHelloForAnotherNodeIsRefused(t *testing.T) {
 	listener := handshake{mine: hello{meta: meta{protocol: Protocol, id: "new"}}}
 	for to, want := range map[string]error{"": nil, "new": nil, "former": errRefused{refusedAddress}} {
-		if _, err := listener.checkHello(hello{meta: meta{protocol: Protocol, id: "a"}, to: to}.encode()); !errors.Is(err, want) {
+		if err := listener.checkHello(hello{meta: meta{protocol: Protocol, id: "a"}, to: to}); !errors.Is(err, want) {
 			t.Errorf("hello to %q: got %v, want %v", to, err, want)
 		}
 	}

@@ -5,6 +5,28 @@ import (
 	"slices"
 )
 
+// KeyStep is a step on the way from an open mesh to one that requires a key:
+//
+//	step         the node sends and dials   it admits
+//	no key       without a key              nodes without a key
+//	KeyAccepted  without the key            both kinds
+//	KeyUsed      with the key               both kinds
+//	any other    with the key               nodes with the key
+//
+// Nodes work together if they are at most one row apart. A dialler never falls back, so no peer can
+// talk it into a plain connection. A step changes only with a restart, because memberlist reads its
+// switches without a lock.
+type KeyStep string
+
+// The steps before a node requires its key.
+const (
+	KeyAccepted KeyStep = "accept"
+	KeyUsed     KeyStep = "use"
+)
+
+func (s KeyStep) sendsPlain() bool  { return s == KeyAccepted }
+func (s KeyStep) admitsPlain() bool { return s == KeyAccepted || s == KeyUsed }
+
 // Keys returns the ring; the first key encrypts, all of them decrypt.
 func (m *Mesh) Keys() [][]byte { return slices.Clone(m.keyring.GetKeys()) }
 

@@ -150,6 +150,8 @@ func (m *Mesh) listConfig(ms *membership) *memberlist.Config {
 	c.EnableCompression = false // it costs 78 KB of garbage for a packet
 	c.UDPBufferSize = 1400
 	c.Keyring = m.keyring
+	c.GossipVerifyIncoming = !m.cfg.KeyStep.admitsPlain()
+	c.GossipVerifyOutgoing = !m.cfg.KeyStep.sendsPlain()
 	c.Delegate, c.Events, c.Alive, c.Merge, c.Ping = d, d, d, d, d
 	c.Logger = log.New(&logWriter{log: m.log, slow: m.delays.slow}, "", 0)
 	return c

@@ -79,7 +79,10 @@ func (t *transport) close() {
 	_ = t.packets.Close()
 }
 
-func (t *transport) encrypted() bool { return len(t.keyring.GetKeys()) > 0 }
+func (t *transport) hasKeys() bool { return len(t.keyring.GetKeys()) > 0 }
+
+// requiresKey reports whether memberlist drops all plain input, which then needs no check.
+func (t *transport) requiresKey() bool { return t.hasKeys() && !t.cfg.KeyStep.admitsPlain() }
 
 // readPackets passes the UDP packets for this node to memberlist, until the socket is closed.
 func (t *transport) readPackets() {
@@ -95,7 +98,7 @@ func (t *transport) readPackets() {
 		}
 		t.stats.packetIn.Add(uint64(n))
 		b, forUs := openPacket(buf[:n], t.cfg.ID)
-		if ms := t.membership.Load(); ms != nil && forUs && admitPacket(b, t.cfg.Cluster, t.encrypted()) {
+		if ms := t.membership.Load(); ms != nil && forUs && admitPacket(b, t.cfg.Cluster, t.requiresKey()) {
 			if sender, ok := from.(*net.UDPAddr); ok && t.delays.slow() {
 				t.table.markPacket(sender.AddrPort()) // a sign of life, even if memberlist drops it as too late
 			}
@@ -232,13 +235,13 @@ type memberlistConn struct {
 	// guard checks the incoming bytes and strips their envelope before memberlist reads them.
 	guard streamGuard
 
-	// received counts the bytes of an accepted, encrypted stream. transport.mu guards it.
+	// received counts the bytes of an accepted stream that may be encrypted. transport.mu guards it.
 	received int
 }
 
 // track wraps a memberlist connection, so that its input is validated and Shutdown can close it.
 func (t *transport) track(conn net.Conn) *memberlistConn {
-	c := &memberlistConn{Conn: conn, transport: t, guard: streamGuard{self: t.cfg.ID, plain: !t.encrypted()}}
+	c := &memberlistConn{Conn: conn, transport: t, guard: streamGuard{self: t.cfg.ID, plain: !t.requiresKey()}}
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.open[c] = struct{}{}
@@ -254,7 +257,8 @@ func (c *memberlistConn) Read(b []byte) (int, error) {
 	if c.guard.cluster != "" && errors.Is(err, errOtherCluster) {
 		c.reject()
 	}
-	if accepted := c.guard.cluster != ""; accepted && !c.guard.plain && !c.mayKeep(n) {
+	decrypts := !c.guard.plain || c.transport.hasKeys() // with a KeyStep, a stream may be of either kind
+	if accepted := c.guard.cluster != ""; accepted && decrypts && !c.mayKeep(n) {
 		return 0, fmt.Errorf("%w: too many large streams are open", errStreamRefused)
 	}
 	return n, nameCause(err)
