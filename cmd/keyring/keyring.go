@@ -41,6 +41,8 @@ all nodes before the next one, and send SIGHUP to the node after each:
 
     nsqmesh keyring remove --file=/etc/nsqmesh/gossip.keys OLD-ID
         the old key no longer works
+
+To give a running mesh its first key, restart its nodes with --gossip-key-step.
 `
 
 func Command() cli.Command {

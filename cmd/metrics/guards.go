@@ -20,6 +20,6 @@ func (s *scrape) guards(g Guards) {
 	}
 	for _, w := range g.Weaknesses {
 		gauge(s, "weak_nodes", "Nodes on which a security option differs from the others, has a file that is unreadable or expires soon, "+
-			"or leaves links plain. Absent while there are none.", len(w.Nodes), "kind", w.Kind, "option", w.Option)
+			"leaves links plain, or is unfinished, as a first gossip key is until all nodes require it. Absent while there are none.", len(w.Nodes), "kind", w.Kind, "option", w.Option)
 	}
 }

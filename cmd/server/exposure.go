@@ -2,10 +2,13 @@ package server
 
 import (
 	"cmp"
+	"errors"
+	"fmt"
 	"net"
 	"path/filepath"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
@@ -22,10 +25,32 @@ func (o *Options) guardsClients() bool {
 // hasLogins reports whether any port requires a login, if only that of the web UI.
 func (o *Options) hasLogins() bool { return o.guardsClients() || o.AuthFile != "" }
 
-// meshIsOpen reports whether the node authenticates its clients but not other nodes: gossip is on,
-// with neither a gossip key nor a cluster certificate.
+// admitsStrangers reports whether anybody who reaches the mesh ports can join, because a link needs
+// neither a gossip key nor a certificate. Having a key does not close them: a step makes it optional.
+func (o *Options) admitsStrangers() bool {
+	requiresKey := o.GossipKeyFile != "" && o.GossipKeyStep == ""
+	return !requiresKey && o.ClusterTLSCert == ""
+}
+
+// checkKeyStep returns an error if --gossip-key-step is unknown, or does not fit the other options.
+// The node checks that, and not the command, so that it also holds for an embedded node.
+func (o *Options) checkKeyStep() error {
+	switch step := gossip.KeyStep(o.GossipKeyStep); {
+	case step == "":
+	case step != gossip.KeyAccepted && step != gossip.KeyUsed:
+		return fmt.Errorf("--gossip-key-step must be accept or use, not %q: leave it out to require the key", step)
+	case o.GossipKeyFile == "":
+		return errors.New("--gossip-key-step needs --gossip-key-file")
+	case o.AuthFile != "":
+		return errors.New("--gossip-key-step does not go with --auth-file, because it admits nodes without the key: " +
+			"add users after the last step, or restart all nodes together with the key and no step")
+	}
+	return nil
+}
+
+// meshIsOpen reports whether the node authenticates its clients but not other nodes.
 func (o *Options) meshIsOpen() bool {
-	return o.guardsClients() && o.GossipAddress != "" && o.GossipKeyFile == "" && o.ClusterTLSCert == ""
+	return o.guardsClients() && o.GossipAddress != "" && o.admitsStrangers()
 }
 
 // standsAlone reports whether nothing suggests that the node is meant to be part of a mesh, as when it replaces a stock nsqd.
@@ -49,13 +74,16 @@ func (o *Options) Exposure() (text string, exposed bool) { return o.exposureOn(n
 // exposureOn returns a warning if the node authenticates clients but not other nodes, and whether strangers can
 // therefore join. They cannot join a standalone node, whose mesh ports are bound to loopback.
 func (o *Options) exposureOn(disk files.System) (text string, exposed bool) {
+	const open = "clients are checked but nodes are not: anybody who reaches the gossip port can join and read all messages; "
 	switch {
 	case !o.meshIsOpen():
 		return "", false
+	case o.GossipKeyStep != "":
+		return open + "finish the steps of --gossip-key-step", true
 	case o.standsAlone(disk):
 		return "clients are checked and there is no gossip key, so the node listens for other nodes on loopback only; to form a mesh, " + howToGuardMesh, false
 	}
-	return "clients are checked but nodes are not: anybody who reaches the gossip port can join and read all messages; " + howToGuardMesh, true
+	return open + howToGuardMesh, true
 }
 
 // guardMesh warns if the node authenticates clients but not other nodes, and sets s.exposure and

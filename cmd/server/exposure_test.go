@@ -1,6 +1,9 @@
 package server
 
 import (
+	"context"
+	"encoding/base64"
+	"fmt"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -8,7 +11,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
+	"github.com/nsqmesh/nsqmesh/cmd/keyring"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestANodeThatChecksItsClientsDoesNotOpenItsMeshUnasked(t *testing.T) {
@@ -26,6 +32,7 @@ func TestANodeThatChecksItsClientsDoesNotOpenItsMeshUnasked(t *testing.T) {
 		"certificates":            {func(o *Options) { o.AuthHTTPAddresses, o.TLSClientAuthPolicy = nil, "require" }, private, "loopback only"},
 		"no check of clients":     {func(o *Options) { o.AuthHTTPAddresses = nil }, open, ""},
 		"a gossip key":            {func(o *Options) { o.GossipKeyFile = "keys" }, open, ""},
+		"an optional key":         {func(o *Options) { o.GossipKeyFile, o.GossipKeyStep = "keys", "use" }, open, "finish the steps"},
 		"certificates for links":  {func(o *Options) { o.ClusterTLSCert = "cert" }, open, ""},
 		"a seed":                  {func(o *Options) { o.GossipSeeds = []string{"mq1"} }, open, "anybody"},
 		"a default that was set":  {func(o *Options) { o.MeshGiven = true }, open, "anybody"},
@@ -84,6 +91,45 @@ func TestListenersThatWereNotGivenFollowThoseOfNsqd(t *testing.T) {
 		}
 		if !slices.Contains(o.OptionalAddresses, o.AdminHTTPAddress) {
 			t.Errorf("%s: the pages are no longer optional", name)
+		}
+	}
+}
+
+func TestNodeRefusesAKeyStepThatDoesNotFit(t *testing.T) {
+	keys, users := tempFile(t, base64.StdEncoding.EncodeToString(keyring.NewKey())), filepath.Join(t.TempDir(), "users")
+	addAdmin(t, users, "root")
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience) // ends a node that does start
+	defer cancel()
+	for _, c := range []struct{ step, keys, users, want string }{
+		{"accept", keys, users, "does not go with --auth-file"},
+		{"use", keys, users, "does not go with --auth-file"},
+		{"required", keys, "", "must be accept or use"},
+		{"use", "", "", "needs --gossip-key-file"},
+	} {
+		o := loopback(t)
+		o.GossipKeyStep, o.GossipKeyFile, o.AuthFile = c.step, c.keys, c.users
+		for _, err := range []error{o.Check(), New(o).Run(ctx)} {
+			if !strings.Contains(fmt.Sprint(err), c.want) {
+				t.Errorf("%s: got %v, want %q", c.step, err, c.want)
+			}
+		}
+	}
+}
+
+func TestNodeWithAKeyStepSaysWhoCanJoin(t *testing.T) {
+	for certified, want := range map[bool]string{false: "anybody can still join", true: "links need a certificate"} {
+		n := startNode(t, func(o *Options) {
+			o.GossipKeyFile, o.GossipKeyStep = tempFile(t, base64.StdEncoding.EncodeToString(keyring.NewKey())), "use"
+			if certified {
+				ca := certtest.New(t)
+				o.ClusterTLSCA = ca.File
+				o.ClusterTLSCert, o.ClusterTLSKey = ca.Issue("node")
+			}
+		})
+		awaitWords(t, "", n.Addresses().AdminHTTP+"/", want, "without --gossip-key-step")
+		awaitWords(t, "", n.Addresses().HTTP+"/metrics", `nsqmesh_weak_nodes{kind="unfinished",option="gossip-key-step"} 1`)
+		if strings.Contains(n.log.String(), "join as a node") == certified {
+			t.Errorf("the log does not fit %q", want)
 		}
 	}
 }

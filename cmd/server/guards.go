@@ -63,10 +63,9 @@ func (s *Server) newSecurityMonitor() {
 // securitySettings returns the security options that should be equal on all nodes, as far as they apply to this one.
 // Those for users and CAs start as "not set"; securityMonitor.note replaces that by a digest of their files.
 func securitySettings(o *Options, l *listeners) guards.Note {
-	const notSet = "not set"
-	given := map[bool]string{true: "set", false: notSet}
+	given := map[bool]string{true: "set", false: guards.NotSet}
 	settings := map[string]string{
-		guards.Users:        notSet,
+		guards.Users:        guards.NotSet,
 		"auth-http-address": given[len(o.AuthHTTPAddresses) > 0],
 		"tls-cert":          given[o.TLSCert != ""],
 	}
@@ -76,15 +75,15 @@ func securitySettings(o *Options, l *listeners) guards.Note {
 	switch {
 	case o.AuthClients:
 		settings["lookup-tcp-address"] = given[l.lookupTCP != nil] // that port has no login
-		settings["auth-client-ca-file"] = notSet
+		settings["auth-client-ca-file"] = guards.NotSet
 	case o.AuthFile != "":
 		settings["auth-guard-api"] = given[o.AuthGuardAPI]
 	}
 	if o.TLSCert != "" {
 		settings["tls-required"] = map[TLSRequired]string{TLSNotRequired: "false", TLSRequiredTCP: "tcp-https", TLSRequiredEverywhere: "true"}[o.TLSRequired]
-		settings["tls-client-auth-policy"] = cmp.Or(o.TLSClientAuthPolicy, notSet)
+		settings["tls-client-auth-policy"] = cmp.Or(o.TLSClientAuthPolicy, guards.NotSet)
 		settings["tls-min-version"] = tls.VersionName(o.TLSMinVersion)
-		settings["tls-root-ca-file"] = notSet
+		settings["tls-root-ca-file"] = guards.NotSet
 	}
 	if o.TLSCert != "" && l.lookupHTTP != nil {
 		settings["lookup-https-address"] = given[l.lookupHTTPS != nil] // without it the plain port takes changes
@@ -92,7 +91,11 @@ func securitySettings(o *Options, l *listeners) guards.Note {
 	if l.admin != nil {
 		settings["admin-tls-cert"] = given[o.AdminTLSCert != ""]
 	}
-	return guards.Note{Settings: settings, PlainLinks: o.TLSRequired == TLSRequiredEverywhere && o.GossipKeyFile == "" && o.ClusterTLSCert == ""}
+	n := guards.Note{Settings: settings, PlainLinks: o.TLSRequired == TLSRequiredEverywhere && o.admitsStrangers()}
+	if o.GossipKeyStep != "" && o.GossipAddress != "" {
+		n.KeyStep, n.CertifiedLinks = gossip.KeyStep(o.GossipKeyStep), !o.admitsStrangers()
+	}
+	return n
 }
 
 // run watches the files of certificates, gossip keys and users until ctx is done, and tells the mesh when this node's

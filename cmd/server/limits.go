@@ -125,7 +125,7 @@ func (s *Server) logOpenPorts() {
 	say("lookup-https", addressOf(all.lookupHTTPS), nothingIf(certificates, s.anonymousRights(all.lookupHTTPS, encrypted)))
 	say("admin", addressOf(all.admin), nothingIf(s.users != nil, s.anonymousRights(all.admin, s.tls.admin == nil)))
 	if s.mesh != nil {
-		join := nothingIf(o.GossipKeyFile != "" || o.ClusterTLSCert != "", "join as a node, with all rights")
+		join := nothingIf(!o.admitsStrangers(), "join as a node, with all rights")
 		say("gossip", boundAddress(o.GossipAddress, s.mesh.Addr()), join)
 		say("cluster", boundAddress(o.ClusterAddress, s.mesh.LinkAddr()), join)
 	}

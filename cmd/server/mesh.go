@@ -56,7 +56,8 @@ func (s *Server) meshConfig() gossip.Config {
 		ID: s.id, Name: s.name(), Cluster: o.ClusterName, Seeds: o.GossipSeeds, Sidecar: o.Sidecar,
 		Bind: o.GossipAddress, Advertise: o.GossipAdvertise,
 		LinkBind: o.ClusterAddress, LinkAdvertise: o.ClusterAdvertise,
-		Keys: s.keys, TLS: s.tls.cluster, Profile: o.GossipProfile, Network: s.network, Log: s.log,
+		Keys: s.keys, KeyStep: gossip.KeyStep(o.GossipKeyStep), TLS: s.tls.cluster,
+		Profile: o.GossipProfile, Network: s.network, Log: s.log,
 	}
 }
 

@@ -283,7 +283,7 @@ func (s *Server) prepare() (err error) {
 		return fmt.Errorf("--external-address %w", err)
 	}
 	s.tls, err = loadTLS(o)
-	return errors.Join(err, s.prepareScope(), s.readKeys(), s.readUsers())
+	return errors.Join(err, s.prepareScope(), o.checkKeyStep(), s.readKeys(), s.readUsers())
 }
 
 // serve starts the parts that answer clients and other nodes.

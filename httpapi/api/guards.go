@@ -3,8 +3,8 @@ package api
 // Weakness is something that leaves the messages of a mesh less guarded than its operator probably thinks.
 type Weakness struct {
 	// Kind is "differs" for an option on which nodes disagree, "unreadable" for a file that they
-	// cannot read, "expires" for a certificate near or past its end, or "plain" for unencrypted
-	// links.
+	// cannot read, "expires" for a certificate near or past its end, "plain" for unencrypted links,
+	// or "unfinished" for a gossip key that not all nodes require yet.
 	Kind string `json:"kind"`
 
 	// Option names the flag that is concerned, without its leading dashes.

@@ -17,11 +17,12 @@ const (
 	Unreadable = "unreadable"
 	Expires    = "expires"
 	Plain      = "plain"
+	Unfinished = "unfinished"
 )
 
 // Compare returns the security problems of a mesh: options that differ between nodes, unreadable files, expiring
-// certificates and unencrypted links. Node names come grouped by their encoded settings, so nodes that agree cost one
-// decoding.
+// certificates, unencrypted links and a gossip key that is still optional. Node names come grouped by their encoded
+// settings, so nodes that agree cost one decoding.
 func Compare(nodesByNote map[string][]string, now time.Time) (all []api.Weakness) {
 	s := survey{settings: map[string]nodesBy{}, unreadable: nodesBy{}, expiring: nodesBy{}, firstExpiry: map[string]int64{}}
 	for text, nodes := range nodesByNote {
@@ -38,14 +39,17 @@ func Compare(nodesByNote map[string][]string, now time.Time) (all []api.Weakness
 	for option, nodes := range s.expiring {
 		all = append(all, expiring(option, nodes, time.Unix(s.firstExpiry[option], 0), now))
 	}
-	if len(s.plain) > 0 && s.nodes > 1 {
+	if s.firstKey.isUnderWay() { // its advice also ends plain links, and theirs would split the mesh now
+		all = append(all, s.firstKey.weakness(len(s.settings[Keys]) > 1))
+	} else if len(s.plain) > 0 && s.nodes > 1 {
 		all = append(all, plainLinks(s.plain))
 	}
 	for _, w := range all {
 		slices.Sort(w.Nodes)
 	}
+	rank := map[string]int{Unfinished: -1} // status shows only the first few, and options differ during a round
 	slices.SortFunc(all, func(a, b api.Weakness) int {
-		return cmp.Or(cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Option, b.Option))
+		return cmp.Or(rank[a.Kind]-rank[b.Kind], cmp.Compare(a.Kind, b.Kind), cmp.Compare(a.Option, b.Option))
 	})
 	return all
 }
@@ -63,11 +67,13 @@ type survey struct {
 	expiring    nodesBy
 	firstExpiry map[string]int64
 	plain       []string
+	firstKey    firstKey
 }
 
 // add files the nodes that share the security settings n under each of their option values and problems.
 func (s *survey) add(n Note, nodes []string, now time.Time) {
 	s.nodes += len(nodes)
+	s.firstKey.add(n, nodes)
 	for option, value := range n.Settings {
 		if s.settings[option] == nil {
 			s.settings[option] = nodesBy{}

@@ -8,6 +8,8 @@ import (
 	"crypto/x509"
 	"encoding/json"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
 )
 
 // Note says how a node is guarded, by the names of its options. It holds no secret.
@@ -18,6 +20,11 @@ type Note struct {
 	Expiry     map[string]Expiry `json:"expiry,omitempty"`
 	Unreadable []string          `json:"unreadable,omitempty"`  // options whose files the node cannot load any more
 	PlainLinks bool              `json:"plain_links,omitempty"` // it requires TLS of clients, but not of nodes
+
+	// KeyStep is set while the node's gossip key is optional. CertifiedLinks is set with it if links
+	// need a certificate all the same.
+	KeyStep        gossip.KeyStep `json:"key_step,omitempty"`
+	CertifiedLinks bool           `json:"certified_links,omitempty"`
 }
 
 // The options whose settings stand for the contents of a file.
@@ -25,6 +32,13 @@ const (
 	Users = "auth-file"
 	Keys  = "gossip-key-file"
 )
+
+// NotSet is the setting of an option that a node was not given.
+const NotSet = "not set"
+
+func (n Note) has(option string) bool {
+	return n.Settings[option] != "" && n.Settings[option] != NotSet
+}
 
 // Expiry is the end of a certificate, and the time from which it should have been renewed, in Unix seconds.
 type Expiry struct {
@@ -51,4 +65,11 @@ func decode(text string) (n Note) {
 		return Note{}
 	}
 	return n
+}
+
+// HasNoLogins reports whether a node has published that it has neither users nor an authorization
+// server, and so takes no token. It returns false for an empty or unreadable note.
+func HasNoLogins(note string) bool {
+	settings := decode(note).Settings
+	return settings[Users] == NotSet && settings["auth-http-address"] == NotSet
 }

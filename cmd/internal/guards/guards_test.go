@@ -61,3 +61,16 @@ func FuzzNotes(f *testing.F) {
 		}
 	})
 }
+
+func TestNodeHasNoLoginsOnlyIfItSaysSo(t *testing.T) {
+	for note, want := range map[string]bool{
+		`{"settings":{"auth-file":"not set","auth-http-address":"not set"}}`: true,
+		`{"settings":{"auth-file":"not set","auth-http-address":"set"}}`:     false,
+		`{"settings":{"auth-file":"a","auth-http-address":"not set"}}`:       false,
+		``: false,
+	} {
+		if HasNoLogins(note) != want {
+			t.Errorf("%s: want %v", note, want)
+		}
+	}
+}
