@@ -74,6 +74,7 @@ func (a *Admin) addAPI(mux *router, entry nodehttp.Entry) {
 	mux.handle(opGetEntry, func(w http.ResponseWriter, req *http.Request) {
 		answer := entry
 		answer.Node, answer.TLSRequired = a.Name, a.TLSRequired
+		answer.NoLogins = a.Gate.Open()
 		if a.HTTPSPort != nil {
 			answer.NsqdHTTPSPort = a.HTTPSPort(req)
 		}

@@ -12,8 +12,10 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/pages"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/guards"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/history"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // hasPages reports whether the node serves the web UI. Without it the node keeps no history and no
@@ -57,6 +59,7 @@ func (s *Server) newAdmin() error {
 		MeshVersion:  func() uint64 { return s.registry.NodesVersion() + s.memberChanges.Load() },
 		MeshMembers:  s.meshMembers,
 		Weaknesses:   s.securityMonitor.weaknesses,
+		HasNoLogins:  func(id string) bool { return guards.HasNoLogins(s.registry.NoteOf(id, registry.GuardNote)) },
 		RemovedEarly: s.disk.TakeRemoved,
 		TLS:          s.tls.peers, Secure: s.preparePeerTransport, TLSRequired: s.opts.TLSRequired == TLSRequiredEverywhere,
 		HTTPSPort: s.httpsPortFor,

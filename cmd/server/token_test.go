@@ -14,10 +14,12 @@ import (
 	"testing"
 
 	"github.com/nsqio/go-nsq"
+
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -184,5 +186,26 @@ func TestOptionalTLSWorksWithACertificateForTheServiceName(t *testing.T) {
 		if !agreed.TLSv1 {
 			t.Error("the token went in the clear")
 		}
+	}
+}
+
+func TestNodeSendsNoTokenToAnOpenNode(t *testing.T) {
+	t.Parallel()
+	users := filepath.Join(t.TempDir(), "users")
+	root := addAdmin(t, users, "root")
+	a := startNode(t, func(o *Options) { o.AuthFile = users })
+	var open testNode
+	started := make(chan struct{})
+	open = startNode(t, func(o *Options) {
+		o.GossipSeeds = []string{a.Addresses().Gossip}
+		o.BroadcastHTTPPort = tap(t, func() string { <-started; return open.Addresses().HTTP })
+	})
+	close(started)
+	awaitWords(t, root, a.Addresses().HTTP+"/api/v1/overview", `"asked":2`, `"missing":[]`)
+	awaitWords(t, root, a.Addresses().HTTP+nodehttp.NsqdPath+open.admin.Address+"/ping", "OK")
+
+	awaitWords(t, "", open.Addresses().HTTP+nodehttp.EntryPath, `"no_logins":true`)
+	if !a.admin.HasNoLogins(open.id) || a.admin.HasNoLogins(a.id) {
+		t.Error("the mesh does not know which node has logins")
 	}
 }

@@ -61,4 +61,7 @@ type Entry struct {
 
 	// TLSRequired is set if the node has --tls-required=true.
 	TLSRequired bool `json:"tls_required,omitempty"`
+
+	// NoLogins is set if nobody logs in at the node, so that it has no use for a token.
+	NoLogins bool `json:"no_logins,omitempty"`
 }

@@ -54,6 +54,14 @@ type TokenGuard struct {
 	// NeedsTLS is set if the sender itself requires TLS, and so never sends a token in the clear.
 	NeedsTLS bool
 
+	// HasNoLogins reports whether the member with an id has told the mesh that it takes no token. If
+	// it is set, no token travels in the clear to such a member, nor to a port with Entry.NoLogins.
+	// Neither is enough alone: the mesh learns of a restart late, and a port of 0.13.0 does not say.
+	//
+	// It is nil in a command, whose token may be meant for a proxy in front of the node, or for the
+	// other members.
+	HasNoLogins func(id string) bool
+
 	// routes caches a *tokenRoute for the URL of each plain port, for routeTTL.
 	routes sync.Map
 
@@ -120,7 +128,7 @@ func (g *TokenGuard) send(ctx context.Context, p Port, to *url.URL, r Request) (
 	way := g.Decide(Recipient{Member: p.Member, HasTLS: secure, RequiresTLS: secure})
 	if p.Member && !secure {
 		root, target := splitRoot(p.URL, r.Target)
-		found, err := g.route(ctx, p.anonymousAt(root))
+		found, err := g.route(ctx, p.anonymousAt(root), r.Node)
 		if _, noTLS := errors.AsType[noTLSError](err); noTLS && r.Method == http.MethodGet {
 			return readAnonymously(ctx, p.anonymousAt(root), to, r, notSentError{err})
 		}
@@ -178,6 +186,9 @@ type tokenRoute struct {
 	// prefix is the path under root that leads to the plain port's API. It is LookupdPath if the nsqd
 	// API's port serves for a lookup port, and otherwise empty.
 	prefix string
+
+	// noLogins is set if the plain port was chosen, and has said that it takes no token.
+	noLogins bool
 }
 
 // urlOf returns the URL for a request on the port that was chosen for the token. Every port serves /api/v1; other paths
@@ -193,18 +204,33 @@ func (r *tokenRoute) urlOf(target string) string {
 const routeTTL = 10 * time.Second
 
 // route returns where to send a token that is meant for a plain HTTP port. It caches the result only for routeTTL,
-// because the node may restart with other TLS settings.
-func (g *TokenGuard) route(ctx context.Context, plain Port) (*tokenRoute, error) {
+// because the node may restart with other TLS settings. node is the id of the member that is meant, if any.
+func (g *TokenGuard) route(ctx context.Context, plain Port, node string) (*tokenRoute, error) {
 	if known, ok := g.routes.Load(plain.URL); ok {
-		return known.(*tokenRoute), nil
+		if r := known.(*tokenRoute); !g.exposesNeedlessly(r, node) {
+			return r, nil
+		}
+		g.routes.Delete(plain.URL)
 	}
 	r, err := g.findRoute(ctx, plain)
 	if err != nil {
 		return nil, err
 	}
+	if g.exposesNeedlessly(r, node) {
+		r.way = Withheld
+	}
+	if r.way == Withheld {
+		return r, nil // not cached, because the node needs the token as soon as it restarts with logins
+	}
 	g.routes.Store(plain.URL, r)
 	time.AfterFunc(routeTTL, func() { g.routes.CompareAndDelete(plain.URL, r) })
 	return r, nil
+}
+
+// exposesNeedlessly reports whether a route takes a token in the clear to a node that has no use for it.
+func (g *TokenGuard) exposesNeedlessly(r *tokenRoute, node string) bool {
+	betweenNodes := g.HasNoLogins != nil
+	return betweenNodes && r.way == Plain && (r.noLogins || g.HasNoLogins(node))
 }
 
 // findRoute finds the safest port on which the node behind a plain port accepts a token: the HTTPS
@@ -233,7 +259,7 @@ func (g *TokenGuard) findRoute(ctx context.Context, plain Port) (*tokenRoute, er
 			return nil, noTLSError{err}
 		}
 	}
-	direct := &tokenRoute{way: g.Decide(Recipient{Member: true}), root: plain.URL}
+	direct := &tokenRoute{way: g.Decide(Recipient{Member: true}), root: plain.URL, noLogins: entry.NoLogins}
 	if entry.NsqdHTTPSPort == 0 {
 		return direct, nil
 	}
