@@ -37,9 +37,13 @@ func (a *Nsqd) countRefusal(topic string, err error) {
 
 // countDenied reports a request that was not let in, if it is a publish.
 func (a *Nsqd) countDenied(req *http.Request) {
-	if a.Refused != nil && req.Method == http.MethodPost && (req.URL.Path == "/pub" || req.URL.Path == "/mpub") {
+	if a.Refused != nil && isPublish(req) {
 		a.Refused(req.URL.Query().Get("topic"), api.RefusedDenied, nil)
 	}
+}
+
+func isPublish(req *http.Request) bool {
+	return req.Method == http.MethodPost && (req.URL.Path == "/pub" || req.URL.Path == "/mpub")
 }
 
 // visibleRefusals returns the refusals of the topics that the sender may see.

@@ -6,6 +6,9 @@ import (
 	"log/slog"
 	"net/http"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 const (
@@ -67,6 +70,9 @@ func (a *Nsqd) TLSRequired(httpsPort int) http.Handler {
 			a.readiness(false)(w, req)
 		default:
 			a.countDenied(req)
+			if isPublish(req) || IsForWorkers(req.URL.Path) { // commands and nsqadmin send the others, and go on to HTTPS
+				a.routes.gate.RecordUntried(access.HTTP, req.RemoteAddr, admin.ErrTLSRequired)
+			}
 			DemandTLS(w, httpsPort)
 		}
 	})

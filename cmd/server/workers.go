@@ -4,6 +4,7 @@ import (
 	"net"
 	"net/http"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
@@ -17,6 +18,7 @@ func (s *Server) guardWorkers(api http.Handler) http.Handler {
 		switch tcp := s.listeners.tcp; {
 		case !httpapi.IsForWorkers(req.URL.Path):
 		case s.opts.TLSRequired != TLSNotRequired && req.TLS == nil:
+			s.gate.RecordUntried(access.HTTP, req.RemoteAddr, admin.ErrTLSRequired)
 			httpapi.DemandTLS(w, max(portOf(s.listeners.https), 0))
 			return
 		case tcp != nil && !reaches(localIP(req), tcp):

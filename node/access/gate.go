@@ -51,6 +51,10 @@ type Gate struct {
 	// logLimit keeps repeated refusals from flooding the log.
 	logLimit loglimit.Limiter
 
+	// tokenlessLimit does so for clients that have shown no credentials. Monitors are among them, and
+	// must not use up the lines for wrong tokens.
+	tokenlessLimit loglimit.Limiter
+
 	connections connectionCounts
 
 	// mu guards refusals and answers.
@@ -328,7 +332,7 @@ const (
 	Pages Door = "admin"
 )
 
-// Refused is a kind of refusal: where, and the right that was missing, "login" or "connection".
+// Refused is a kind of refusal: where, and the right that was missing, "login", "untried" or "connection".
 type Refused struct {
 	Door  Door
 	Right string
@@ -347,12 +351,26 @@ func (g *Gate) RecordStranger(entry Door, from string, why error) {
 	g.record(Refused{entry, "login"}, from, "", why)
 }
 
-// record counts a refusal, and logs one a minute for each user and kind.
+const untried = "untried"
+
+// RecordUntried counts and logs a client that did not get as far as a login: it lacks the required
+// TLS, or has left when it was asked to log in.
+func (g *Gate) RecordUntried(entry Door, from string, why error) {
+	g.record(Refused{entry, untried}, from, "", why)
+}
+
+// record counts a refusal, and logs one a minute for each user and kind. Clients without credentials
+// go by their host instead, so that a monitor hides no forgotten program.
 func (g *Gate) record(kind Refused, from, who string, why error) {
 	g.mu.Lock()
 	g.refusals[kind]++
 	g.mu.Unlock()
-	if suppressed, ok := g.logLimit.Allow(string(kind.Door) + " " + kind.Right + " " + who); ok {
-		g.opts.Log.Warn("access refused", "door", kind.Door, "from", from, "err", why, "suppressed", suppressed)
+	limit := &g.logLimit
+	if kind.Right == untried || errors.Is(why, errNoToken) {
+		limit = &g.tokenlessLimit
+		who, _, _ = net.SplitHostPort(from)
+	}
+	if suppressed, ok := limit.Allow(string(kind.Door) + " " + kind.Right + " " + who); ok {
+		g.opts.Log.Warn("access refused", "door", kind.Door, "from", from, "err", why, "suppressed", suppressed, "right", kind.Right)
 	}
 }

@@ -4,12 +4,16 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"fmt"
+	"io"
 	"log/slog"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
+	"testing/synctest"
 )
 
 // withCertificate returns the state of a connection on which a client showed a certificate.
@@ -136,4 +140,30 @@ func TestCachedAnswersDoNotKeepTheirTokens(t *testing.T) {
 			t.Errorf("the cache keeps %d bytes of a token", len(key.Secret))
 		}
 	}
+}
+
+func TestMonitorsHideNoOtherRefusal(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		g := NewGate(Options{Clients: true, Log: slog.New(slog.NewTextHandler(&log, nil))})
+		for port := range 100 {
+			g.RecordUntried(TCP, fmt.Sprint("monitor:", port), io.EOF)
+			g.RecordStranger(HTTP, fmt.Sprint("scraper:", port), errNoToken)
+		}
+		g.RecordUntried(TCP, "forgotten:1", io.EOF)
+		for host := range 100 {
+			g.RecordUntried(TCP, fmt.Sprint(host, ":1"), io.EOF)
+		}
+		g.RecordStranger(TCP, "wrong-tcp:1", ErrUnknown)
+		g.RecordStranger(HTTP, "wrong-http:1", ErrUnknown)
+		for _, host := range []string{"monitor", "scraper", "forgotten", "wrong-tcp", "wrong-http"} {
+			if n := strings.Count(log.String(), "from="+host); n != 1 {
+				t.Errorf("%s has %d lines in the log, want 1", host, n)
+			}
+		}
+		want := map[Refused]uint64{{TCP, "untried"}: 201, {TCP, "login"}: 1, {HTTP, "login"}: 101}
+		if got := g.Refusals(); !maps.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	})
 }

@@ -5,6 +5,7 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -103,6 +104,21 @@ func (c *conn) principal(verb string) (*access.Principal, error) {
 func (c *conn) refuseAnonymous(f *failure) error {
 	c.server.o.Auth.RecordStranger(access.TCP, c.raw.RemoteAddr().String(), f)
 	return f
+}
+
+// reportLockout calls Server.LockedOut if the connection ends with err before the client has got
+// in. A library without a secret hangs up or falls silent, so none of its commands is ever refused.
+func (c *conn) reportLockout(err error) {
+	s := c.server
+	f, refused := errors.AsType[*failure](err)
+	switch {
+	case s.LockedOut == nil || !c.hasNegotiated:
+	case refused && f.isAccessDenial(): // the Authorizer has recorded it
+	case refused && s.o.TLSRequired && c.tls == nil:
+		s.LockedOut(access.TCP, c.raw.RemoteAddr().String(), err)
+	case s.o.Auth != nil && c.credentials == nil:
+		s.LockedOut(access.TCP, c.raw.RemoteAddr().String(), fmt.Errorf("it left without logging in: %w", err))
+	}
 }
 
 // check returns E_UNAUTHORIZED if p lacks the right that a command needs, and otherwise nil. For the

@@ -76,6 +76,10 @@ type conn struct {
 	// meanwhile. It is atomic because the writes of heartbeats read it.
 	needsLogin atomic.Bool
 
+	// hasNegotiated is set once the client has asked for the node's features, as libraries do and
+	// simple probes of the port do not.
+	hasNegotiated bool
+
 	// credentials are kept from AUTH, to ask for the client's permissions again when they expire.
 	credentials *access.Credentials
 
@@ -137,6 +141,7 @@ func (c *conn) Serve() {
 		_ = c.flush() // the commands before the interrupted one still get their answers
 	} else {
 		c.server.reportRefusal(err)
+		c.reportLockout(err)
 		c.sendFinalError(err)
 	}
 	c.raw.Close()

@@ -298,6 +298,7 @@ const defaultDeflateLevel = 6
 // negotiate answers with the features that the client gets, and starts TLS and compression.
 func (c *conn) negotiate(id *identity) error {
 	o := &c.server.o
+	c.hasNegotiated = true
 	// Layers that the connection has already are not granted again: the client would start a second one inside the first.
 	compressed := c.info.Deflate || c.info.Snappy
 	c.negotiated.cancels = id.Cancel && c.server.canceller != nil

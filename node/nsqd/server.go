@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -127,6 +128,10 @@ type Server struct {
 	// otherwise with the node's error. Publishes that only fail behind it are not reported. It may be
 	// set before Serve.
 	Refused func(topic string, reason api.Reason, err error)
+
+	// LockedOut is called when a client's connection ends before it could try to log in, or for lack
+	// of TLS. It may be set before Serve.
+	LockedOut func(entry access.Door, from string, why error)
 
 	// Find returns a topic if the node has it, and otherwise nil. Without Find, a connection stores
 	// its pending publishes before its first publish to each topic, in case creating that takes long.

@@ -3,9 +3,13 @@ package nsqd
 import (
 	"crypto/tls"
 	"fmt"
+	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+
+	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
 func loginOptions(t testing.TB) Options {
@@ -72,4 +76,37 @@ func TestLongNamesAreCut(t *testing.T) {
 			t.Errorf("the connection keeps %s", short(kept))
 		}
 	})
+}
+
+func TestClientThatIsLockedOutIsReported(t *testing.T) {
+	open, logins, onlyTLS := testOptions(), loginOptions(t), tlsOptions(t)
+	onlyTLS.TLSRequired = true
+	negotiate := "IDENTIFY\n" + sized(`{"feature_negotiation":true}`)
+	for name, c := range map[string]struct {
+		o     Options
+		sends string
+		want  int32
+	}{
+		"without a token":           {logins, negotiate, 1},
+		"without TLS":               {onlyTLS, negotiate + "SUB t c\n", 1},
+		"with a token":              {logins, negotiate + "AUTH\n" + sized("k"), 0},
+		"refused for its login":     {logins, negotiate + "SUB t c\n", 0},
+		"a simple probe":            {logins, "IDENTIFY\n" + sized("{}"), 0},
+		"a test for required TLS":   {onlyTLS, "NOP\n", 0},
+		"a monitor without logins":  {onlyTLS, negotiate, 0},
+		"a mistake at an open node": {open, negotiate + "HUH\n", 0},
+	} {
+		inBubble(t, c.o, func(t *testing.T, h *harness) {
+			var got atomic.Int32
+			h.server.LockedOut = func(access.Door, string, error) { got.Add(1) }
+			conn := h.pipe()
+			defer conn.Close()
+			_, _ = io.WriteString(conn, magicV2+c.sends)
+			_, _ = io.Copy(io.Discard, conn) // until the node gives up
+			synctest.Wait()
+			if got.Load() != c.want {
+				t.Errorf("%s: reported %d times, want %d", name, got.Load(), c.want)
+			}
+		})
+	}
 }
