@@ -74,6 +74,7 @@ func (a *Nsqd) pollOf(req *http.Request) (*node.Poll, error) {
 	}
 	q := new(paramsOf(req))
 	p := &node.Poll{UserAgent: req.UserAgent(), TLS: req.TLS}
+	p.Encrypted = req.TLS != nil
 	p.Topic, p.Channel = q.channel()
 	p.Max = q.number("max", 1, a.polls.maxMessages, a.polls.invalidMax)
 	if p.Wait = q.duration("wait", 0, 0, errInvalidPollWait); p.Wait > longestWait {

@@ -39,7 +39,7 @@ func TestSupportLearnsWhatBecameOfARelayedJob(t *testing.T) {
 			o.publish(0, topic, "invoice", 1)
 			hung, job := o.takeJob(1, topic, "mailer-1", 600_000)
 			o.await(0, `in flight in billing on node. to mailer-1 on rack \S+ via node2 for \d`, "message", "list", topic)
-			o.await(0, `(?m)^`+topic+` +billing +node2 .* \d\S*s +- +mailer-1 on rack$`, "consumer", "list", topic)
+			o.await(0, `(?m)^`+topic+` +billing +node2 .* \d\S*s +- +mailer-1 on rack +no$`, "consumer", "list", topic)
 
 			o.run("message", "release", topic+"/billing", job.ID)
 			hung.Close()
@@ -54,7 +54,7 @@ func TestSupportLearnsWhatBecameOfARelayedJob(t *testing.T) {
 			story := "^" + attemptAt(1, "mailer-1", "node2", "was released by an operator") +
 				attemptAt(2, "mailer-2", "node3", "lost its worker") + attemptAt(3, "mailer-3", "node1", "finished")
 			o.await(1, story+"note: Failures and retries are on record since .*\n.*no message matches", "message", "find", topic, "--id="+job.ID)
-			o.await(0, `(?m)^`+topic+` +billing +node1 .* - +\d\S*s +mailer-3 on rack$`, "consumer", "list", topic)
+			o.await(0, `(?m)^`+topic+` +billing +node1 .* - +\d\S*s +mailer-3 on rack +no$`, "consumer", "list", topic)
 			o.await(0, `(?s)2 requeued.*mailer-2 on rack \S+ +`+job.ID+` +2 +timed out +the consumer disconnected`, "channel", "info", topic+"/billing")
 
 			var answer struct {

@@ -13,5 +13,5 @@ func TestConsumerListSaysWhyMessagesAreWithheld(t *testing.T) {
 	o.run("channel", "pause", "t/c")
 	o.await(0, `WITHHELD .*\nt +c .* the channel is paused `, "consumer", "list", "t/c")
 	o.run("channel", "unpause", "t/c")
-	o.await(0, `WITHHELD .*\nt +c .* go-nsq/\S+ +- +- +\S+\n`, "consumer", "list", "t/c")
+	o.await(0, `WITHHELD .* TLS\nt +c .* go-nsq/\S+ +- +- +\S+ +no\n`, "consumer", "list", "t/c")
 }

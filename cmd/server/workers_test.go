@@ -328,3 +328,11 @@ func TestPrivateTCPPortKeepsWorkersOutInAMeshToo(t *testing.T) {
 	_, b := startWith(t, nil, func(o *Options) { o.HTTPAddress = public })
 	wantAnswer(t, "", "POST", b.Addresses().HTTP+pollJobs, http.StatusUnauthorized)
 }
+
+func TestWorkerThatMovesToHTTPSIsListedWithTLS(t *testing.T) {
+	t.Parallel()
+	a := startNode(t, func(o *Options) { o.TLSCert, o.TLSKey = certtest.New(t).Issue("node") }).Addresses()
+	call(t, "", "POST", a.HTTP+pollJobs, "")
+	callTLS(t, "POST", a.HTTPS+pollJobs, "")
+	awaitWords(t, "", a.HTTP+"/stats?format=json", `"tls":true`)
+}

@@ -30,6 +30,9 @@ OLDEST JOB is for how long it has had its oldest message, and USUAL TIME how
 long it has lately taken for one. If the first is far above the second, the
 worker is probably stuck. Both include the wait of prefetched messages. WORKER
 is the name that errors and nsqmesh message find use.
+
+TLS says whether the connection is encrypted. Those with "no" would be locked
+out by --tls-required.
 `
 
 // Consumers returns the command that lists consumers.
@@ -58,12 +61,12 @@ func (t consumersTool) run(ctx context.Context, c *cluster.Cluster, words []stri
 	})
 	table := &cli.Table{Head: []string{
 		"TOPIC", "CHANNEL", "NODE", "HOST", "ADDRESS", " IN FLIGHT", " READY", " FINISHED", " REQUEUED", " CONNECTED",
-		"USER AGENT", "WITHHELD", " OLDEST JOB", " USUAL TIME", "WORKER",
+		"USER AGENT", "WITHHELD", " OLDEST JOB", " USUAL TIME", "WORKER", "TLS",
 	}}
 	for _, r := range rows {
 		table.Add(r.Topic, r.Channel, r.Node, admin.OneLine(r.Hostname), r.RemoteAddress, r.InFlight, r.ReadyCount, r.FinishCount, r.RequeueCount,
 			r.Connected.Round(time.Second), admin.OneLine(r.UserAgent), admin.OneLine(r.Withheld),
-			jobTimeCell(r.OldestJobMs), jobTimeCell(r.UsualJobMs), admin.OneLine(r.Name()))
+			jobTimeCell(r.OldestJobMs), jobTimeCell(r.UsualJobMs), admin.OneLine(r.Name()), map[bool]string{true: "yes", false: "no"}[r.TLS])
 	}
 	err = table.Show(std, map[string]any{"consumers": rows, "missing": list.Missing}, "no consumers")
 	return cmp.Or(err, c.Uncovered(ctx, list.Coverage, std))

@@ -42,6 +42,9 @@ type Identity struct {
 
 	// User is the name of the user who has logged in, or empty if no login was necessary.
 	User string
+
+	// Encrypted is set for polls over HTTPS. Statistics thus show which workers still lack TLS.
+	Encrypted bool
 }
 
 // worker is a consumer that lives from its first poll until it has had neither a poll nor a job for the time linger.
