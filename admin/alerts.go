@@ -36,6 +36,7 @@ func (s *MeshState) findAlerts() []Alert {
 		list = append(list, p.find(s)...)
 	}
 	list = withNextSteps(slices.Concat(list, s.stuckAlerts(), s.uncreatedTopicAlerts(), s.uncreatedScheduleAlerts()))
+	s.adviseRenewal(list)
 	slices.SortStableFunc(list, func(a, b Alert) int { return oneIf(b.Grave) - oneIf(a.Grave) })
 	return list
 }

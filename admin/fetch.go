@@ -65,6 +65,9 @@ func shortError(err error) error {
 		err = u.Err
 	}
 	if cert, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
+		if nodehttp.SaysExpired(cert.Error()) {
+			return fmt.Errorf("cannot be asked over HTTPS: %w", cert)
+		}
 		return fmt.Errorf("requires HTTPS, and its certificate is not trusted (nodes take its CA from --tls-root-ca-file, commands from "+
 			"--http-client-tls-root-ca-file): %w", cert)
 	}

@@ -28,6 +28,8 @@ func explainError(address string, r nodehttp.Request, err error) error {
 		return cli.WrongUsage("%s serves pages for a browser, not the API that commands use %s", address, usualPorts)
 	case strings.Contains(err.Error(), "malformed HTTP response"):
 		return cli.WrongUsage("%s is not an HTTP port %s", address, usualPorts)
+	case nodehttp.SaysExpired(err.Error()):
+		return fmt.Errorf("%w (replace the files of that certificate or its CA: nodes read them within seconds)", err)
 	case errors.As(err, new(x509.UnknownAuthorityError)):
 		return fmt.Errorf("%w (name its CA with --http-client-tls-root-ca-file)", err)
 	case errors.As(err, new(x509.HostnameError)):

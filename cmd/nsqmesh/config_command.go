@@ -2,15 +2,19 @@ package main
 
 import (
 	"context"
+	"crypto/x509"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io/fs"
 	"net"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/certs"
 	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
@@ -29,7 +33,8 @@ usage: nsqmesh config show          options that differ from their defaults
     nsqmesh config check nsqd.cfg
         find what would end a start, as this user: options, files and addresses;
         not ports that are in use, and not the stored data. A file, directory or
-        address that this host lacks is a warning, so any host can run the check
+        address that this host lacks is a warning, so any host can run the
+        check. An expired certificate is a warning too
 `
 
 func configCommand() cli.Command {
@@ -121,7 +126,7 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	if err != nil {
 		problems = append(splitProblems(err), problems...)
 	}
-	warnings := append(settingWarnings(s.opts), s.notices...)
+	warnings := slices.Concat(settingWarnings(s.opts), s.notices, expiredCertificates(s.opts))
 	if text, _ := s.opts.Exposure(); text != "" {
 		warnings = append(warnings, text)
 	}
@@ -139,6 +144,33 @@ func (t *configTool) check(path string, std cli.Stdio) error {
 	}
 	s.printChecked(path, warnings, std)
 	return nil
+}
+
+// expiredCertificates returns a warning for each option whose certificate or CA has expired. A node
+// starts with those. Files that cannot be read are left to checkStart.
+func expiredCertificates(o *Options) (warnings []string) {
+	check := func(option string, cert *x509.Certificate) {
+		if cert != nil && time.Now().After(cert.NotAfter) {
+			warnings = append(warnings, fmt.Sprintf("warning: a certificate of --%s expired at %s: replace the files, which nodes read within seconds",
+				option, cert.NotAfter.UTC().Format("2006-01-02 15:04 MST")))
+		}
+	}
+	for _, c := range []struct {
+		certOption, authoritiesOption string
+		files                         certs.Files
+	}{
+		{"tls-cert", "tls-root-ca-file", certs.Files{Cert: o.TLSCert, Key: o.TLSKey, Authorities: o.TLSRootCAFile}},
+		{"cluster-tls-cert", "cluster-tls-ca", certs.Files{Cert: o.ClusterTLSCert, Key: o.ClusterTLSKey, Authorities: o.ClusterTLSCA}},
+		{"admin-tls-cert", "", certs.Files{Cert: o.AdminTLSCert, Key: o.AdminTLSKey}},
+		{"", "auth-client-ca-file", certs.Files{Authorities: o.AuthClientCAFile}},
+	} {
+		if source, err := certs.Open(c.files); err == nil {
+			own, authority := source.Expiring()
+			check(c.certOption, own)
+			check(c.authoritiesOption, authority)
+		}
+	}
+	return warnings
 }
 
 // printChecked prints how the numbers and policies of a valid config file were understood, its warnings and a verdict.

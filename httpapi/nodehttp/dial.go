@@ -6,6 +6,7 @@ import (
 	"errors"
 	"net"
 	"net/http"
+	"strings"
 	"time"
 )
 
@@ -70,4 +71,10 @@ func Distrusted(err error) bool {
 	}
 	alert, ok := errors.AsType[*net.OpError](err)
 	return ok && alert.Op == "remote error" // crypto/tls reports a peer's alert this way
+}
+
+// SaysExpired reports whether the text of an error says that the certificate of either side, or its
+// CA, has expired or is not valid yet. Only the text survives a node that passes a request on.
+func SaysExpired(text string) bool {
+	return strings.Contains(text, "x509: certificate has expired") || strings.Contains(text, "tls: expired certificate")
 }
