@@ -1,0 +1,106 @@
+package e2e
+
+import (
+	"cmp"
+	"crypto/tls"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
+)
+
+// roundsOfThePage returns the config file of each round in docs/security.md, for the files of m.
+func (m *securedMesh) roundsOfThePage() (configs []string) {
+	text, err := os.ReadFile("../../../docs/security.md")
+	if err != nil {
+		m.t.Fatal(err)
+	}
+	page := strings.NewReplacer("/etc/nsqmesh/gossip.keys", m.file("keys"), "/etc/nsqmesh/users", m.file("users"),
+		"/etc/nsqmesh/tls.pem", m.file("cert"), "/etc/nsqmesh/tls.key", m.file("key"), "/etc/nsqmesh/ca.pem", m.file("ca"),
+		"0.0.0.0:4162", "127.0.0.1:0").Replace(string(text))
+	secured, options := map[string]string{}, map[string]string{}
+	for _, line := range regexp.MustCompile(`(?m)^(\w+)( = .*)`).FindAllStringSubmatch(page, -1) {
+		secured[line[1]] = line[2]
+	}
+	option := regexp.MustCompile("`(\\w+)(.*?)`")
+	for _, row := range regexp.MustCompile(`(?m)^\| \d \|(.*?)\|(.*?)\|`).FindAllStringSubmatch(page, -1) {
+		for _, set := range option.FindAllStringSubmatch(row[1], -1) {
+			options[set[1]] = cmp.Or(set[2], secured[set[1]])
+		}
+		for _, removed := range option.FindAllStringSubmatch(row[2], -1) {
+			delete(options, removed[1])
+		}
+		var config strings.Builder
+		for key, value := range options {
+			fmt.Fprintln(&config, key+value)
+		}
+		configs = append(configs, config.String())
+	}
+	if delete(secured, "data_path"); !maps.Equal(options, secured) {
+		m.t.Fatalf("the rounds end with %v, but a new mesh has %v", options, secured)
+	}
+	return configs
+}
+
+// awaitSecurityAdvice waits until the next steps of the security alerts in status match a pattern.
+func (m *securedMesh) awaitSecurityAdvice(pattern string) {
+	m.t.Helper()
+	testkit.Retry(m.t, func() error {
+		_, out, errOut := nsqmesh("", m.withLogin("status", "-o", "json")...)
+		var o admin.Overview
+		err := json.Unmarshal([]byte(out), &o)
+		var advice []string
+		for _, a := range o.Alerts {
+			if a.Kind == "security" {
+				advice = append(advice, a.Next)
+			}
+		}
+		if err != nil || o.Answering != len(m.nodes) || !regexp.MustCompile(pattern).MatchString(strings.Join(advice, "\n")) {
+			return fmt.Errorf("status does not advise %q: %s%s", pattern, out, errOut)
+		}
+		return nil
+	})
+}
+
+func TestOpenMeshIsSecuredByTheRoundsOfThePage(t *testing.T) {
+	long(t)
+	ca := certtest.New(t)
+	m := newSecuredMesh(t, ca)
+	var seeds []string
+	for _, name := range []string{"a", "b", "c", "sidecar"} {
+		own := []string{"--node-name=" + name, fmt.Sprint("--sidecar=", name == "sidecar"), "--https-address=" + freeAddress(t), "--msg-timeout=2s"}
+		n := startNode(t, t.TempDir(), slices.Concat(fixedPorts(t), seeds, own)...)
+		m.nodes, seeds = append(m.nodes, n), append(seeds, "--gossip-seed="+n.addr.Gossip)
+	}
+	waitForNodes(t, len(m.nodes), m.nodes...)
+	post(t, m.nodes[0].nsqd("/policy/set?pattern=payments"), `{"replicas":3}`)
+	traffic := newTeamTraffic(t, m.nodes, &tls.Config{RootCAs: certtest.Pool(ca)}, "clicks", "payments")
+	app := traffic.join(owedChannel, m.editUsers("create", "--token", "app", "operator"))
+
+	advice := []string{"^.*restart a, b, c, sidecar .*=use.*$", "^.*restart a, b, c, sidecar .*without.*$", "^$", "^$", "^$"}
+	for round, config := range m.roundsOfThePage() {
+		for _, n := range m.nodes {
+			n.stop()
+			n.start("--config=" + tempFile(t, config))
+			m.asRoot("mesh", "--check", "--expect=3", "--wait=50s")
+		}
+		m.awaitSecurityAdvice(advice[round])
+		app.awaitMessages()
+	}
+	traffic.finish()
+
+	stranger := newNode(t, t.TempDir(), append(seeds, "--node-name=stranger")...)
+	stranger.launch(nil)
+	testkit.Wait(t, "the refusal of a node without the key", func() bool { return strings.Contains(stranger.Log.String(), "encryption is not configured") })
+	if members := m.asRoot("mesh"); strings.Contains(members, "stranger") {
+		t.Errorf("a node without the key has joined:\n%s", members)
+	}
+}
