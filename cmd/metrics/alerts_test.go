@@ -45,7 +45,7 @@ func TestEachAlertHasARuleTestAndARunbookSection(t *testing.T) {
 		title, text, _ := strings.Cut(section, "\n")
 		sections[strings.ReplaceAll(strings.ToLower(title), " ", "-")] = text
 	}
-	tests := readProjectFile(t, "deploy/prometheus/nsqmesh.rules_test.yml")
+	tests := readProjectFile(t, "deploy/prometheus/nsqmesh.rules_test.yml") + readProjectFile(t, "deploy/prometheus/nsqmesh.rules_days_test.yml")
 	for _, group := range rules.Groups {
 		for _, rule := range group.Rules {
 			_, anchor, _ := strings.Cut(rule.Annotations["runbook_url"], "/docs/runbook.md#")
@@ -73,7 +73,7 @@ func TestAlertsPassTheirRuleTests(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes long: make check runs it")
 	}
-	promtool(t, "test", "rules", "../../deploy/prometheus/nsqmesh.rules_test.yml")
+	promtool(t, "test", "rules", "../../deploy/prometheus/nsqmesh.rules_test.yml", "../../deploy/prometheus/nsqmesh.rules_days_test.yml")
 }
 
 func TestQueriesOfTheDashboardAndOfKEDAParse(t *testing.T) {

@@ -1,5 +1,5 @@
 # Alerts for nodes. Nodes with the same labels job and namespace count as one mesh. The thresholds suit most meshes; adapt them to yours.
-# Each alert has a section in docs/runbook.md and a test in nsqmesh.rules_test.yml.
+# Each alert has a section in docs/runbook.md and a test in nsqmesh.rules_test.yml or nsqmesh.rules_days_test.yml.
 groups:
   - name: nsqmesh-nodes
     rules:
@@ -72,6 +72,14 @@ groups:
           summary: "Nodes differ in --{{ $labels.option }}, or lack it"
           description: "The weakest node reaches the messages of all."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-node-is-guarded-less
+      - alert: NsqmeshGossipKeyNotRequired
+        expr: max by (job, namespace) (nsqmesh_weak_nodes{kind="unfinished"}) > 0
+        for: 1d
+        labels: {severity: warning}
+        annotations:
+          summary: "Nodes have had --gossip-key-step for a day"
+          description: "The gossip key keeps nobody out until all nodes run without that option."
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-gossip-key-is-not-required
       - alert: NsqmeshSecretUnreadable
         expr: max by (job, namespace, option) (nsqmesh_weak_nodes{kind="unreadable"}) > 0
         for: 2m
