@@ -86,7 +86,8 @@ func (traffic *teamTraffic) join(channel, token string) *teamProgram {
 func (p *teamProgram) publish(address, topic string, config *nsq.Config) {
 	producer, _ := nsq.NewProducer(address, config)
 	producer.SetLogger(discardLogger{}, nsq.LogLevelError)
-	defer producer.Stop()
+	// If a stopping node hangs up right after the handshake, go-nsq's Publish can block until Stop.
+	context.AfterFunc(p.ctx, producer.Stop)
 	for sleep.For(p.ctx, 50*time.Millisecond) {
 		p.mu.Lock()
 		number := len(p.senders)
