@@ -93,7 +93,7 @@ func (s *Server) newAdmin() error {
 
 // preparePeerTransport makes the HTTP calls to other nodes follow reloaded CAs, and stay within a simulated network.
 func (s *Server) preparePeerTransport(t *http.Transport) {
-	if s.network != nil {
+	if s.isIsolated {
 		t.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) { return s.network.Dial(ctx, address) }
 	}
 	if s.tls.secure != nil {

@@ -65,6 +65,9 @@ type Server struct {
 	volume  files.System
 	clock   *message.Clock
 
+	// isIsolated is set if network is simulated, so that no call may use a real socket.
+	isIsolated bool
+
 	// announced is closed once the node accepts clients. Ready returns it.
 	announced chan struct{}
 
@@ -206,6 +209,7 @@ func (s *Server) Run(ctx context.Context) error {
 	defer s.cancelGrace()
 	s.started = time.Now()
 	s.network, s.volume, s.clock = sockets.Of(ctx)
+	s.isIsolated = sockets.IsIsolated(ctx)
 	s.log.Info("nsqmesh starts", "version", cli.ProductVersion(), "compatible", "nsqd v"+cli.StockVersion)
 	if err := s.start(ctx); err != nil {
 		return errors.Join(fmt.Errorf("failed to instantiate nsqd - %w", err), s.stop())

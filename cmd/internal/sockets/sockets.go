@@ -17,6 +17,17 @@ func With(ctx context.Context, n gossip.Network) context.Context {
 	return context.WithValue(ctx, key{}, n)
 }
 
+type isolatedKey struct{}
+
+// Isolate is like With, for a network whose addresses mean nothing outside it. The node then makes its HTTP calls to
+// other nodes there too.
+func Isolate(ctx context.Context, n gossip.Network) context.Context {
+	return context.WithValue(With(ctx, n), isolatedKey{}, true)
+}
+
+// IsIsolated reports whether a context comes from Isolate.
+func IsIsolated(ctx context.Context) bool { return ctx.Value(isolatedKey{}) != nil }
+
 // CatalogDisk is a disk for WithDisk whose faults also reach the catalog's log, which bbolt writes itself.
 type CatalogDisk interface {
 	// BeforeCatalogWrite is called before each append to that log, and may delay or fail it.

@@ -307,7 +307,7 @@ func (m *simulatedPlatform) start(n *sidecar, seeds []string) func() {
 	o.HTTPSAddress, o.LookupTCPAddress, o.AdminHTTPAddress = "", "", ""
 	o.Sidecar = n.number > lasting
 	m.running.Add(1)
-	ctx, cancel := context.WithCancel(sockets.With(m.t.Context(), host))
+	ctx, cancel := context.WithCancel(sockets.Isolate(m.t.Context(), host))
 	node, ended := server.New(o), make(chan struct{})
 	go func() {
 		defer close(ended)

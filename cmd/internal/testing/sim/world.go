@@ -326,7 +326,7 @@ func (w *world) boot(n *node) {
 	}
 	n.host = w.net.Host(ip(n.number))
 	w.applyCuts()
-	ctx, stop := context.WithCancel(sockets.With(context.Background(), n.host))
+	ctx, stop := context.WithCancel(sockets.Isolate(context.Background(), n.host))
 	p := &process{server: server.New(w.options(n)), dir: n.disk.dir, stop: stop, ended: make(chan struct{})}
 	w.witness.nodes.Store(p.dir, n.number)
 	w.latestDisks.Store(n.number, n.disk)
