@@ -215,7 +215,7 @@ func (m logMirror) store(answer *auditAnswer) (keys []entryKey) {
 func (m logMirror) carryOver(last *logMirror, members memberList) (keys []entryKey, toFetch map[*member][]string) {
 	seen, toFetch := map[entryKey]bool{}, map[*member][]string{}
 	for _, node := range members {
-		for _, key := range m.indexes[node.key()].Keys {
+		for _, key := range m.indexes[node.addressOrID()].Keys {
 			if seen[key] {
 				continue
 			}
@@ -243,16 +243,16 @@ func (a *Admin) syncLogs(ctx context.Context, members memberList) (union auditAn
 	}
 	listed := ask(members, func(m *member) (*auditAnswer, error) {
 		routine := strconv.FormatBool(m.Self || slices.Contains(longestRunning, m))
-		return get(m, "keys_unless", last.indexes[m.key()].Sum.String(), "routine", routine)
+		return get(m, "keys_unless", last.indexes[m.addressOrID()].Sum.String(), "routine", routine)
 	})
 	for m, answer := range listed.answered() {
-		switch known := last.indexes[m.key()]; answer.Sum {
+		switch known := last.indexes[m.addressOrID()]; answer.Sum {
 		case 0: // the node has sent its entries instead of their keys
-			next.indexes[m.key()] = logIndex{Keys: next.store(answer)}
+			next.indexes[m.addressOrID()] = logIndex{Keys: next.store(answer)}
 		case known.Sum:
-			next.indexes[m.key()] = known
+			next.indexes[m.addressOrID()] = known
 		default:
-			next.indexes[m.key()] = answer.logIndex
+			next.indexes[m.addressOrID()] = answer.logIndex
 		}
 	}
 	keys, toFetch := next.carryOver(last, members)
@@ -269,7 +269,7 @@ func (a *Admin) syncLogs(ctx context.Context, members memberList) (union auditAn
 			continue
 		}
 		for _, key := range next.store(r.value) {
-			if !slices.Contains(next.indexes[r.member.key()].Keys, key) { // cutting an older node's entry has changed its key
+			if !slices.Contains(next.indexes[r.member.addressOrID()].Keys, key) { // cutting an older node's entry has changed its key
 				keys = append(keys, key)
 			}
 		}

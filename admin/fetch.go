@@ -171,7 +171,7 @@ func (c *cache) timeoutFor(node *member) time.Duration {
 	switch {
 	case node.Self: // the local node is up, however busy it is
 		return 5 * c.timeout
-	case c.timedOut[node.key()]:
+	case c.timedOut[node.addressOrID()]:
 		return min(c.timeout, shortTimeout)
 	}
 	return c.timeout
@@ -195,12 +195,12 @@ func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target str
 	ctx, cancel := context.WithTimeout(ctx, cache.timeoutFor(m))
 	defer cancel()
 	ttl := keepIf(len(target) <= maxCachedTarget, cacheTTL)
-	return cached(ctx, cache, cacheKey{m.key(), target}, ttl, func() (*T, error) {
+	return cached(ctx, cache, cacheKey{m.addressOrID(), target}, ttl, func() (*T, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), cache.timeout) // other callers share this request
 		defer cancel()
 		into := new(T)
 		err := c.get(ctx, target, into)
-		cache.noteResult(m.key(), err)
+		cache.noteResult(m.addressOrID(), err)
 		if err != nil {
 			return nil, err
 		}

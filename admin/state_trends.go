@@ -31,10 +31,10 @@ type meshTrends struct {
 func (a *Admin) fetchTrends(ctx context.Context, members memberList) meshTrends {
 	all := meshTrends{sums: channelTrends{}, byNode: map[string]channelTrends{}}
 	for m, answer := range askAll[api.Trends](ctx, a, members.withoutStock(), "/history/trends").answered() {
-		all.byNode[m.key()] = make(channelTrends, len(answer.Channels))
+		all.byNode[m.addressOrID()] = make(channelTrends, len(answer.Channels))
 		for _, one := range answer.Channels {
 			name := channelName{one.Topic, one.Channel}
-			all.byNode[m.key()][name] = one
+			all.byNode[m.addressOrID()][name] = one
 			if sum, had := all.sums[name]; had {
 				one = sumTrends(one, sum)
 			}

@@ -54,7 +54,7 @@ func (a *Admin) showTraffic(req *http.Request) (any, error) {
 		m, counters := r.member, r.value.only(topicFilterOf(ctx))
 		m.Answers = r.err == nil
 		if m.Answers {
-			t.Flows[m.key()] = flowsOf(counters)
+			t.Flows[m.addressOrID()] = flowsOf(counters)
 		} else {
 			counters = a.lastCountersOf(ctx, m, topic, channel)
 		}
