@@ -79,7 +79,7 @@ groups:
         annotations:
           summary: "Nodes have had --gossip-key-step for a day"
           description: "The gossip key keeps nobody out until all nodes run without that option."
-          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-gossip-key-is-not-required
+          runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#the-mesh-is-still-open
       - alert: NsqmeshSecretUnreadable
         expr: max by (job, namespace, option) (nsqmesh_weak_nodes{kind="unreadable"}) > 0
         for: 2m
