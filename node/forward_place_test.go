@@ -69,33 +69,6 @@ func TestStopSendsATopicToItsHomeWhateverItDrops(t *testing.T) {
 	})
 }
 
-func TestOnlyBoundReplicatedTopicsNeedTheOwnJournal(t *testing.T) {
-	a, off := with("a"), with("a").withoutRelay()
-	three := []holder{a, a, a}
-	for name, c := range map[string]struct {
-		policy policy.Policy
-		nodes  []holder
-		want   bool
-	}{
-		"plain":               {policy.Policy{"replicas": "3"}, three, false},
-		"relay off here":      {policy.Policy{"replicas": "3"}, []holder{off, a, a}, true},
-		"relay off elsewhere": {policy.Policy{"replicas": "3"}, []holder{a, a, off}, true},
-		"relay=false":         {policy.Policy{"replicas": "3", "relay": "false"}, three, true},
-		"drop-oldest":         {policy.Policy{"replicas": "3", "max-depth": "9", "when-full": "drop-oldest"}, three, true},
-		"limits that refuse":  {policy.Policy{"replicas": "3", "max-depth": "9", "max-bytes": "1GB"}, three, false},
-		"retained everywhere": {policy.Policy{"replicas": "3", "retain-bytes": "1GB"}, three, false},
-		"retained on some":    {policy.Policy{"replicas": "3", "retain-bytes": "1GB"}, []holder{a, a, a, a}, true},
-		"a home":              {policy.Policy{"replicas": "3", "key": "topic", "max-depth": "9", "when-full": "drop-oldest"}, three, false},
-		"no replicas":         {dropOldest, three, false},
-	} {
-		runInBubble(t, name, func(t *testing.T) {
-			if got := meshOf(t, c.policy, c.nodes...)[0].NeedsOwnJournal(); got != c.want {
-				t.Errorf("got %t, want %t", got, c.want)
-			}
-		})
-	}
-}
-
 func TestStopFillsATenthOfTheTargetsMaxDepth(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := meshOf(t, dropOldest, with("a"), with("a"))

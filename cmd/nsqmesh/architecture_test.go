@@ -86,6 +86,7 @@ var allowedImports = map[string][]string{
 	"node/internal/admission":     {"httpapi/api", "node/files", "node/internal/durable", "node/internal/homes", "node/internal/timing", "node/internal/transfer", "node/journal", "node/names", "node/policy", "node/queue", "node/registry"},
 	"node/internal/membudget":     {},
 	"node/internal/testdisk":      {"node/files"},
+	"node/internal/testmesh":      {"gossip", "node/internal/durable", "node/internal/peers", "node/internal/testdisk", "node/message", "node/policy", "node/queue", "node/registry"},
 	"node/internal/limits":        {},
 	"node/internal/timing":        {},
 	"node/internal/groupcommit":   {},

@@ -2,109 +2,82 @@ package transfer
 
 import (
 	"context"
-	"fmt"
-	"log/slog"
-	"net"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/node/internal/testmesh"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// testMesh links nodes by pipes. All of them are alive, and answer every probe.
+var (
+	permanent = registry.Node{}
+	relaying  = registry.Node{Relays: true}
+	sidecar   = registry.Node{Sidecar: true}
+)
+
 type testMesh struct {
+	*testmesh.Mesh
 	t     *testing.T
 	nodes map[string]*testNode // by id
 }
 
-// testNode has a real broker, registry and Sender, and only counts the moved messages that it receives.
+// testNode has a real Sender, and only counts the messages that it receives.
 type testNode struct {
+	*testmesh.Node
 	*Sender
-	mesh   *testMesh
-	disk   testdisk.Disk
-	limits policy.Limits // of all topics
+	mesh *testMesh
 
 	// answer decides the result for a batch. If it is nil, all are stored.
 	answer   func(Batch) error
 	received atomic.Int64
+	latest   atomic.Pointer[Batch]
 
-	listeners sync.Map // of pipeListener, by purpose
+	askedForJournal atomic.Bool
 }
 
-func newMesh(t *testing.T) *testMesh { return &testMesh{t, map[string]*testNode{}} }
-
-func (m *testMesh) check(err error) {
-	m.t.Helper()
-	if err != nil {
-		m.t.Fatal(err)
-	}
+func inMesh(t *testing.T, name string, test func(*testing.T, *testMesh)) {
+	testmesh.Run(t, name, func(t *testing.T, m *testmesh.Mesh) { test(t, &testMesh{m, t, map[string]*testNode{}}) })
 }
 
 // add starts a node with some channels of the topic t. Without any, it lacks the topic.
 func (m *testMesh) add(about registry.Node, channels ...string) *testNode {
-	n, log := &testNode{mesh: m}, slog.New(slog.DiscardHandler)
-	about.TCPPort = 1 + len(m.nodes)
-	about.Name = fmt.Sprint("n", about.TCPPort)
-	broker := queue.New(queue.Options{DataPath: m.t.TempDir(), Disk: &n.disk, MemQueueSize: 10_000, MaxMsgSize: 1 << 20, Log: log})
-	m.check(broker.Load())
-	r := registry.New(registry.Options{ID: fmt.Sprintf("%032x", about.TCPPort), Generation: 1}, links{n})
-	r.SetNode(about)
-	n.Sender = New(Options{
-		Broker: broker, Registry: r, Peers: peers.New(links{n}, r), MaxMsgSize: 1 << 20, Log: log, Relays: about.Relays, Sidecar: about.Sidecar,
-		PolicyOf:     func(string) policy.Limits { return n.limits },
-		ShareDeletes: func(context.Context, string, string, []string) error { return nil },
+	n := &testNode{mesh: m}
+	n.Node = m.Add(about, func(o *queue.Options) {
+		o.Republish = func(queue.Again) error { return queue.ErrNoQuorum } // a sidecar's buffer stays
 	})
-	var topic registry.Topic
+	n.Sender = New(Options{
+		Broker: n.Broker, Registry: n.Registry, Peers: n.Peers, PolicyOf: n.PolicyOf,
+		MaxMsgSize: testmesh.MaxMsgSize, Log: testmesh.Log, Relays: about.Relays, Sidecar: about.Sidecar,
+		ShareDeletes: func(context.Context, string, string, []string) error { return nil },
+		OwnJournal: func(_ context.Context, node string, _ int) (string, error) {
+			m.nodes[node].askedForJournal.Store(true)
+			return "", nil
+		},
+	})
 	for _, name := range channels {
-		_, err := n.topic().Channel(name)
-		m.check(err)
-		topic.Channels = append(topic.Channels, registry.Channel{Name: name})
-		r.SetTopic("t", topic)
+		n.Channel("t", name)
 	}
 	n.Receive(Moved, n.store)
-	var serving sync.WaitGroup
-	serving.Go(func() { _ = n.o.Peers.Serve(m.t.Context()) })
-	m.t.Cleanup(func() {
-		n.Close()
-		serving.Wait()
-		_ = broker.Close() // its disk may be failing
-	})
-	m.nodes[r.ID()] = n
-	m.gossip()
+	n.Receive(Forwarded, n.store)
+	m.nodes[n.ID] = n
+	n.Serve()
+	m.t.Cleanup(n.Close)
 	return n
 }
 
-// gossip gives each node the documents of all others.
-func (m *testMesh) gossip() {
-	for _, to := range m.nodes {
-		for _, from := range m.nodes {
-			for _, chunk := range from.o.Registry.Answer(to.o.Registry.Missing(from.o.Registry.Digest())) {
-				_, err := to.o.Registry.Merge(chunk)
-				m.check(err)
-			}
-		}
-	}
-}
-
-func (n *testNode) topic() *queue.Topic {
-	t, err := n.o.Broker.Topic("t")
-	n.mesh.check(err)
-	return t
-}
+func (n *testNode) topic() *queue.Topic { return n.Topic("t") }
 
 // put publishes messages with a body to the topic t.
-func (n *testNode) put(count int, body string) {
-	for range count {
-		n.mesh.check(n.topic().Put([]message.Message{{Body: body}}))
-	}
+func (n *testNode) put(count int, body string) { n.Put("t", count, body) }
+
+func (n *testNode) enforce(l policy.Limits) {
+	n.Limits = l
+	n.Broker.Enforce()
 }
 
 func (n *testNode) store(b Batch) Result {
@@ -114,57 +87,18 @@ func (n *testNode) store(b Batch) Result {
 		}
 	}
 	n.received.Add(int64(len(b.Messages)))
+	n.latest.Store(&b)
 	return ResultOf(nil)
 }
 
-// links is a node's end of a testMesh. It implements peers.Mesh and registry.Membership.
-type links struct{ of *testNode }
-
-func (links) Broadcast([]byte)                      {}
-func (links) Alive(string) bool                     { return true }
-func (links) Forgotten(string) bool                 { return false }
-func (links) Missing() map[string]time.Time         { return nil }
-func (links) Names() map[string]string              { return nil }
-func (links) Expect(string, time.Time)              {}
-func (links) Members() []gossip.Member              { return nil }
-func (links) Neighbours() []string                  { return nil }
-func (links) SilentSince(string, time.Time) bool    { return false }
-func (links) CatchUp(context.Context, string) error { return nil }
-
-func (links) Call(context.Context, string, string, []byte) ([]byte, error)         { return nil, nil }
-func (links) Handle(string, func(context.Context, string, []byte) ([]byte, error)) {}
-
-func (l links) StreamListener(purpose string) net.Listener { return l.of.listener(purpose) }
-
-func (l links) DialStream(ctx context.Context, id, purpose string) (net.Conn, error) {
-	near, far := net.Pipe()
-	select {
-	case l.of.mesh.nodes[id].listener(purpose).conns <- far:
-		return near, nil
-	case <-ctx.Done():
-		return nil, ctx.Err()
+// after returns an answer that stores each batch after some time.
+func (m *testMesh) after(d time.Duration) func(Batch) error {
+	return func(Batch) error {
+		sleep.For(m.t.Context(), d)
+		return nil
 	}
 }
 
-func (n *testNode) listener(purpose string) pipeListener {
-	l, _ := n.listeners.LoadOrStore(purpose, pipeListener{conns: make(chan net.Conn), test: n.mesh.t.Context()})
-	return l.(pipeListener)
-}
+func refuse(Batch) error { return queue.ErrFull }
 
-// pipeListener accepts connections until its test ends.
-type pipeListener struct {
-	net.Listener
-	conns chan net.Conn
-	test  context.Context
-}
-
-func (pipeListener) Close() error { return nil }
-
-func (l pipeListener) Accept() (net.Conn, error) {
-	select {
-	case conn := <-l.conns:
-		return conn, nil
-	case <-l.test.Done():
-		return nil, net.ErrClosed
-	}
-}
+func oneMessage() []message.Message { return []message.Message{{ID: 1, Body: "x"}} }

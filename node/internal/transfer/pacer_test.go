@@ -62,3 +62,16 @@ func TestBatchThatGivesUpLeavesItsPlace(t *testing.T) {
 		t.Errorf("%d bytes are under way, and %d batches wait", p.underWay, len(p.waiting))
 	}
 }
+
+func TestPacerTrustsOnlyWhatTheLinkHasLatelyCarried(t *testing.T) {
+	p := Pacer{underWay: maxPaced}
+	for _, step := range []struct {
+		took  time.Duration
+		err   error
+		limit int
+	}{{0, ErrNoTarget, 0}, {quickBatch, nil, maxPaced}, {2 * quickBatch, nil, maxPaced / 2}, {backlogTimeout, errStalled, maxPaced / 4}} {
+		if p.adapt(step.took, step.err); p.limit != step.limit {
+			t.Errorf("%+v: the limit is %d", step, p.limit)
+		}
+	}
+}

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace"
@@ -14,9 +13,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
-
-var permanent = registry.Node{}
 
 // sparing returns the report of a disk that has some bytes beyond its margin.
 func sparing(bytes int64) diskspace.Report {
@@ -30,16 +28,21 @@ func silentDisk(ctx context.Context, _ string) (diskspace.Report, error) {
 	return diskspace.Report{}, ctx.Err()
 }
 
+// failToSave begins a stop on a failing disk.
+func (n *testNode) failToSave() *queue.Rescue {
+	n.Disk.Fail(testdisk.Write, "*")
+	if n.Broker.Save() == nil {
+		n.mesh.t.Fatal("the save has succeeded")
+	}
+	return n.Broker.BeginRescue()
+}
+
 // wantRescue stops a node on a failing disk, checks how many messages move and the error, and returns the time taken.
 func (n *testNode) wantRescue(ask AskDisk, want int, wantErr error) time.Duration {
 	t := n.mesh.t
 	t.Helper()
-	n.disk.Fail(testdisk.Write, "*")
-	if n.o.Broker.Save() == nil {
-		t.Fatal("the save has succeeded")
-	}
-	began := time.Now()
-	movedTo, err := n.Rescue(t.Context(), n.o.Broker.BeginRescue(), ask)
+	unsaved, began := n.failToSave(), time.Now()
+	movedTo, err := n.Rescue(t.Context(), unsaved, ask)
 	var counted, received int
 	for _, moved := range movedTo {
 		counted += moved
@@ -51,10 +54,6 @@ func (n *testNode) wantRescue(ask AskDisk, want int, wantErr error) time.Duratio
 		t.Errorf("%d messages were counted and %d received, with %v; want %d with %v", counted, received, err, want, wantErr)
 	}
 	return time.Since(began)
-}
-
-func inMesh(t *testing.T, name string, test func(*testing.T, *testMesh)) {
-	t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, newMesh(t)) }) })
 }
 
 func TestRescueChoosesOnlyNodesThatItDoesNotHarm(t *testing.T) {
@@ -95,7 +94,7 @@ func TestRescueCountsAllThatNeedsATargetsDisk(t *testing.T) {
 		"nothing else":            nil,
 		"a copy for each channel": func(_ *testMesh, from *testNode) { from.topic().Pause(true) },
 		"a sidecar on its host":   func(m *testMesh, _ *testNode) { m.add(registry.Node{Sidecar: true}) },
-		"the reserve":             func(_ *testMesh, from *testNode) { from.limits.Durability = policy.OnDisk },
+		"the reserve":             func(_ *testMesh, from *testNode) { from.Limits.Durability = policy.OnDisk },
 		"another node that stops": func(m *testMesh, _ *testNode) {
 			m.add(registry.Node{Hostname: "other", Draining: true, Stopping: true})
 		},
@@ -173,5 +172,102 @@ func TestRescueSendsNothingOfADeletedQueue(t *testing.T) {
 			return nil
 		}
 		from.wantRescue(roomyDisk, 0, queue.ErrExiting)
+	})
+}
+
+func TestRescuedBatchKeepsItsSafetyAndItsOrigins(t *testing.T) {
+	inMesh(t, "of a topic that is not listed yet", func(t *testing.T, m *testMesh) {
+		from, to, batch := m.add(permanent), m.add(permanent), oneMessage()
+		m.Check(from.topic().Put(batch))
+		from.Broker.LearnLetters([]queue.Letter{letterOf(batch[0].ID)})
+		from.Limits.Durability = policy.OnDisk
+		from.wantRescue(roomyDisk, 1, nil)
+		if b := to.latest.Load(); b.Safety != from.Limits.Safety() || !b.HasLetters {
+			t.Errorf("the target got %+v", b)
+		}
+	})
+}
+
+func TestRescueUsesTheRoomThatATargetHas(t *testing.T) {
+	const size = queue.MoveBytes // so each message is a batch
+	roomForOne := func(context.Context, string) (diskspace.Report, error) {
+		disk := sparing(size * 5 / 2)
+		disk.Claimed = size
+		return disk, nil
+	}
+	inMesh(t, "for one batch after another, whatever other hosts need", func(t *testing.T, m *testMesh) {
+		from, _, _ := m.add(permanent, "a"), m.add(permanent, "a"), m.add(registry.Node{Hostname: "other", Sidecar: true})
+		from.put(3, strings.Repeat("x", size))
+		from.wantRescue(roomForOne, 3, nil)
+	})
+	inMesh(t, "and no more for a topic without channels", func(t *testing.T, m *testMesh) {
+		from, _ := m.add(permanent), m.add(permanent)
+		from.Registry.SetTopic("t", registry.Topic{})
+		from.put(1, strings.Repeat("x", 2*size))
+		from.wantRescue(roomForOne, 0, errNoRoomToSpare)
+	})
+}
+
+// The batches are full, so the second one waits until the first has failed.
+func TestRescueGivesUpItsOnlyTargetOnlyAfterATimeout(t *testing.T) {
+	for name, c := range map[string]struct {
+		delay time.Duration
+		want  int
+	}{"a refusal": {time.Second, 1}, "no answer": {time.Hour, 0}} {
+		inMesh(t, name, func(t *testing.T, m *testMesh) {
+			from, to := m.add(permanent, "a", "b"), m.add(permanent, "a", "b")
+			var batches atomic.Int64
+			to.answer = func(Batch) error {
+				if batches.Add(1) > 1 {
+					return nil
+				}
+				sleep.For(t.Context(), c.delay)
+				return queue.ErrFull
+			}
+			from.put(1, fullBatch[0].Body)
+			unsaved := from.failToSave()
+			movedTo, err := from.Rescue(t.Context(), unsaved, roomyDisk)
+			if _, moved, _ := unsaved.Result(); err == nil || movedTo[to.Name] != c.want || int(moved) != c.want {
+				t.Errorf("%d messages have left, to %v, with %v; want %d and an error", moved, movedTo, err, c.want)
+			}
+		})
+	}
+}
+
+func TestRescueEndsAtItsDeadline(t *testing.T) {
+	inMesh(t, "with a node left to ask", func(t *testing.T, m *testMesh) {
+		from, first, _ := m.add(permanent, "a"), m.add(permanent, "a"), m.add(permanent)
+		from.put(1, "x")
+		ctx, cancel := context.WithCancelCause(t.Context())
+		defer cancel(nil)
+		var asked atomic.Int64
+		_, err := from.Rescue(ctx, from.failToSave(), func(_ context.Context, node string) (diskspace.Report, error) {
+			if ctx.Err() != nil {
+				t.Error("a node is asked after the deadline")
+			}
+			if node == first.ID && asked.Add(1) > 1 {
+				cancel(context.DeadlineExceeded)
+			}
+			return sparing(0), nil
+		})
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
+func TestRescueSendsABatchAgainIfItsStreamBreaks(t *testing.T) {
+	inMesh(t, "at the second batch", func(t *testing.T, m *testMesh) {
+		from, to := m.add(permanent, "a"), m.add(permanent, "a")
+		var batches atomic.Int64
+		to.answer = func(Batch) error {
+			if batches.Add(1) == 2 {
+				to.BreakStreams()
+				return queue.ErrFull
+			}
+			return nil
+		}
+		from.put(2, fullBatch[0].Body)
+		from.wantRescue(roomyDisk, 2, nil)
 	})
 }
