@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -63,5 +64,52 @@ func TestPickByIDSkipsOnlyRunsWithLowerIDs(t *testing.T) {
 		if want := []message.ID{9, 3, 6, 7}; !slices.Equal(visited, want) {
 			t.Errorf("visited %v, want %v", visited, want)
 		}
+	}
+}
+
+// pickID returns how many messages with an id a pick finds in a topic.
+func pickID(topic *Topic, id message.ID) (int, error) {
+	found, _, err := topic.PickFrom(id, func(m *message.Message) bool { return m.ID == id })(10, 1000)
+	return len(found), err
+}
+
+func TestPickByIDSkipsNoRunThatItCannotRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := newDisk(1)
+		j := openOn(t, disk, Options{})
+		topic := j.topic("orders")
+		must(t, topic.Publish([]message.Message{{ID: 1, Body: "x"}, {ID: 9, Body: "x"}}))
+		for _, cached := range [][]message.Message{nil, {{ID: 1, Body: "x"}}} {
+			forgetCache(j.replica)
+			if _, table := topic.view(); cached != nil { // only the run's beginning can be read
+				r := table.all()[0]
+				j.replica.cache.add(r, &piece{first: r.first, messages: cached})
+			}
+			disk.Unreadable.Store(100)
+			if n, err := pickID(topic, 9); n == 0 && err == nil {
+				t.Errorf("with %d messages in the cache, the wanted one counts as absent", len(cached))
+			}
+		}
+		disk.Unreadable.Store(0)
+		if n, err := pickID(topic, 9); n != 1 {
+			t.Errorf("found %d messages: %v", n, err)
+		}
+	})
+}
+
+// A channel's retries come before older messages, and damage leaves gaps between runs.
+func TestPickByIDJudgesEachMessageByItsOwnRun(t *testing.T) {
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
+	for _, id := range []message.ID{9, 1, 2} {
+		must(t, topic.Publish([]message.Message{{ID: id, Body: "x"}}))
+	}
+	_, table := topic.view()
+	runs, p := table.all(), picker{topic: topic, lowest: 9}
+	if !p.skips(runs[1].first) || p.skips(runs[0].first) {
+		t.Error("want only the second message skipped")
+	}
+	runs[2].health.Store(unrecoverable)
+	if p.skips(runs[2].first) || topic.readHighestID(table, runs[2]) != 0 {
+		t.Error("a lost run counts as read")
 	}
 }

@@ -76,6 +76,9 @@ func TestRescueMovesMessagesInEveryState(t *testing.T) {
 			t.Errorf("%d messages count as unsaved, want 4", r.Unsaved())
 		}
 		s.wantRescued(r, "t2 unread", "t:c deferred later", "t:c running", "t:c waiting")
+		if moved := s.channel().moved.Load(); moved != 3 {
+			t.Errorf("the channel counts %d messages as moved, so the others pass for finished", moved)
+		}
 		s.endRescue(r, 1, 4, 0)
 		s.wantLeft()
 	})
@@ -184,6 +187,96 @@ func TestMessagesThatNoNodeTakesGetALastSave(t *testing.T) {
 			s.disk.Mend()
 			s.endRescue(r, 2, 0, 0)
 			s.wantLeft("a", "b")
+		})
+	}
+}
+
+func TestRescueReportsAJobInFlightThatIsLost(t *testing.T) {
+	for failure, want := range map[error]error{syscall.ENOSPC: errNoRoom, syscall.EMFILE: syscall.EMFILE} {
+		inScene(t, "", func(t *testing.T, s *scene) {
+			s.run(Terms{}, "a")
+			s.failToSave("t", failure)
+			r := s.BeginRescue()
+			wantError(t, r.Move(t.Context(), func(string, string) func([]message.Message) error {
+				return func([]message.Message) error { return errNoRoom }
+			}), want)
+			s.endRescue(r, 0, 0, 1)
+		})
+	}
+}
+
+func TestRescueCountsOnlyWhatThisStopHasToSave(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.run(Terms{}, "a")
+		succeed(t, s.Save())
+		s.kill() // the start moves the job's copy to the disk queue
+		succeed(t, s.Save())
+		s.endRescue(s.BeginRescue(), 0, 0, 0)
+	})
+	inScene(t, "durability=disk", func(t *testing.T, s *scene) {
+		s.run(Terms{}, "a")
+		succeed(t, s.Save())
+		if n := s.BeginRescue().Unsaved(); n > 0 {
+			t.Errorf("%d messages of a journal count as unsaved", n)
+		}
+	})
+}
+
+func TestRescueKeepsADeferredMessageDeferred(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		put(t, s.channel(), dueLater("a"))
+		s.failToSave("t", syscall.EMFILE)
+		if s.wantRescued(s.BeginRescue()); s.channel().Depth() > 0 {
+			t.Error("it counts as waiting")
+		}
+	})
+}
+
+func TestRescueFindsAllOfAFullBatchThatTheTopicHasKept(t *testing.T) {
+	for count, size := range map[int]int{copyBatch + 1: 1, 4: MoveBytes * 3 / 4} {
+		inScene(t, "", func(t *testing.T, s *scene) {
+			s.pauseOnFullDisk(slices.Repeat([]string{strings.Repeat("x", size)}, count)...)
+			s.worker(Terms{})
+			s.resume()
+			wantError(t, s.Save(), syscall.ENOSPC)
+			if n := s.BeginRescue().Unsaved(); n > 0 {
+				t.Errorf("%d messages would be moved, and come again from the disk", n)
+			}
+		}, withoutMemory)
+	}
+}
+
+func TestRescueFindsABatchThatWaitsForRoom(t *testing.T) {
+	inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+		s.fill("a", "b", "on disk")
+		s.topic().Pause(true)
+		s.fill("c")
+		room.full.Store(true)
+		s.resume()
+		s.topic().queue.failing.Store(false) // the stop comes just as the copy is tried again
+		s.failToSave("t", syscall.ENOSPC)
+		s.wantRescued(s.BeginRescue(), "t c", "t:c a", "t:c b")
+		s.disk.Mend()
+	})
+}
+
+func TestRescueRepeatsNoJobWithACopyBesideUnsavedMessages(t *testing.T) {
+	for name, spaceReturns := range map[string]bool{"moved": false, "saved": true} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, "", func(t *testing.T, s *scene) {
+				worker, ids := s.run(Terms{}, "requeued", "running")
+				s.fill("waiting")
+				s.failToSave("t:c.", syscall.ENOSPC)
+				requeueNow(t, worker, ids[:1])
+				moved := []string{"t:c waiting"}
+				if spaceReturns {
+					s.disk.Mend()
+					moved = nil
+				}
+				s.wantRescued(s.BeginRescue(), moved...)
+				s.kill()
+				s.wantDepths(0, int64(3-len(moved)))
+			})
 		})
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -148,4 +149,18 @@ func TestFlightCopiesOutlastAStopThatCannotWrite(t *testing.T) {
 		s.kill()
 		s.wantLeft("a", "b")
 	})
+}
+
+func TestStopCopiesAJobInFlightBeforeItsDiskQueueForgetsIt(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.run(Terms{}, "a")
+		s.disk.Before(func(op testdisk.Op, name string) error {
+			if op == testdisk.Remove && strings.HasPrefix(name, "t:c.") && len(s.channel().flightCopies.read()) == 0 {
+				t.Errorf("a kill after the removal of %s would lose the job", name)
+			}
+			return nil
+		})
+		defer s.disk.Mend()
+		succeed(t, s.Save())
+	}, withoutMemory)
 }

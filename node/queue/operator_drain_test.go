@@ -318,3 +318,28 @@ func overwrite(t *testing.T, file string, at int64, with string) {
 		t.Fatal(err)
 	}
 }
+
+func TestOnlyOwnAbandonedJobsWithoutAKeyLeaveAtOnce(t *testing.T) {
+	for settings, want := range map[string][]string{"": {"abandoned"}, byLetter: nil} {
+		inScene(t, settings, func(t *testing.T, s *scene) {
+			s.run(Terms{}, "connected")
+			gone, _ := s.run(Terms{}, "abandoned")
+			gone.Close()
+			source := &fakeSource{t: t, c: s.channel()}
+			source.inlet, _ = s.channel().Attach(source)
+			gone = s.worker(Terms{})
+			source.lend(1, 1)
+			wantNow(t, gone, "relayed")
+			gone.Close()
+
+			s.Suspend(true)
+			counted, target := s.AbandonedJobs(), &receiver{left: -1}
+			_, err := s.channel().TransferAbandoned(target.take)
+			succeed(t, err)
+			wantBodies(t, target.bodies(), want...)
+			if moved := s.channel().moved.Load(); int(counted) != len(want) || int(moved) != len(want) {
+				t.Errorf("%d jobs count as abandoned and %d as moved, want %d", counted, moved, len(want))
+			}
+		})
+	}
+}

@@ -264,3 +264,22 @@ func TestDropByIDLeavesLaterMessagesAtTheFrontOfALongDiskQueue(t *testing.T) {
 		}
 	}, withoutMemory)
 }
+
+func TestDropByIDTakesExactlyThoseInAnyOrder(t *testing.T) {
+	inEveryScene(t, "", func(t *testing.T, s *scene) {
+		var ids []message.ID
+		for _, body := range []string{"a", "b", "c", "d"} {
+			ids = append(ids, s.fill(body)...) // one by one, so that a journal stores them apart
+		}
+		n, err := s.Withdraw(s.topic(), s.channel(), Withdrawal{IDs: []message.ID{ids[3], ids[1]}})
+		if n != 2 || err != nil {
+			t.Errorf("dropped %d: %v", n, err)
+		}
+		wantBodies(t, drain(t, s.channel()), "a", "c")
+	})
+}
+
+func TestUnreadableQueueDoesNotPassForOneWithoutTheWantedMessages(t *testing.T) {
+	_, _, err := locateWanted(func() ([]message.Message, error) { return nil, testdisk.Err }, everyMessage, 1)
+	wantError(t, err, testdisk.Err)
+}

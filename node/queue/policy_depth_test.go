@@ -88,3 +88,66 @@ func TestConcurrentTrimsDropTheExcessOnce(t *testing.T) {
 		}
 	}, withoutMemory)
 }
+
+func TestWhenARefusalLetsDropOldestDrop(t *testing.T) {
+	const limit = "max-depth=2 when-full=drop-oldest"
+	refuse := func(s *scene, err error) {
+		s.setPolicy(limit)
+		s.topic().countRefusal(err)
+	}
+	for name, c := range map[string]struct {
+		then func(*scene)
+		left int64
+	}{
+		"by the disk":  {func(s *scene) { refuse(s, errNoRoom) }, 2},
+		"by max-bytes": {func(s *scene) { refuse(s, ErrFull) }, 2},
+		"for another reason": {func(s *scene) {
+			refuse(s, ErrDraining)
+			s.setPolicy(limit)
+		}, 4},
+		"during a drain": {func(s *scene) {
+			s.Suspend(true)
+			refuse(s, errNoRoom)
+		}, 4},
+		"before a publish that was stored": {func(s *scene) {
+			s.topic().countRefusal(errNoRoom)
+			s.fill("e")
+			s.setPolicy(limit)
+		}, 5},
+	} {
+		inRoom(t, "", func(t *testing.T, s *scene, _ *testRoom) {
+			s.fill("a", "b", "c", "d")
+			s.topic().Pause(true)
+			s.fill("a", "b", "c", "d")
+			c.then(s)
+			if inTopic, inChannel := topicDepth(s.topic()), s.channel().Depth(); inTopic != c.left || inChannel != min(c.left, 4) {
+				t.Errorf("%s: %d messages are left in the topic and %d in the channel, want %d", name, inTopic, inChannel, c.left)
+			}
+		})
+	}
+}
+
+func TestTrimCountsTheExcessAgainWhenItsTurnComes(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.fill("a", "b", "c")
+		s.setPolicy("max-depth=2 when-full=drop-oldest")
+		endTurn := s.channel().contents.trims.takeTurn()
+		go s.channel().trimToPolicy()
+		synctest.Wait()
+		takeFrom(t, s.channel().contents.disk.Queue, 2)
+		endTurn()
+		synctest.Wait()
+		s.wantLeft("c")
+	}, withoutMemory)
+}
+
+func TestFullestQueueCountsWithAllItsUnfinishedMessages(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.run(Terms{}, "running")
+		put(t, s.channel(), dueLater("deferred"))
+		channelOf(t, s.topic(), "other")
+		if s.fill("waiting"); s.topic().MostUnfinished() != 3 {
+			t.Errorf("got %d, want 3", s.topic().MostUnfinished())
+		}
+	})
+}

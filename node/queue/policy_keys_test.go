@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -93,4 +94,24 @@ func TestOldestAreFoundInAnUnsortedQueue(t *testing.T) {
 			t.Errorf("the %d oldest are %s, want %s", n, got, want)
 		}
 	}
+}
+
+func TestOldestAreFoundBehindTheVeryOldest(t *testing.T) {
+	var memory memqueue.FIFO
+	for _, age := range []int64{1, 7, 8, 9, 2} {
+		memory.Push([]message.Message{{ID: message.ID(age), Timestamp: age}}, nil)
+	}
+	wantIDs(t, memoryPlace{&memory}.oldest(2), 1, 2)
+}
+
+func TestFillEndsAtItsSizeOrWithTheLastMessage(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.fill(slices.Repeat([]string{strings.Repeat("x", takeBytes)}, 5)...)
+		sub := s.worker(Terms{})
+		for _, want := range []int{3, 2} {
+			if got := sub.Fill(make([]message.Message, 0, 10), 3*takeBytes); len(got) != want {
+				t.Errorf("got %d messages, want %d", len(got), want)
+			}
+		}
+	})
 }

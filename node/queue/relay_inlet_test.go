@@ -325,3 +325,90 @@ func TestJobsTakenBackAtTheirWorkersNodeAllComeAgain(t *testing.T) {
 		s.wantLeft("a", "b", "c")
 	})
 }
+
+// lend delivers a message of the source node with a number.
+func (f *fakeSource) lend(id message.ID, node uint32) {
+	batch := bodies(id, "relayed")
+	batch[0].SetRelayTag(node << LenderShift)
+	f.inlet.Deliver(batch)
+}
+
+// explainedSource is a fakeSource that notes the explanation of the last failure.
+type explainedSource struct {
+	fakeSource
+	why Outcome
+}
+
+func (e *explainedSource) Failed(_ uint32, _ message.ID, why Failure) { e.why = why.Outcome }
+
+// doubtedStore is a store of a journal that this node may no longer lead.
+type doubtedStore struct{ Store }
+
+func (doubtedStore) InDoubt() bool { return true }
+
+func TestCopyOfAnotherSourceNodeWaitsWithoutCostingAnAttempt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := testChannel(t, testOptions(t))
+		source := &explainedSource{fakeSource: fakeSource{t: t, c: c}}
+		source.inlet, _ = c.Attach(source)
+		s, _ := subscribe(t, c, 5, Terms{})
+		source.lend(1, 1)
+		wantIDs(t, take(s), 1)
+		source.lend(1, 2)
+		wantIDs(t, take(s))
+		s.Finish([]message.ID{1}, noFailure(t))
+		source.wantAnswers(
+			Answer{ID: 1, Outcome: Requeued, Source: 2 << LenderShift, Delay: time.Second},
+			Answer{ID: 1, Outcome: Finished, Source: 1 << LenderShift})
+		if source.why != Postponed {
+			t.Errorf("its source node is told %v", source.why)
+		}
+	})
+}
+
+func TestWhichDeliveryASecondCopyEnds(t *testing.T) {
+	disown := func(q *contents, first *flight) { q.inFlight.markRelayed(first, noSourceNode) }
+	doubt := func(q *contents, first *flight) {
+		q.stores = []store{{Store: doubtedStore{q.disk}, origin: first.message.Origin}}
+	}
+	for name, c := range map[string]struct {
+		change             func(*contents, *flight)
+		second             message.Origin
+		isDeadLetter, ends bool
+	}{
+		"of a journal that has left": {change: disown, second: message.FromRelay, ends: true},
+		"the same, by a local copy":  {change: disown, second: message.FromDisk},
+		"of a journal in doubt":      {change: doubt, second: message.FromRelay, ends: true},
+		"the same, as a dead letter": {change: doubt, second: message.FromRelay, isDeadLetter: true},
+	} {
+		inScene(t, "", func(t *testing.T, s *scene) {
+			worker, ids := s.run(Terms{}, "a")
+			channel := s.channel()
+			channel.mu.Lock()
+			defer channel.mu.Unlock()
+			first, _ := channel.contents.inFlight.get(ids[0])
+			c.change(&channel.contents, first)
+			worker.forDeadLetters = c.isDeadLetter
+			if got := channel.supersede(ids[0], &message.Message{ID: ids[0], Origin: c.second}); got != c.ends {
+				t.Errorf("%s: it ends: %t", name, got)
+			}
+		})
+	}
+}
+
+func TestOnlyTheJobsOfALostSourceNodeCountAgainstTheLimitHere(t *testing.T) {
+	inScene(t, "max-in-flight=5", func(t *testing.T, s *scene) {
+		c, worker := s.channel(), s.worker(Terms{})
+		source := &fakeSource{t: t, c: c}
+		source.inlet, _ = c.Attach(source)
+		source.lend(1, 1)
+		source.lend(2, 2)
+		wantIDs(t, take(worker), 1, 2)
+		c.LenderLost(1<<LenderShift + 7)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		if strays := c.throttle.strays; len(strays) != 1 || !strays[1] {
+			t.Errorf("got %v, want the first job", strays)
+		}
+	})
+}

@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace/overflow"
 	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 var errNoRoom = errors.New("no room")
@@ -22,18 +23,31 @@ var errNoRoom = errors.New("no room")
 type testRoom struct {
 	full                    atomic.Bool
 	claimed, asked, writing atomic.Int64
+
+	// latest is the last write that was asked about, or nil.
+	latest atomic.Pointer[overflow.Write]
 }
 
-func (r *testRoom) Claim(delta int64)       { r.claimed.Add(delta) }
-func (r *testRoom) End(w overflow.Write)    { r.writing.Add(-w.ToDisk) }
-func (*testRoom) AdmitDurable(string) error { return nil }
-func (*testRoom) Health() error             { return nil }
-func (*testRoom) IsFull(err error) bool     { return errors.Is(err, errNoRoom) }
-func (r *testRoom) MayHaveRecovered() bool  { return !r.full.Load() }
-func (*testRoom) FileSize() int64           { return 100 }
-func (*testRoom) StopFileSize() int64       { return never }
+func (r *testRoom) Claim(delta int64)         { r.claimed.Add(delta) }
+func (r *testRoom) End(w overflow.Write)      { r.writing.Add(-w.ToDisk) }
+func (r *testRoom) AdmitDurable(string) error { return r.Health() }
+func (*testRoom) IsFull(err error) bool       { return errors.Is(err, errNoRoom) }
+func (r *testRoom) MayHaveRecovered() bool    { return !r.full.Load() }
+func (*testRoom) FileSize() int64             { return 100 }
+func (*testRoom) StopFileSize() int64         { return never }
+
+func (*testRoom) AdmitQueued(string) error               { return nil }
+func (*testRoom) AdmitWithin(policy.Budget, int64) error { return ErrFull }
+
+func (r *testRoom) Health() error {
+	if r.full.Load() {
+		return errNoRoom
+	}
+	return nil
+}
 
 func (r *testRoom) Check(w overflow.Write) error {
+	r.latest.Store(&w)
 	if r.asked.Add(1); r.full.Load() && w.Kind != overflow.Rescue {
 		return errNoRoom
 	}
@@ -57,7 +71,9 @@ func inRoom(t *testing.T, settings string, test func(*testing.T, *scene, *testRo
 		if claimed, writing := room.claimed.Load(), room.writing.Load(); claimed != 0 || writing != 0 {
 			t.Errorf("after the stop %d bytes are claimed, and %d are being written", claimed, writing)
 		}
-	}, func(o *Options) { o.Overflow, o.MemQueueSize, o.MaxMsgSize, o.MaxBytesPerFile = room, 2, 1<<20, 1<<20 })
+	}, func(o *Options) {
+		o.Room, o.Overflow, o.MemQueueSize, o.MaxMsgSize, o.MaxBytesPerFile = room, room, 2, 1<<20, 1<<20
+	})
 }
 
 func TestClaimFollowsTheMessagesThatAreOnlyInMemory(t *testing.T) {
@@ -268,4 +284,201 @@ func TestBacklogOnAFullDiskReachesTheConsumersOfAnotherNode(t *testing.T) {
 			t.Errorf("the node got %d of %d waiting messages, want 2", len(got), s.channel().Depth())
 		}
 	}, withoutMemory)
+}
+
+// dueLater returns a batch that is deferred for an hour.
+func dueLater(texts ...string) []message.Message {
+	batch := bodies(1, texts...)
+	for i := range batch {
+		batch[i].Due = time.Now().Add(time.Hour).UnixNano()
+	}
+	return batch
+}
+
+// record is the size on disk of a message with a body of one byte.
+const record = 1 + recordCost
+
+func wantUnsaved(t *testing.T, c *Channel, records int64) {
+	t.Helper()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if got := c.unsavedBytes(); got != records*record {
+		t.Errorf("a stop would write %d bytes, want %d records of %d", got, records, record)
+	}
+}
+
+func TestClaimHasAWholeRecordForEachOwnMessage(t *testing.T) {
+	inRoom(t, "durability=disk", func(t *testing.T, s *scene, room *testRoom) {
+		s.fill("j")
+		s.setPolicy("") // the journal stays, and new messages are only in memory
+		if room.claimed.Load() != 0 {
+			t.Errorf("%d bytes are claimed for nothing", room.claimed.Load())
+		}
+		put(t, s.channel(), dueLater("a"))
+		wantUnsaved(t, s.channel(), 1)
+		if room.claimed.Load() < blocksPerQueue*diskBlock {
+			t.Errorf("%d bytes are too few for the queue's files", room.claimed.Load())
+		}
+	})
+	synctest.Test(t, func(t *testing.T) {
+		c, _, _ := afterCrash(t) // with two suspects, and three jobs in flight
+		put(t, c, bodies(9, "w"))
+		wantUnsaved(t, c, 6)
+	})
+	synctest.Test(t, func(t *testing.T) {
+		c, source := withSource(t, testOptions(t))
+		s, _ := subscribe(t, c, 1, Terms{})
+		source.lend(1, 1)
+		wantIDs(t, take(s), 1)
+		wantUnsaved(t, c, 0)
+	})
+}
+
+// want checks the last write that was asked about, in records. With none for the disk, nothing must have been asked.
+func (r *testRoom) want(t *testing.T, kind overflow.Kind, toDisk, toMemory int64) {
+	t.Helper()
+	got, want := r.latest.Swap(nil), overflow.Write{Topic: "t", Kind: kind, ToDisk: toDisk * record, ToMemory: toMemory * record}
+	if (got == nil) != (toDisk == 0) || (got != nil && *got != want) {
+		t.Errorf("the disk was asked about %+v, want %+v", got, want)
+	}
+}
+
+func (r *testRoom) wantUnasked(t *testing.T) {
+	t.Helper()
+	r.want(t, 0, 0, 0)
+}
+
+func TestPublishTellsTheDiskWhatItWouldWrite(t *testing.T) {
+	inRoom(t, "max-depth=4 when-full=drop-oldest", func(t *testing.T, s *scene, room *testRoom) {
+		s.fill("a", "b")
+		succeed(t, s.topic().Put(dueLater("l")))
+		room.wantUnasked(t)
+		s.fill("c")
+		room.want(t, overflow.Passing, 1, 0)
+		s.fill("d")
+		room.want(t, overflow.Growing, 1, 0)
+		s.fill("e")
+		room.want(t, overflow.Replacing, 1, 0)
+		succeed(t, s.topic().Put(append(dueLater("l"), bodies(0, "f")...))) // nothing is dropped for a deferred message
+		room.want(t, overflow.Growing, 2, 0)
+
+		other := channelOf(t, s.topic(), "before")
+		s.fill("g")
+		room.want(t, overflow.Replacing, 1, 1)
+		put(t, other, bodies(1, "x", "y"))
+		if w := s.topic().overflowIn(s.topic().route.Load(), []*Channel{other, s.channel()}, smallestBatch()); w.Kind != overflow.Growing {
+			t.Errorf("got %+v, although one backlog grows", w)
+		}
+	})
+	inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+		succeed(t, s.topic().Put(bodies(0, "a", "b")))
+		succeed(t, s.topic().Put(dueLater("l"))) // in a topic it waits like any other
+		room.want(t, overflow.Passing, 1, 0)
+		s.topic().Pause(true)
+		channelOf(t, s.topic(), "other")
+		s.fill("c")
+		room.want(t, overflow.Growing, 1, 2) // the second channel will need a copy of the topic's memory
+	})
+	inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+		s.topic().Pause(true)
+		channelOf(t, s.topic(), "other")
+		s.fill("a", "b", "c")
+		room.want(t, overflow.Passing, 3, 0)
+	})
+}
+
+func TestDeferredMessagesBeyondTheMemoryBudgetAreABacklog(t *testing.T) {
+	inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+		s.restart(func(o *Options) { o.MemoryLimit = smallLimit })
+		for s.channel().contents.disk.Delays().Count() == 0 {
+			succeed(t, s.topic().Put(dueLater(strings.Repeat("x", 100_000))))
+		}
+		succeed(t, s.topic().Put(dueLater("l")))
+		room.want(t, overflow.Growing, 1, 0)
+	})
+}
+
+func TestWriteIsBookedUntilItIsOnDisk(t *testing.T) {
+	inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+		s.fill("a", "b")
+		s.disk.Before(func(op testdisk.Op, name string) error {
+			if op == testdisk.Write && strings.HasPrefix(name, "t:c.diskqueue.0") && room.writing.Load() == 0 {
+				t.Error("another write could take the same space")
+			}
+			return nil
+		})
+		defer s.disk.Mend()
+		s.fill("published")
+		succeed(t, s.topic().AcceptDrained(nil, bodies(1, "drained"), false, s.topic().Accept))
+		s.topic().Pause(true)
+		s.fill("copied")
+		s.topic().Pause(false)
+		synctest.Wait()
+	})
+}
+
+func TestDrainAsksForRoomAndDropsNothing(t *testing.T) {
+	inRoom(t, "max-depth=2 when-full=drop-oldest", func(t *testing.T, s *scene, room *testRoom) {
+		topic, c := s.topic(), s.channel()
+		s.fill("a", "b")
+		succeed(t, topic.AcceptDrained(nil, bodies(1, "c"), true, topic.Accept))
+		room.wantUnasked(t)
+		channelOf(t, topic, "other")
+		succeed(t, topic.AcceptDrained(c, bodies(2, "d"), true, c.Accept))
+		room.wantUnasked(t)
+		succeed(t, topic.AcceptDrained(nil, bodies(3, "e"), true, topic.Accept))
+		room.want(t, overflow.Rescue, 1, 1)
+		succeed(t, topic.AcceptDrained(c, bodies(4, "f"), false, c.Accept))
+		room.want(t, overflow.Growing, 1, 0)
+		succeed(t, topic.AcceptDrained(nil, bodies(5, "g"), false, topic.Accept))
+		room.want(t, overflow.Growing, 1, 1)
+		s.wantLeft("a", "b", "c", "d", "e", "f", "g")
+	})
+}
+
+func TestDurableTopicIsJudgedByItsBacklogAlone(t *testing.T) {
+	inRoom(t, "durability=disk", func(t *testing.T, s *scene, room *testRoom) {
+		s.fill("a", "b", "c")
+		succeed(t, s.topic().Obstacle())
+		succeed(t, s.topic().AcceptDrained(nil, bodies(1, "d"), false, s.topic().Accept))
+		room.wantUnasked(t)
+		room.full.Store(true)
+		wantError(t, s.topic().Put(bodies(0, "refused")), errNoRoom)
+	})
+}
+
+func TestFilesOfFinishedMessagesGoBeforeAPublishIsRefused(t *testing.T) {
+	for _, freesEnough := range []bool{true, false} {
+		for _, queue := range []string{"t", "t:c"} {
+			inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+				disk := s.topic().queue.disk
+				if queue == "t:c" {
+					disk = s.channel().contents.disk
+				}
+				publish(t, s.topic(), "a", "b", "c")
+				takeFrom(t, disk.Queue, 1)
+				room.full.Store(true)
+				s.disk.Before(func(op testdisk.Op, name string) error {
+					if freesEnough && op == testdisk.Remove && strings.HasPrefix(name, queue+".") {
+						room.full.Store(false)
+					}
+					return nil
+				})
+				if err := s.topic().Put(bodies(0, "d")); (err == nil) != freesEnough {
+					t.Errorf("%s frees enough: %t; got %v", queue, freesEnough, err)
+				}
+				takeFrom(t, disk.Queue, 1)
+				s.topic().Put(bodies(0, "e")) // is booked once at most
+			})
+		}
+	}
+}
+
+func TestFilesNeverExceedTheConfiguredSize(t *testing.T) {
+	o := Options{Overflow: new(testRoom), MaxBytesPerFile: 50}.withDefaults()
+	for _, stopping := range []bool{false, true} {
+		if o.stopping.Store(stopping); o.fileSize() != 50 {
+			t.Errorf("in a stop: %t; got %d bytes", stopping, o.fileSize())
+		}
+	}
 }

@@ -4,7 +4,9 @@ import (
 	"encoding/binary"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -93,4 +95,19 @@ func BenchmarkAnswers(b *testing.B) {
 		encoded = appendAnswers(encoded[:0], answers)
 		a.read(&message.Reader{Rest: encoded})
 	}
+}
+
+func TestAnswerToAPullFitsItsCountAndAFrame(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := newMesh(t, "a")
+		defer m.end()
+		rc := remoteConsumer{subscription: m.consume("a", 20).subscription}
+		m.publish("a", slices.Repeat([]string{strings.Repeat("x", pullBytes/4)}, 8)...)
+		for _, pull := range []struct{ asks, gets int }{{8, 4}, {1, 1}} {
+			rc.pulled = pull.asks
+			if got := len(rc.take()); got != pull.gets {
+				t.Errorf("a pull for %d messages got %d, want %d", pull.asks, got, pull.gets)
+			}
+		}
+	})
 }

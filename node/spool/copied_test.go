@@ -37,6 +37,9 @@ func TestFinishedFilesStayFinishedAfterACopyInTwoPasses(t *testing.T) {
 		if q = Open("q", o, nil); q.Depth() != left {
 			t.Errorf("the copy has %d messages, want %d", q.Depth(), left)
 		}
+		if aside, _ := filepath.Glob(filepath.Join(newDir, "*.finished")); len(aside) == 0 {
+			t.Error("the files are deleted, although somebody may have put them back on purpose")
+		}
 		succeed(t, q.Remove())
 		if q = openQueue(t, o, nil); q.Depth() != 0 {
 			t.Errorf("%d finished messages are back once the meta file is gone", q.Depth())

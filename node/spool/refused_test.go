@@ -1,11 +1,14 @@
 package spool
 
 import (
+	"errors"
 	"math/rand/v2"
+	"path/filepath"
 	"strings"
 	"syscall"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
@@ -56,5 +59,95 @@ func TestRefusedBatchLeavesNoTrace(t *testing.T) {
 				t.Fatal("the disk has taken a large batch")
 			}
 		}
+	})
+}
+
+func TestOnlyAQueueThatWasReadToItsEndGivesUpItsFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		q := openQueue(t, testOptions(t), nil)
+		want := func(when string, freed bool) {
+			if got := q.ReclaimIfEmpty(); got != freed {
+				t.Errorf("%s: it has freed space: %t", when, got)
+			}
+		}
+		want("unused", false)
+		succeed(t, q.Put(numbered(1, 1)))
+		want("with a message", false)
+		_, err := q.Lend(nil, 1)
+		succeed(t, err)
+		want("with a lent message", false)
+		q.Release()
+		want("read", true)
+		want("a second time", false)
+	})
+}
+
+func TestFilesFollowTheSizeThatTheDiskAllowsNow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, size := testOptions(t), int64(1<<20)
+		o.FileSize = func() int64 { return size }
+		q := openQueue(t, o, nil)
+		succeed(t, q.Put(numbered(1, 2)))
+		size = 1
+		succeed(t, q.Put(numbered(3, 2)))
+		if found, _ := filepath.Glob(filepath.Join(o.Dir, "q.diskqueue.0*.dat")); len(found) != 3 {
+			t.Errorf("got the files %q, want one for the first batch and two for the second", found)
+		}
+		wantIDs(t, takeFrom(t, q, 9), 1, 2, 3, 4)
+	})
+}
+
+func TestBatchThatFailsInALaterFileIsGoneAfterACrashToo(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, afterCrash := testOptions(t), testOptions(t)
+		o.MaxBytesPerFile = 1
+		q := openQueue(t, o, nil)
+		succeed(t, q.Put(numbered(1, 1)))
+		diskOf(o).Fail(testdisk.Write, filepath.Base(q.files.dataPath(2)))
+		refused := numbered(2, 2)
+		refused[0].Due = time.Now().Add(time.Hour).UnixNano()
+		if q.Put(refused) == nil || q.files.exists(1) || q.files.exists(2) || len(q.due.byID) > 0 {
+			t.Error("the refused batch has left files or due times")
+		}
+		copyOver(t, o.Dir, afterCrash.Dir)
+		if q = openQueue(t, afterCrash, nil); q.Depth() != 1 {
+			t.Errorf("a start finds %d messages, want one", q.Depth())
+		}
+	})
+}
+
+func TestNoBatchIsAcceptedWhileEarlierOnesCannotBeSynced(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		o.SyncTimeout = time.Second
+		q := openQueue(t, o, nil)
+		succeed(t, q.Put(numbered(1, 1)))
+		diskOf(o).Fail(testdisk.Sync, file0)
+		defer diskOf(o).Mend()
+		time.Sleep(2 * o.SyncTimeout)
+		takeFrom(t, q, 1)
+		if q.Put(numbered(2, 1)) == nil {
+			t.Error("the batch is accepted")
+		}
+	})
+}
+
+func TestBatchGoesOnWhereItHasFailedOnceSpaceIsFreed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		o.MaxBytesPerFile = 1
+		q := openQueue(t, o, nil)
+		succeed(t, q.Put(numbered(1, 1)))
+		_, err := q.Lend(nil, 1) // keeps the first file
+		succeed(t, errors.Join(err, q.Put(numbered(2, 1))))
+		q.Release()
+		diskOf(o).Before(func(op testdisk.Op, name string) error {
+			if op == testdisk.Write && name == filepath.Base(q.files.dataPath(3)) && q.files.exists(0) {
+				return syscall.ENOSPC
+			}
+			return nil
+		})
+		succeed(t, q.Put(numbered(3, 2)))
+		wantIDs(t, takeFrom(t, q, 9), 2, 3, 4)
 	})
 }

@@ -1,7 +1,9 @@
 package syserr
 
 import (
+	"fmt"
 	"net"
+	"syscall"
 	"testing"
 	"time"
 
@@ -38,6 +40,14 @@ func TestErrorsOfRealSocketsAreRecognized(t *testing.T) {
 			if got := recognizes(err); got != (kind == actual) {
 				t.Errorf("%s (%v) counts as %s: %v", actual, err, kind, got)
 			}
+		}
+	}
+}
+
+func TestLackOfDescriptorsIsToldFromAFullDisk(t *testing.T) {
+	for number, want := range map[syscall.Errno]bool{syscall.EMFILE: true, syscall.ENFILE: true, syscall.ENOSPC: false} {
+		if got := TooManyFiles(fmt.Errorf("open: %w", number)); got != want {
+			t.Errorf("%v: got %t", number, got)
 		}
 	}
 }

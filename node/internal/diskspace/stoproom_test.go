@@ -4,6 +4,7 @@ import (
 	"errors"
 	"math"
 	"slices"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -135,10 +136,120 @@ func TestFilesAreSmallOnSmallOrNearlyFullDisks(t *testing.T) {
 }
 
 func TestStopLimitsItsFilesOnlyOnANearlyFullDisk(t *testing.T) {
-	for free, want := range map[int64]int64{2000: math.MaxInt64, 1000: 64 * mb} {
+	for free, want := range map[int64]int64{2000: math.MaxInt64, 1100: 64 * mb, 1000: 64 * mb} {
 		room := &newTestDisk(free, 0).StopRoom
 		if err := room.Begin(growing("large", 1)); err != nil || room.StopFileSize() != want {
 			t.Errorf("with %d MB free: got %d and %v, want %d", free, room.StopFileSize(), err, want)
+		}
+	}
+}
+
+func TestWhatEndsARefusal(t *testing.T) {
+	refused := overflow.Write{Topic: "large", Kind: overflow.Growing, ToDisk: 2000 * mb, ToMemory: 100 * mb}
+	later := func(free int64, next overflow.Write) func(*testDisk) {
+		return func(d *testDisk) {
+			d.free, d.next = free, next
+			time.Sleep(time.Minute)
+		}
+	}
+	for name, c := range map[string]struct {
+		then func(*testDisk)
+		ends bool
+	}{
+		"nothing":                        {func(*testDisk) {}, false},
+		"free space":                     {func(d *testDisk) { d.free = 4000 }, true},
+		"a smaller write of its kind":    {func(d *testDisk) { d.StopRoom.Begin(growing("large", 1)) }, true},
+		"a sidecar's write":              {func(d *testDisk) { d.StopRoom.Begin(overflow.Write{Topic: "large", ToDisk: mb}) }, false},
+		"free memory, on a full disk":    {later(0, overflow.Write{}), true},
+		"room for a quarter of the disk": {later(1024+128+100, growing("large", 1)), true},
+		"not for the copies in memory":   {later(1024+128+99, growing("large", 1)), false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			d := newTestDisk(130, 0)
+			d.StopRoom.Begin(refused)
+			if c.then(d); (d.StopRoom.Health() == nil) != c.ends || (len(d.StopRoom.refused) == 0) != c.ends {
+				t.Errorf("after %s the health is %v, and it remembers %v", name, d.StopRoom.Health(), d.StopRoom.refused)
+			}
+		})
+	}
+}
+
+func TestRefusalDuringAHealthCheckIsNotForgotten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, w := newTestDisk(0, 0), growing("large", 1)
+		d.StopRoom.Begin(w)
+		time.Sleep(time.Minute)
+		d.usage.users.Load().NextOverflow = func(string) overflow.Write {
+			d.StopRoom.Begin(w)
+			return overflow.Write{}
+		}
+		if d.StopRoom.Health(); d.StopRoom.Health() == nil {
+			t.Error("the disk counts as healthy")
+		}
+	})
+}
+
+func TestRefusalOfADurableBacklogEndsWithFreeSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := newTestDisk(100, 500)
+		d.StopRoom.AdmitDurable("large")
+		d.StopRoom.Begin(growing("large", 1))
+		d.StopRoom.Begin(growing("small", 1))
+		if got := d.Largest(5); !slices.Equal(got, []string{"large", "small"}) {
+			t.Errorf("%q are named", got)
+		}
+		if d.free = 2000; d.StopRoom.Health() != nil || d.StopRoom.refusesDurable.Load() {
+			t.Error("the refusal lasts")
+		}
+	})
+}
+
+func TestDurableBacklogIsLeftToTheReserveIfThatHoldsAStop(t *testing.T) {
+	if d := newTestDisk(100, 96); d.StopRoom.AdmitDurable("large") != nil || d.measured > 0 {
+		t.Error("the publish has asked the disk")
+	}
+}
+
+func TestSlowMeasurementMissesNoWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d, w := newTestDisk(128+15, 0), growing("large", 10)
+		d.StopRoom.Begin(w)
+		d.delay = time.Minute
+		time.AfterFunc(time.Second, func() { d.StopRoom.End(w) })
+		if d.StopRoom.Check(w) == nil {
+			t.Error("a write that has ended during the measurement is not counted")
+		}
+		d.free = 0
+		if time.Sleep(longestLife); d.StopRoom.Check(growing("large", 1)) == nil {
+			t.Error("the writes of other programs go unnoticed")
+		}
+	})
+}
+
+func TestDiskOfUnknownSizeRefusesNothing(t *testing.T) {
+	for free, total := range map[int64]int64{-1: 4096 * mb, 0: 0} {
+		room := &New(func() (int64, int64) { return free, total }, nil).StopRoom
+		if size, err := room.FileSize(), room.Begin(growing("t", 1)); size < 100*mb || err != nil || !room.MayHaveRecovered() {
+			t.Errorf("with %d of %d bytes free: %v, and files of %d bytes", free, total, err, size)
+		}
+	}
+}
+
+func TestFullDiskIsTriedAgainWithRoomForSeveralBatches(t *testing.T) {
+	for _, c := range []struct {
+		free, total int64
+		want        bool
+	}{{15, 4096, false}, {16, 4096, true}, {1, 8, false}, {2, 8, true}} {
+		if got := New(func() (int64, int64) { return c.free * mb, c.total * mb }, nil).StopRoom.MayHaveRecovered(); got != c.want {
+			t.Errorf("with %d of %d MB free: got %t", c.free, c.total, got)
+		}
+	}
+}
+
+func TestLackOfSpaceIsRecognizedWhetherForeseenOrNot(t *testing.T) {
+	for err, want := range map[error]bool{errNoRoomToStop: true, syscall.ENOSPC: true, syscall.EIO: false} {
+		if got := new(StopRoom).IsFull(err); got != want {
+			t.Errorf("%v: got %t", err, got)
 		}
 	}
 }

@@ -341,3 +341,13 @@ func TestTopicWithKeysKeepsItsOrderWhenOneMessageIsDropped(t *testing.T) {
 		t.Errorf("dropped %d messages and left %d, want 1, and %d in the order of publishing", n, len(left), len(want))
 	}
 }
+
+func TestNewestMessageOfATopicIsFoundByItsID(t *testing.T) {
+	forEachStorage(t, policy.Limits{}, func(t *testing.T, b *testBroker) {
+		tp, batch := topicOf(t, b, "orders"), numbered(2)
+		must(t, tp.Put(batch))
+		if n, err := b.Withdraw(tp, nil, queue.Withdrawal{IDs: []message.ID{batch[1].ID}}); n != 1 || err != nil {
+			t.Errorf("withdrew %d messages: %v", n, err)
+		}
+	})
+}

@@ -161,3 +161,15 @@ func TestSmallBatchIsNotShared(t *testing.T) {
 		t.Error("a batch below shareFrom was shared")
 	}
 }
+
+func TestExtractLeavesAllOtherMessagesInOrder(t *testing.T) {
+	var m FIFO
+	for id := range message.ID(9) {
+		m.Push([]message.Message{{ID: id}}, nil)
+	}
+	taken := m.Extract(3, func(one *message.Message) bool { return slices.Contains([]message.ID{2, 3, 5, 7}, one.ID) })
+	got, left := message.IDs(taken), message.IDs(m.Extract(9, nil))
+	if !slices.Equal(got, []message.ID{2, 3, 5}) || !slices.Equal(left, []message.ID{0, 1, 4, 6, 7, 8}) {
+		t.Errorf("got %d, and %d are left", got, left)
+	}
+}
