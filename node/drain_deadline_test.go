@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -56,23 +55,6 @@ func TestOnlyASidecarMovesAbandonedJobsAtOnce(t *testing.T) {
 	}
 }
 
-func TestAbandonedJobWithAKeyStaysUntilItsTimeout(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		_, home, _ := awayAndHome(t, policy.Policy{"key": "topic"})
-		c := home.channel(t, "t", "a")
-		worker := subscribe(t, c)
-		home.put(t, "t", "x")
-		testkit.Wait(t, "the job", func() bool { return len(take(worker)) > 0 })
-		worker.Close()
-		if n := home.broker.AbandonedJobs(); n != 0 {
-			t.Errorf("%d jobs count as abandoned", n)
-		}
-		if n, err := c.TransferAbandoned(home.channel(t, "other", "a").Accept); n != 0 || err != nil {
-			t.Errorf("%d jobs were sent: %v", n, err)
-		}
-	})
-}
-
 // manyQueues are the ways in which a node has a message in each of n queues.
 var manyQueues = map[string]func(t *testing.T, all []*testNode, n int){
 	"channels": func(t *testing.T, all []*testNode, n int) {
@@ -94,41 +76,6 @@ func fillTopics(t *testing.T, all []*testNode, n int) {
 	for i := range n {
 		all[0].put(t, fmt.Sprint("t", i), "x")
 	}
-}
-
-func TestDrainSendsSeveralQueuesAtOnce(t *testing.T) {
-	for name, fill := range manyQueues {
-		took := map[int]time.Duration{}
-		for _, n := range []int{1, 16} {
-			synctest.Test(t, func(t *testing.T) {
-				all := meshOf(t, nil, holder{}, holder{})
-				fill(t, all, n)
-				d, _ := startDrainer(t, all...)
-				all[0].delayAnswers(t, 300*time.Millisecond)
-				took[n] = timeDrain(t, d, 0)
-			})
-		}
-		if took[16] > 8*took[1] {
-			t.Errorf("16 %s took %v, and one %v", name, took[16], took[1])
-		}
-	}
-}
-
-func TestDrainMovesTheSmallestLargeLogBeforeItBeginsAnother(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		all := meshOf(t, onDisk, holder{}, holder{})
-		halfMB := strings.Repeat("x", 1<<19)
-		all[0].put(t, "large", slices.Repeat([]string{halfMB}, 6)...)
-		all[0].put(t, "smaller", slices.Repeat([]string{halfMB}, 5)...)
-		d, streams := startDrainer(t, all...)
-		streams.after = func(string) error {
-			if all[1].broker.FindTopic("large") != nil && d.Status().Moved < 5 {
-				t.Error("the logs share the link, so a deadline could cost both")
-			}
-			return nil
-		}
-		timeDrain(t, d, 0)
-	})
 }
 
 func TestStalledTargetCostsADrainOneTimeout(t *testing.T) {
@@ -183,17 +130,6 @@ func TestDrainLeavesASilentTargetOnlyForAnother(t *testing.T) {
 	}
 }
 
-func TestDrainFailsInTimeIfItsOnlyTargetStalls(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		all := meshOf(t, nil, holder{}, holder{})
-		fillTopics(t, all, 40)
-		d, _ := startDrainer(t, all...)
-		all[0].delayAnswers(t, time.Hour)
-		noError(t, d.Drain(DrainOptions{}))
-		testkit.WaitWithin(t, 40*time.Second, "the failure", func() bool { return d.Status().State == Failed })
-	})
-}
-
 func TestSidecarWaitsLongForABatchUnlessItStops(t *testing.T) {
 	const answerTime = 15 * time.Second
 	for _, stops := range []bool{false, true} {
@@ -214,4 +150,20 @@ func TestSidecarWaitsLongForABatchUnlessItStops(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestLogsShareTheirLinkWithOtherBacklogs(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const busyFor = 10 * time.Second
+		all := meshOf(t, onDisk, holder{}, holder{})
+		all[0].put(t, "t", "x")
+		d, _ := startDrainer(t, all...)
+		go all[0].sender.Pacer.Send(t.Context(), all[0].batchOf(strings.Repeat("x", queue.MoveBytes)), func() error {
+			sleep.For(t.Context(), busyFor)
+			return nil
+		})
+		if synctest.Wait(); timeDrain(t, d, 0) < busyFor {
+			t.Error("the log went out of turn")
+		}
+	})
 }

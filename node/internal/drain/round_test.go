@@ -3,6 +3,7 @@ package drain
 import (
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -23,5 +24,15 @@ func TestQueuesAtOnceFitIntoTheMemoryBudget(t *testing.T) {
 		if got := New(Node{Broker: broker, MaxMsgSize: c.maxMsgSize}, Options{}, nil).atOnce(queue.MoveBytes); got != c.want {
 			t.Errorf("%+v: got %d", c, got)
 		}
+	}
+}
+
+func TestMissingTargetHidesNoOtherFailure(t *testing.T) {
+	r := newRound()
+	for _, err := range []error{transfer.ErrNoTarget, queue.ErrFull, transfer.ErrNoTarget} {
+		r.fail(err)
+	}
+	if r.failed != queue.ErrFull {
+		t.Errorf("the round has failed with %v", r.failed)
 	}
 }
