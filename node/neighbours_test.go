@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -111,4 +112,15 @@ func TestNeighboursKnowAtOnceThatATopicWasTakenOff(t *testing.T) {
 	if b.intents.Local.Find("t", "c") == nil {
 		t.Error("the next topic of that name has the deleted channel")
 	}
+}
+
+func TestNodeCatchesUpWithATopicThatAnotherHasJustCreated(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := meshOf(t, nil, holder{}, holder{})
+		all[0].neighbour.set(all[1])
+		all[1].put(t, "t", "x")
+		if all[0].CatchUpWith(all[1].registry.ID(), "t"); !all[0].registry.Known("t", "") {
+			t.Error("the topic is unknown")
+		}
+	})
 }

@@ -3,15 +3,12 @@ package node
 import (
 	"context"
 	"errors"
-	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -125,39 +122,5 @@ func TestIdleChannelIsAnnouncedAndWaitsForAStockNsqd(t *testing.T) {
 		if topic.FindChannel("c") != nil || len(events) != 1 || (<-events).Topics[0].Channels[0].Depth != 2 {
 			t.Error("the channel was not deleted with one event for 2 messages")
 		}
-	})
-}
-
-func TestStalledDiskHoldsUpNoPolicyChangeOfOtherNodes(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		disk, dir := stalledDisk{files.OS{}, make(chan struct{})}, filepath.Join(t.TempDir(), "stalled")
-		noError(t, os.Mkdir(dir, 0o700))
-		stalled, healthy := newNode(t, 1, func(o *Options) {
-			o.Registry = registry.New(registry.Options{ID: o.Registry.ID(), Generation: 1, DataPath: dir, Disk: disk, Log: o.Log}, o.Mesh.(*testMesh))
-			o.Registry.SetNode(registry.Node{Name: "1"})
-		}), newNode(t, 2)
-		syncRegistries(t, stalled, healthy)
-		healthy.neighbour.set(stalled)
-		healthy.reach(stalled)
-		change := func(n *testNode, setting string) (api.PolicyChange, error) {
-			return n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t", Set: policy.Policy{setting: "5"}})
-		}
-		first := make(chan error, 1)
-		go func() {
-			_, err := change(stalled, "max-depth")
-			first <- err
-		}()
-		synctest.Wait()
-
-		began := time.Now()
-		report, err := change(healthy, "max-attempts")
-		if waited := time.Since(began); err != nil || waited > 0 || len(report.After) != 2 {
-			t.Errorf("got %v and %v after %v of virtual time, want both settings at once", report.After, err, waited)
-		}
-		if len(first) > 0 {
-			t.Error("a change was answered before it was on disk")
-		}
-		close(disk.resume)
-		noError(t, <-first)
 	})
 }

@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -109,5 +111,45 @@ func TestKeptDeleteEndsIfACurrentCatalogLacksIt(t *testing.T) {
 		time.Sleep(3 * aheadReview)
 		l.wantKnown("c", true)
 		l.wantKnown("d", false)
+	})
+}
+
+func TestLaterKeptDeleteOutlastsAnEarlierOneOfItsQueue(t *testing.T) {
+	l := newLag(t)
+	earlier := l.author.Committed(l.deleteBriefly("c"))
+	reviewed := maps.Clone(l.lagging.ahead.entries)
+	l.deleteBriefly("c")
+	want, _ := l.author.Deleted("t", "c")
+
+	straggler := newBare(t, 3)
+	straggler.EchoCommitted(earlier)
+	pull(t, l.lagging, straggler)
+	l.lagging.mu.Lock()
+	l.lagging.dropAllAhead(reviewed)
+	l.lagging.commitAndUnlock()
+	if got, _ := l.lagging.Deleted("t", "c"); got.Stamp != want.Stamp {
+		t.Errorf("the lagging node has %v, want %v", got, want)
+	}
+}
+
+func TestNodeKeepsNoMoreDeletesThanACatalog(t *testing.T) {
+	l := newLag(t)
+	for i := range maxCatalogDeletes {
+		l.lagging.ahead.entries[strconv.Itoa(i)] = entry{}
+	}
+	if l.deleteBriefly("c"); len(l.lagging.ahead.entries) > maxCatalogDeletes {
+		t.Errorf("it keeps %d", len(l.lagging.ahead.entries))
+	}
+}
+
+func TestCatalogThatHasCaughtUpIsNotReviewed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := newLag(t)
+		go l.lagging.Catalog().DropStrayDeletes(t.Context(), func(context.Context) bool {
+			t.Error("the leader is asked")
+			return false
+		})
+		l.lagging.Catalog().Apply(l.deleteBriefly("c"))
+		time.Sleep(2 * aheadReview)
 	})
 }

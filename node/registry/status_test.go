@@ -4,7 +4,10 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 func wantNames(t *testing.T, got []string, want ...string) {
@@ -119,4 +122,33 @@ func TestStoppingNodeStaysClosedToPublishers(t *testing.T) {
 	if n := r.Members()[0].Node; !n.Draining || !n.Stopping {
 		t.Errorf("got %+v", n)
 	}
+}
+
+// generationKeeper notes the generation of the last run that it was told of.
+type generationKeeper struct {
+	rememberedMembers
+	generation atomic.Uint64
+}
+
+func (k *generationKeeper) SetLastRun(_ string, generation uint64, _, _ bool) {
+	k.generation.Store(generation)
+}
+
+// Otherwise the goodbye or the forget of an earlier run would count for this one.
+func TestGossipLearnsEachGenerationOfALiveNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		members := new(generationKeeper)
+		r := New(Options{ID: id(1), Generation: 1}, members)
+		runUntilCleanup(t, r)
+		synctest.Wait()
+		topic := liveEntry(1, key(kindTopic, "t"))
+		for i, chunk := range [][]byte{deltaChunk(id(2), 1, 0, 1, topic), snapshotChunk(id(2), 2, 1, topic)} {
+			_, err := r.Merge(chunk)
+			succeed(t, err)
+			generation := uint64(i + 1)
+			if time.Sleep(time.Second); members.generation.Load() != generation {
+				t.Errorf("gossip knows generation %d, want %d", members.generation.Load(), generation)
+			}
+		}
+	})
 }

@@ -154,3 +154,19 @@ func TestDeleteOfAnotherNodeSurvivesACrash(t *testing.T) {
 	pull(t, r, author)
 	wantDeleted(t, r, "t", "c", false)
 }
+
+func TestDeleteInARestoredCatalogSavesTheCounter(t *testing.T) {
+	r, _ := onTestDisk(t)
+	createTopic(r, "other")
+	succeed(t, r.Persist())
+	author := newTest(2)
+	succeed(t, author.JoinMesh(1<<40, false)) // far beyond the margin that a start adds
+	command := commit(author, deleteOfTopic)
+	succeed(t, r.Catalog().Restore(strings.NewReader(catalogBytes(t, author))))
+	succeed(t, r.PersistDeletes("t", ""))
+
+	r = reopened(t, r.opts.DataPath)
+	r.SetTopics(map[string]Topic{"t": with("c")}) // it was created just before the kill
+	r.Catalog().Apply(command)
+	wantDeleted(t, r, "t", "c", false)
+}
