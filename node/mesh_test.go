@@ -186,14 +186,15 @@ func (c *fragileConn) Write(b []byte) (int, error) {
 func (m *testMesh) StreamListener(purpose string) net.Listener { return m.listener(purpose) }
 
 func (m *testMesh) listener(purpose string) pipeListener {
-	l, _ := m.listeners.LoadOrStore(purpose, pipeListener{conns: make(chan net.Conn), closed: make(chan struct{})})
+	l, _ := m.listeners.LoadOrStore(purpose, pipeListener{conns: make(chan net.Conn), closed: make(chan struct{}), closing: new(sync.Once)})
 	return l.(pipeListener)
 }
 
 type pipeListener struct {
 	net.Listener
-	conns  chan net.Conn
-	closed chan struct{}
+	conns   chan net.Conn
+	closed  chan struct{}
+	closing *sync.Once
 }
 
 func (l pipeListener) Accept() (net.Conn, error) {
@@ -206,6 +207,6 @@ func (l pipeListener) Accept() (net.Conn, error) {
 }
 
 func (l pipeListener) Close() error {
-	close(l.closed)
+	l.closing.Do(func() { close(l.closed) })
 	return nil
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+	"go.etcd.io/bbolt"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
@@ -288,5 +289,35 @@ func TestServerWithADamagedLogDoesNotVoteAsBefore(t *testing.T) {
 		if after == before && !errors.Is(err, ErrDamaged) {
 			t.Errorf("%s: it is the same server", name)
 		}
+	}
+}
+
+// unknownLog is a disk that cannot say whether raft's log exists.
+type unknownLog struct{ files.OS }
+
+func (d unknownLog) Stat(path string) (files.Entry, error) {
+	if filepath.Base(path) == fileLog {
+		return files.Entry{}, os.ErrPermission
+	}
+	return d.OS.Stat(path)
+}
+
+func TestLogThatCannotBeExaminedDoesNotPassForALostOne(t *testing.T) {
+	dir, before := dirWithLog(t, firstEntry(1))
+	err := forgetServerWithoutLog(files.On(unknownLog{}), dir)
+	found, _ := hasLog(files.On(nil), dir)
+	if saved, _ := serverID(files.On(nil), dir); err == nil || !found || saved != before {
+		t.Errorf("got %v; the log is still there: %t, and the id is %s for %s", err, found, saved, before)
+	}
+}
+
+func TestLogOfACrashBeforeItsFirstCommitIsNotDamaged(t *testing.T) {
+	path := filepath.Join(memoryDir(t), fileLog)
+	db, err := bbolt.Open(path, 0o600, nil)
+	if err == nil {
+		err = errors.Join(db.Close(), checkPages(path))
+	}
+	if err != nil {
+		t.Error(err)
 	}
 }

@@ -1,11 +1,16 @@
 package raftstore
 
 import (
+	"bytes"
+	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -125,15 +130,7 @@ func TestServerWithoutItsLogDoesNotAnnounceItsOldID(t *testing.T) {
 }
 
 func TestRecoveredServerHasANewID(t *testing.T) {
-	dir := t.TempDir()
-	d, before, err := openDisk(files.On(nil), dir)
-	if err != nil {
-		t.Fatal(err)
-	}
-	first := &raft.Log{Index: 1, Term: 1, Data: encodeIdentity(identity{Cluster: "c", Generation: 1})}
-	if err := errors.Join(d.logs.StoreLog(first), d.close()); err != nil {
-		t.Fatal(err)
-	}
+	dir, before := dirWithLog(t, firstEntry(1))
 	got, err := Recover(dir, "", newLedger(newTruth(t)))
 	if saved, _ := serverID(files.On(nil), dir); err != nil || got.Server == before || saved != got.Server {
 		t.Errorf("%s was recovered as %s, and saved as %s: %v", before, got.Server, saved, err)
@@ -170,5 +167,173 @@ func TestNodeMayLagOnlyWhileItsGroupIsOutOfReach(t *testing.T) {
 		voter.startDelay = 0
 		s.start(0, 0)
 		s.within(time.Minute, "the end of the group", func() bool { return !follower.MayLag(s.t.Context()) })
+	})
+}
+
+// fixedPeers is a Membership that never changes, and notes the last announcement.
+type fixedPeers struct {
+	Membership
+	peers     []peer
+	announced announcement
+}
+
+func (f *fixedPeers) Announce(note []byte) { json.Unmarshal(note, &f.announced) }
+
+func (f *fixedPeers) Members() (all []MeshNode) {
+	for _, p := range f.peers {
+		p.Note, _ = json.Marshal(p.announcement)
+		all = append(all, p.MeshNode)
+	}
+	return all
+}
+
+// idleStore returns a store that does not run, and sees some peers.
+func idleStore(t testing.TB, o Options, peers ...peer) *Store {
+	o.Machine, o.Peers = &tape{}, &fixedPeers{peers: peers}
+	s, err := New(o)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+// dirWithLog returns a raft directory whose log has some entries, and the id of its server.
+func dirWithLog(t *testing.T, entries ...*raft.Log) (dir, server string) {
+	dir = memoryDir(t)
+	d, server, err := openDisk(files.On(nil), dir)
+	if err == nil {
+		err = errors.Join(d.logs.StoreLogs(entries), d.close())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	return dir, server
+}
+
+func firstEntry(index uint64) *raft.Log {
+	return &raft.Log{Index: index, Term: 1, Data: encodeIdentity(identity{Cluster: "c", Generation: 1})}
+}
+
+func TestOutdatedLogIsRefusedBeforeRaftStarts(t *testing.T) {
+	for _, inSnapshot := range []bool{false, true} {
+		noCommand := &raft.Log{Index: 1, Term: 1, Type: raft.LogNoop, Data: encodeIdentity(identity{Cluster: "other"})}
+		dir, _ := dirWithLog(t, noCommand, firstEntry(2))
+		if inSnapshot {
+			if _, err := Recover(dir, "", &tape{}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		s := idleStore(t, Options{Dir: dir}) // without a network, which it must not need
+		s.replica.id = identity{Cluster: "c", Generation: 3}
+		if err := s.join(); !errors.Is(err, errOutdatedLog) {
+			t.Errorf("with a snapshot: %t; got %v", inSnapshot, err)
+		}
+	}
+}
+
+func TestSnapshotOfAnOutdatedLogDoesNotReplaceTheCatalog(t *testing.T) {
+	r, recovered := newTape(t), newTape(t)
+	old := snapshotBytes(t, r)
+	recovered.id.Generation++
+	if err := errors.Join(r.openLog(r.id), r.restore(bytes.NewReader(snapshotBytes(t, recovered)), notFromRaft)); err != nil {
+		t.Fatal(err)
+	}
+	if r.checkLog() == nil {
+		t.Error("the log counts as current because the node has followed the recovered group")
+	}
+	if err := recovered.restore(bytes.NewReader(old), fromRaft); !errors.Is(err, errOutdatedLog) || recovered.id.Generation != 2 {
+		t.Errorf("got %v, and generation %d", err, recovered.id.Generation)
+	}
+}
+
+func TestServerWhoseLogTurnsOutOutdatedConfirmsNothingAndRetires(t *testing.T) {
+	for _, commits := range []bool{true, false} {
+		simulate(t, 35, func(s *sim) {
+			n := s.start(0, 1)
+			s.formed(1, 0)
+			s.waitAgreed()
+			g := n.group.Load()
+			synctest.Wait()
+			n.replica.mu.Lock()
+			n.replica.id.Generation++ // as after it has followed the recovered group
+			n.replica.mu.Unlock()
+			if commits {
+				ctx, cancel := context.WithTimeout(s.t.Context(), time.Second)
+				defer cancel()
+				if _, _, err := g.commit(ctx, encodeSwitch(entryOff)); err == nil {
+					s.t.Error("an entry that the catalog has skipped is confirmed")
+				}
+			}
+			n.Look()
+			s.within(time.Minute, "its retirement", func() bool { return n.Status().Retired != "" })
+		})
+	}
+}
+
+// hookedTape calls a function before each snapshot.
+type hookedTape struct {
+	tape
+	before func()
+}
+
+func (h *hookedTape) Snapshot() func(io.Writer) error {
+	h.before()
+	return h.tape.Snapshot()
+}
+
+func TestRecoverySucceedsOnlyWithALogAndItsNewID(t *testing.T) {
+	dir, before := dirWithLog(t)
+	_, err := Recover(dir, "", &tape{})
+	if saved, _ := serverID(files.On(nil), dir); !errors.Is(err, ErrNothingToRecover) || saved != before {
+		t.Errorf("without entries: got %v, and the id %q for %q", err, saved, before)
+	}
+
+	dir, _ = dirWithLog(t, firstEntry(1))
+	blockID := func() {
+		os.Remove(filepath.Join(dir, fileServer))
+		os.MkdirAll(filepath.Join(dir, fileServer, "in the way"), 0o700)
+	}
+	if _, err := Recover(dir, "", &hookedTape{before: blockID}); err == nil {
+		t.Error("it succeeds although the new id is not saved")
+	}
+}
+
+func TestOnlyACandidateAnnouncesItsSavedServer(t *testing.T) {
+	dir, server := dirWithLog(t, firstEntry(1))
+	for expect, want := range map[int]string{0: "", 3: server} {
+		s := idleStore(t, Options{Dir: dir, Expect: expect})
+		err := s.Load()
+		if got := s.o.Peers.(*fixedPeers).announced; err != nil || got.Server != want || got.Addressed != (want != "") {
+			t.Errorf("expecting %d voters, it announces %+v: %v", expect, got, err)
+		}
+	}
+}
+
+func TestOnlyALogOfItsOwnGroupLetsANodeLag(t *testing.T) {
+	for name, c := range map[string]struct {
+		note             announcement
+		lacksNotes, want bool
+	}{
+		"its group":         {note: announcement{Server: "s", State: true, Cluster: "c"}, want: true},
+		"another group":     {note: announcement{Server: "s", State: true, Cluster: "other"}},
+		"an empty server":   {note: announcement{Server: "s"}},
+		"an unknown member": {lacksNotes: true, want: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := idleStore(t, Options{LacksNotes: func() bool { return c.lacksNotes }}, peer{announcement: c.note})
+			s.replica.id.Cluster = "c"
+			if got := s.MayLag(t.Context()); got != c.want {
+				t.Errorf("%s: got %t", name, got)
+			}
+		})
+	}
+}
+
+func TestMemberThatHasKeptItsLogStartsAgain(t *testing.T) {
+	simulateMembers(t, func(c *memberSim) {
+		h := c.formed(1)[0]
+		h.close()
+		h.hadLog = true
+		h.open()
 	})
 }

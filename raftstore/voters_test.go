@@ -3,10 +3,13 @@ package raftstore
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/hashicorp/raft"
 )
 
 func TestLeaderChangesOneThingAtATime(t *testing.T) {
@@ -246,5 +249,90 @@ func TestVoterThatBootsLateKeepsItsSeat(t *testing.T) {
 		late.forgotten = true
 		s.mu.Unlock()
 		s.formed(2, 0)
+	})
+}
+
+func TestOnlyTheLastVoterYieldsItsVote(t *testing.T) {
+	simulate(t, 27, func(s *sim) {
+		yield := func(n *simNode, leaves bool) {
+			s.t.Helper()
+			if err := n.YieldLastVote(s.t.Context()); err != nil || n.leaving.Load() != leaves {
+				s.t.Fatalf("%s got %v, and leaves: %t", n.name, err, n.leaving.Load())
+			}
+		}
+		voter, outside := s.start(0, 1), s.start(1, 0)
+		s.formed(1, 0)
+		s.waitAgreed()
+		yield(outside, false)
+		yield(voter, false) // nobody could take the vote
+
+		spare := s.start(2, 1)
+		s.formed(1, 1)
+		yield(spare, false)
+		ended, cancel := context.WithCancel(s.t.Context())
+		cancel()
+		if voter.YieldLastVote(ended) == nil {
+			s.t.Error("it reports a success although it still has the only vote")
+		}
+		yield(voter, true)
+		if g := spare.group.Load(); !g.Leads() || g.hasVoter(voter.group.Load().o.Server) {
+			s.t.Errorf("the group still needs it: %+v", spare.Status())
+		}
+		voter.Stay()
+		s.formed(1, 1)
+	})
+}
+
+func TestVoteThatWasYieldedHalfwayIsNotReportedAsGone(t *testing.T) {
+	simulate(t, 28, func(s *sim) {
+		leader, n, third := s.startThree()
+		leader.crash()
+		third.crash()
+		n.leaving.Store(true)
+		if n.YieldLastVote(s.t.Context()) == nil {
+			s.t.Error("it reports a success although it is still a voter")
+		}
+	})
+}
+
+func TestServerWhoseDiskHangsSaysThatItCannotWrite(t *testing.T) {
+	simulate(t, 29, func(s *sim) {
+		leader, hung, _ := s.startThree()
+		defer hung.gate.hang()()
+		leader.must(1, "create", "t")
+		s.within(time.Minute, "its announcement", func() bool {
+			p, _ := byServer(leader.peers(), hung.group.Load().o.Server)
+			return p.CannotWrite && p.Addressed
+		})
+	})
+}
+
+func TestWhichServersCanStandInForAVoter(t *testing.T) {
+	simulate(t, 30, func(s *sim) {
+		leader, voter, _ := s.startThree()
+		spare := s.start(3, 3)
+		s.formed(3, 1)
+		g := leader.group.Load()
+		withFull := func(full ...*simNode) *Store {
+			peers := leader.peers()
+			for i, p := range peers {
+				peers[i].CannotWrite = slices.Contains(full, s.byName(p.Node))
+			}
+			return idleStore(s.t, Options{}, peers...)
+		}
+		if withFull().awaitsSpare(g) || !withFull(voter).awaitsSpare(g) || withFull(voter, spare).awaitsSpare(g) {
+			s.t.Error("a voter that leaves must wait exactly if a spare can replace one that cannot write")
+		}
+
+		full := []peer{{MeshNode{Alive: true}, announcement{Server: "s", CannotWrite: true}}}
+		if state := withFull().serverState(g, raft.Server{ID: "s", Suffrage: raft.Voter}, full); state.Alive {
+			s.t.Errorf("a voter that cannot write is %+v", state)
+		}
+		if state := withFull().serverState(g, raft.Server{ID: "s", Suffrage: raft.Nonvoter}, nil); state.Alive || state.Gone {
+			s.t.Errorf("a spare whose note has just gone is %+v", state)
+		}
+		if down := describe("s", peer{announcement: full[0].announcement}, true, false); down.CannotWrite {
+			s.t.Error("a voter that is down counts as seen")
+		}
 	})
 }

@@ -152,3 +152,28 @@ func TestMarkThatIsNotStoredIsNotShown(t *testing.T) {
 		t.Errorf("got the marks %v, so the replica would look restored from a backup after its next start", got)
 	}
 }
+
+func TestFailedRemovalKeepsTheMembershipFile(t *testing.T) {
+	for _, ofCopy := range []bool{false, true} {
+		id, disk := newID(), new(testdisk.Disk)
+		replica, s := replicaDirOf(disk, t.TempDir(), id), membership{Format: membershipFormat, ID: id, Server: "a/" + id}
+		failing := filepath.Join(replica.memberDir(s), "log")
+		if err := errors.Join(replica.create(s), disk.MakeDir(failing)); err != nil {
+			t.Fatal(err)
+		}
+		if ofCopy {
+			failing = replica.file().CopyPath
+		}
+		disk.Before(func(op testdisk.Op, name string) error {
+			if op != testdisk.Remove || name != filepath.Base(failing) {
+				return nil
+			}
+			disk.Mend()
+			return testdisk.Err
+		})
+		err := replica.remove(s)
+		if _, damage, readErr := replica.read("a"); err == nil || damage != nil || readErr != nil {
+			t.Errorf("%s stays: got %v, and the next start %v and %v", failing, err, damage, readErr)
+		}
+	}
+}

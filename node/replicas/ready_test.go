@@ -3,9 +3,13 @@ package replicas
 import (
 	"os"
 	"path/filepath"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // replace starts an empty node with a new id under an old name.
@@ -84,4 +88,39 @@ func TestJournalFromTheFutureGetsItsReplicasBack(t *testing.T) {
 		wait(20 * time.Second)
 		w.wantHolders(id, "a", "b", "c")
 	})
+}
+
+func TestStartIsAwaitedUntilTheNodeKnowsWhetherItHasReplicas(t *testing.T) {
+	for name, c := range map[string]struct {
+		hasReplica bool
+		listErr    error
+	}{"a new node": {}, "a replica that is slow to open": {hasReplica: true}, "a failing disk": {listErr: testdisk.Err}} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestMesh(t, 3, "a")
+			w.kill("a")
+			a := w.nodes["a"]
+			o := a.replicas.o
+			o.DataPath, o.Wanted = t.TempDir(), func() []int { return nil }
+			o.Announce = func(string) { time.Sleep(time.Second) }
+			r := New(o)
+			if c.hasReplica {
+				a.disk.MakeDir(r.dirOf(newID()).dir)
+			}
+			a.disk.Before(func(op testdisk.Op, _ string) error {
+				if op == testdisk.Open {
+					sleep.For(t.Context(), time.Hour)
+				}
+				return c.listErr
+			})
+			var running sync.WaitGroup
+			t.Cleanup(running.Wait)
+			running.Go(func() { r.Run(t.Context()) })
+			began := time.Now()
+			r.AwaitStart()
+			isNew := !c.hasReplica && c.listErr == nil
+			if counted := len(r.Uncounted()) == 0; counted != isNew || time.Since(began) > time.Minute {
+				t.Errorf("%s: after %v all is counted: %t", name, time.Since(began), counted)
+			}
+		})
+	}
 }
