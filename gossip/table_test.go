@@ -354,3 +354,14 @@ func TestMemberThatRetiresJustAfterARestartIsForgotten(t *testing.T) {
 		}
 	})
 }
+
+func TestAForgottenMemberThatLinksAgainIsMissedWhenItDies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTableFixture(t)
+		s.forget(departure{id: "id"})
+		s.markUnlinked(s.link(1))
+		s.markEnded("id", 1)
+		s.sweep()
+		s.wantStatus(Dead)
+	})
+}

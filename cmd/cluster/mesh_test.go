@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -72,5 +73,26 @@ func TestCheckCountsAStoppingMemberAsStopped(t *testing.T) {
 	r := Report{Mesh: api.Mesh{Agree: true, Members: members}}
 	if one, two := r.Check(1), r.Check(2); one != nil || two == nil {
 		t.Errorf("expecting one member gives %v, and two %v", one, two)
+	}
+}
+
+func TestStrictCheckNamesTheMemberThatFailsIt(t *testing.T) {
+	up, sidecar := api.Member{Status: "alive", Generation: 1}, api.Member{Status: "alive", Generation: 1, Sidecar: true}
+	for name, c := range map[string]struct {
+		member api.Member
+		expect int
+		says   string // empty if the check passes
+	}{
+		"stopped with messages": {api.Member{Status: "left"}, 0, "n is stopped"},
+		"stopped empty":         {api.Member{Status: "left", Empty: true}, 0, ""},
+		"a stopped sidecar":     {api.Member{Status: "left", Sidecar: true}, 0, ""},
+		"not expected":          {api.Member{Status: "left"}, 1, ""},
+		"expected":              {api.Member{Status: "dead"}, 2, "n is dead; if it is gone for good"},
+	} {
+		c.member.Name = "n"
+		r := Report{Mesh: api.Mesh{Agree: true, Members: []api.Member{up, sidecar, c.member}}}
+		if err := r.CheckStrictly(c.expect); (err == nil) != (c.says == "") || !strings.Contains(fmt.Sprint(err), c.says) {
+			t.Errorf("%s: got %v, want %q", name, err, c.says)
+		}
 	}
 }

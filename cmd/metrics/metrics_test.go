@@ -12,9 +12,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
+
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/prometheus/client_golang/prometheus/testutil/promlint"
 
 	"github.com/nsqmesh/nsqmesh/cmd/metrics/process"
 	"github.com/nsqmesh/nsqmesh/gossip"
@@ -110,6 +111,10 @@ func TestMetrics(t *testing.T) {
 			`nsqmesh_publish_duration_seconds_bucket{durability="fsync",le="0.001"} 2`, `nsqmesh_publish_duration_seconds_bucket{durability="fsync",le="+Inf"} 3`},
 			[]string{`refusing{reason="denied"`}},
 		"a stopped member that is missed": {nil, []string{`nsqmesh_mesh_stopped_member{member="evicted"} 1`}, []string{`stopped_member{member="sidecar"`}},
+		"a member that died before this node started": {func(s *Source) {
+			s.Mesh = func() Mesh { return Mesh{Unmet: []gossip.Member{{Status: gossip.Dead, SeenDead: true}}} }
+		}, []string{`nsqmesh_mesh_members{status="dead"} 1`}, nil},
+		"the room for a stop": {nil, []string{`nsqmesh_unsaved_bytes 8`, `nsqmesh_disk_refusing{topic="orders"} 1`}, nil},
 		"the use of the disk": {nil, []string{`nsqmesh_topic_disk_bytes{topic="orders",use="copies"} 3`,
 			`nsqmesh_disk_used_bytes{use="waiting"} 5`, `nsqmesh_disk_used_bytes{use="journals"} 9`}, nil},
 		"a channel": {nil, []string{

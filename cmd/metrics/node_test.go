@@ -21,6 +21,7 @@ func TestUnmetMembersCountAsDeadUnlessTheMeshIsStarting(t *testing.T) {
 		"the others do not come":     {list{up}, list{overdue, overdue}, 2},
 		"one was dead before":        {list{up}, list{unseen, seen}, 1},
 		"most nodes are back":        {list{up, up}, list{unseen}, 1},
+		"sidecars make no majority":  {list{up, {Status: gossip.Alive, Sidecar: true}}, list{unseen, unseen}, 0},
 		"nobody saw a sidecar's end": {list{up}, list{{Status: gossip.Dead, Sidecar: true}}, 0},
 		"a sidecar was dead before":  {list{up}, list{{Status: gossip.Dead, Sidecar: true, SeenDead: true}}, 1},
 	} {

@@ -5,14 +5,17 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -203,4 +206,20 @@ func (m *absentMesh) request(method, address, target, body string) string {
 		m.Fatal(err)
 	}
 	return string(text)
+}
+
+func TestLagIsIncompleteWithoutAMemberThatWasLostBeforeARestart(t *testing.T) {
+	listing := admin.Listing{Nodes: []admin.NodeRow{{Name: "x", Status: "unknown"}}}
+	listing.Missing = []admin.Missing{{Node: "x"}}
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		var answer any = listing
+		if strings.HasSuffix(req.URL.Path, "/entry") {
+			answer = nodehttp.Entry{Port: nodehttp.LookupdPort}
+		}
+		_ = json.NewEncoder(w).Encode(answer)
+	}))
+	defer node.Close()
+	if status, _, errOut := nsqmesh("channel", "lag", "--address="+node.URL); status == 0 || !strings.Contains(errOut, "incomplete: node x") {
+		t.Errorf("got status %d and %s", status, errOut)
+	}
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/registry"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // fakeMesh is the mesh of node 0, which has the ability "new".
@@ -228,5 +229,38 @@ func TestNearCostsTheSameInALargerMesh(t *testing.T) {
 	}
 	if many := cost(); many > few {
 		t.Errorf("%v allocations among 3 members, and %v among 103", few, many)
+	}
+}
+
+func TestMemberCountsAsLostUnlessItIsKnownToBeOtherwise(t *testing.T) {
+	for name, c := range map[string]struct {
+		member Member
+		want   standing.Standing
+	}{
+		"never met":      {Member{}, standing.Lost},
+		"without gossip": {Member{Alive: true}, standing.Up},
+		"dead":           {Member{Gossip: &gossip.Member{Status: gossip.Dead}}, standing.Lost},
+		"left":           {Member{Gossip: &gossip.Member{Status: gossip.Left}}, standing.Stopped},
+		"left empty":     {Member{Gossip: &gossip.Member{Status: gossip.Left, Empty: true}}, standing.StoppedEmpty},
+	} {
+		for _, sidecar := range []bool{false, true} {
+			if c.member.Sidecar = sidecar; c.member.Effects() != c.want.Effects(sidecar) {
+				t.Errorf("%s, as a sidecar: %t; got the effects %b", name, sidecar, c.member.Effects())
+			}
+		}
+	}
+}
+
+func TestLeaverWithoutADocumentIsStillKnownAsASidecar(t *testing.T) {
+	m := newMesh(t)
+	m.members = []gossip.Member{{ID: idOf(1), Status: gossip.Left, Sidecar: true}}
+	if leaver, _ := New(m, newRegistry(0, "self")).WithLeavers().Find(idOf(1)); !leaver.Sidecar {
+		t.Errorf("got %+v", leaver)
+	}
+}
+
+func TestOnlyAStreamOfTheMeshNamesItsOpener(t *testing.T) {
+	if known, unknown := OpenerOf(&gossip.Stream{Peer: idOf(1)}), OpenerOf(new(net.TCPConn)); known != idOf(1) || unknown != "" {
+		t.Errorf("got %q and %q", known, unknown)
 	}
 }
