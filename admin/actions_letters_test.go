@@ -51,3 +51,10 @@ func TestPreviewWarnsIfLettersGoToATopicThatDropsItsOldest(t *testing.T) {
 		}
 	}
 }
+
+func TestStateKnowsWhereASendBackRevivesJobs(t *testing.T) {
+	s := MeshState{durability: &Safeties{rules: policy.Rules{{Pattern: "jobs", Policy: policy.Policy{"replace": "body"}}}}}
+	if !s.HasReplace("jobs") || s.HasReplace("other") {
+		t.Errorf("got %t for jobs and %t for another topic", s.HasReplace("jobs"), s.HasReplace("other"))
+	}
+}

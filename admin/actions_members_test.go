@@ -75,3 +75,14 @@ func TestAnActionFindsTheTopicThatTheLastOneCreatedElsewhere(t *testing.T) {
 		}
 	}
 }
+
+func TestMoveWaitsUntilLookupsKnowItsTarget(t *testing.T) {
+	f := newFakeFleet(2, fakeStats(1))
+	f.answers = map[string]any{"/topic/waiting/move": api.Affected{Messages: 1}}
+	a, awaited := f.patientAdmin(), ""
+	a.CatchUp = func(id, topic string) { awaited = topic + " on " + id }
+	_, err := a.Do(asUser(t, AdminRole), Action{Kind: MoveWaiting, Topic: "topic-0000", To: "aside"})
+	if err != nil || awaited != "aside on id-n2" {
+		t.Errorf("got %v after waiting for %q", err, awaited)
+	}
+}

@@ -3,6 +3,7 @@ package admin
 import (
 	"errors"
 	"net/http"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -66,5 +67,59 @@ func TestResultHasTheStatusOfARefusal(t *testing.T) {
 	r.summarize(false)
 	if r.Nodes[0].Status != 429 || r.Nodes[1].Status != 0 {
 		t.Errorf("got %+v", r.Nodes)
+	}
+}
+
+func TestActionIsPartialIfAStoppedNodeMayHaveMoreMessages(t *testing.T) {
+	const drop, id, otherID = "/topic/waiting/drop", "000000000000000a", "000000000000000b"
+	dropAll := Action{Kind: DropWaiting}
+	for name, c := range map[string]struct {
+		act         Action
+		arrange     func(*fakeFleet)
+		ok, partial bool
+	}{
+		"all messages":            {dropAll, nil, true, true},
+		"a chosen one is missing": {Action{Kind: DropWaiting, IDs: []string{id, otherID}}, nil, true, true},
+		"the chosen one is found": {Action{Kind: DropWaiting, IDs: []string{id}}, nil, true, false},
+		"only on one node":        {Action{Kind: DropWaiting, Nodes: []string{"n1"}}, nil, true, false},
+		"a pause":                 {Action{Kind: PauseTopic}, nil, true, false},
+		"the live node fails":     {dropAll, func(f *fakeFleet) { f.nodes[0].fails = map[string]int{drop: 500} }, false, false},
+		"a third node is dead":    {dropAll, func(f *fakeFleet) { f.nodes[2].status = "dead" }, false, true},
+		"replicas stand in":       {dropAll, func(f *fakeFleet) { f.answers["/messages/find"] = api.Found{} }, true, false},
+	} {
+		f := newFakeFleet(3, fakeStats(1))
+		f.nodes[1].status, f.nodes[2].stats = "left", fakeStats(0)
+		f.answers = map[string]any{drop: api.Affected{Messages: 1}, "/messages/find": api.Found{Missing: []api.Unsearched{{Node: "n2"}}}}
+		if c.arrange != nil {
+			c.arrange(f)
+		}
+		c.act.Topic = "topic-0000"
+		r, err := f.patientAdmin().Do(asUser(t, AdminRole), c.act)
+		if err != nil || r.OK != c.ok || r.Partial != c.partial || strings.Contains(r.Summary, "on n2 (stopped)") != c.partial {
+			t.Errorf("%s: got %+v and %v", name, r, err)
+		}
+	}
+}
+
+func TestActionFailsIfItsNodeRefusesAnyStep(t *testing.T) {
+	for path, act := range map[string]Action{
+		"/pub":            {Kind: Publish, Body: "x"},
+		"/topic/create":   {Kind: CreateChannel, Channel: "c"},
+		"/channel/create": {Kind: CreateChannel, Channel: "c"},
+	} {
+		f := newFakeFleet(2, fakeStats(1))
+		f.nodes[1].fails = map[string]int{path: http.StatusServiceUnavailable}
+		act.Topic, act.Nodes = "topic-0000", []string{"n2"}
+		if r, err := f.patientAdmin().Do(asUser(t, AdminRole), act); err != nil || r.OK || r.Complete {
+			t.Errorf("%s has failed, and the result is %+v, %v", path, r, err)
+		}
+	}
+}
+
+func TestEmptyFailsBesideAnOutdatedNode(t *testing.T) {
+	f := newFakeFleet(2, fakeStats(1))
+	f.nodes[1].outdated = true
+	if r, err := f.patientAdmin().Do(asUser(t, AdminRole), Action{Kind: EmptyTopic, Topic: "topic-0000"}); err != nil || r.OK {
+		t.Errorf("got %+v, %v", r, err)
 	}
 }

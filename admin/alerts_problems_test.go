@@ -172,3 +172,23 @@ func TestSlowDiskWarnsAndAdvisesADrainUnlessMostAreSlow(t *testing.T) {
 		})
 	}
 }
+
+func TestAlertSaysIfAStopWouldLoseMessages(t *testing.T) {
+	for name, c := range map[string]struct {
+		free, total int64
+		alerts      bool
+	}{
+		"too little room": {99, 1000, true},
+		"just enough":     {100, 1000, false},
+		"unknown space":   {-1, 1000, false},
+		"unknown disk":    {0, 0, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeFleet(1, encodeTopics())
+			f.nodes[0].vitals = &api.Vitals{UnsavedBytes: 100, DiskFree: c.free, DiskTotal: c.total}
+			if got := fmt.Sprint(laterState(t, f.admin()).Alerts()); strings.Contains(got, "a stop would lose messages") != c.alerts {
+				t.Errorf("%s: got %s", name, got)
+			}
+		})
+	}
+}

@@ -42,8 +42,9 @@ type fakeFleet struct {
 
 	mu    sync.Mutex
 	nodes []*fakeNode
-	lost  bool     // the catalog has no quorum
-	known []string // topics that lookups list, beside known-only
+	lost  bool      // the catalog has no quorum
+	raft  *api.Raft // nil without a catalog group
+	known []string  // topics that lookups list, beside known-only
 
 	channels []string // that lookups list for every topic
 
@@ -141,11 +142,11 @@ func (f *fakeFleet) answer(n *fakeNode, req *http.Request) (*http.Response, erro
 		return nil, req.Context().Err()
 	}
 	time.Sleep(slow)
-	if req.Method == "POST" {
-		return newResponse(200, nil), nil
-	}
 	if status := n.fails[req.URL.Path]; status != 0 {
 		return newResponse(status, nil), nil
+	}
+	if req.Method == "POST" && other == nil {
+		return newResponse(200, nil), nil
 	}
 	if other != nil {
 		body, err := json.Marshal(other)
@@ -184,6 +185,7 @@ func (f *fakeFleet) lookup(w http.ResponseWriter, req *http.Request) {
 			})
 		}
 		view.Members = append(view.Members, f.addressless...)
+		view.Raft = f.raft
 		writeJSON(w, 200, view)
 	case "/nodes":
 		producers := []api.Producer{}

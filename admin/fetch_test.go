@@ -7,8 +7,10 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
@@ -63,4 +65,24 @@ func TestTheTokenOfNodesStaysOffThePlainPortWhereTLSIsRequired(t *testing.T) {
 	if err != nil || got != "Bearer secret" {
 		t.Errorf("over TLS the node got %q, %v", got, err)
 	}
+}
+
+// A stopping node decides by these answers how many messages another one can take.
+func TestVitalsOfAMemberAreCurrentOrAnError(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeFleet(3, fakeStats(0))
+		f.nodes[2].fails = map[string]int{vitalTarget: http.StatusInternalServerError}
+		a := f.admin()
+		for _, free := range []int64{100, 1} {
+			f.set(1, func(n *fakeNode) { n.vitals = &api.Vitals{DiskFree: free} })
+			if v, err := a.VitalsOf(t.Context(), "id-n2"); err != nil || v.DiskFree != free {
+				t.Errorf("got %d free bytes and %v, want %d", v.DiskFree, err, free)
+			}
+		}
+		for _, id := range []string{"id-n3", "no member"} {
+			if _, err := a.VitalsOf(t.Context(), id); err == nil {
+				t.Errorf("%s has vitals", id)
+			}
+		}
+	})
 }

@@ -211,3 +211,44 @@ func TestDrainWarnsOfMissingCopies(t *testing.T) {
 		}
 	})
 }
+
+func TestAdviceDependsOnHowANodeWent(t *testing.T) {
+	for _, c := range []struct {
+		status      string
+		inMemory    int64
+		says, omits string
+	}{
+		{"alive", 1, "Look at the load", "Start n2"},
+		{"dead", 1, "Publish the lost messages again", "Look at the load"},
+		{"unknown", 1, "Publish the lost messages again", "Look at the load"},
+		{"dead", 0, "Start n2", "Publish"},
+		{"left", 1, "lost with ephemeral queues", "Publish"},
+	} {
+		stakes := Stakes{InMemory: c.inMemory}
+		n := NodeRisk{Node: "n2", Down: true, Status: c.status, Stakes: stakes, Topics: []TopicStakes{{Topic: "t", Stakes: stakes}}}
+		r := Risk{Nodes: []NodeRisk{n}}
+		if got := fmt.Sprint(n.Summary(), r.advise()); !strings.Contains(got, c.says) || strings.Contains(got, c.omits) {
+			t.Errorf("%+v: got %s", c, got)
+		}
+	}
+}
+
+// A recovery may lose messages that a start of the missing nodes would bring back.
+func TestRecoveryOfAJournalIsAdvisedOnlyIfNoStartHelps(t *testing.T) {
+	down, stopped := []NodeRisk{{Node: "n2", Down: true}}, []api.JournalTopic{{Topic: "orders"}}
+	for name, c := range map[string]struct {
+		risk  Risk
+		cause string
+		times int
+	}{
+		"a topic waits for a node": {Risk{Nodes: down, Stopped: stopped}, api.StoreNoQuorum, 0},
+		"no topic waits":           {Risk{Nodes: down}, api.StoreNoQuorum, 1},
+		"all nodes are up":         {Risk{Stopped: stopped}, api.StoreNoQuorum, 1},
+		"an election":              {Risk{}, api.StoreInElection, 0},
+	} {
+		c.risk.Uncounted = slices.Repeat([]api.UncountedStore{{Cause: c.cause, Journal: "j"}}, 2)
+		if got := fmt.Sprint(c.risk.advise()); strings.Count(got, "Journal j has no quorum") != c.times {
+			t.Errorf("%s: got %s", name, got)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"strconv"
@@ -68,6 +69,31 @@ func TestAnswerToAPollExpiresAtATick(t *testing.T) {
 		time.Sleep(2 * time.Millisecond)
 		if fetchedAt().Equal(first) {
 			t.Error("the answer outlasted the tick")
+		}
+	})
+}
+
+func TestDeadNodeDoesNotGetTheCountersOfItsSuccessorAtAnAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := replicatedFleet()
+		witness := f.admin()
+		laterState(t, witness)
+		f.addressless = []api.Member{{ID: "id-n2", Name: "n2", Status: "dead", BroadcastAddress: "10.0.0.2", HTTPPort: 4151}}
+		f.set(1, func(n *fakeNode) { n.name, n.stats = "successor", encodeTopics() })
+		laterState(t, witness)
+		for range 100 { // the order of a map must not decide
+			if got := witness.lastKnown.identityOf(f.address(1)); got != "id-successor" {
+				t.Fatalf("the address stands for %s", got)
+			}
+		}
+
+		f.set(1, func(n *fakeNode) { n.name, n.status, f.addressless = "n2", "dead", nil }) // for a node that has not met the successor
+		a := f.admin()
+		a.http = nodehttp.InProcess(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			writeJSON(w, http.StatusOK, witness.RememberedJSON(cmp.Or(req.FormValue("id"), req.FormValue("node"))))
+		}))
+		if n := laterState(t, a).Risk().Nodes[0]; n.Node != "n2" || n.OnDisk == 0 {
+			t.Errorf("got %+v, want the messages of n2", n)
 		}
 	})
 }

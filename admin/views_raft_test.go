@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -76,5 +77,30 @@ func TestActionsReportMissingQuorum(t *testing.T) {
 	}
 	if posts := f.nodes[1].posts; len(posts) > 0 {
 		t.Errorf("a node received an action that the catalog rejected: %v", posts)
+	}
+}
+
+func TestDrainWarnsIfItTakesTheLastVoter(t *testing.T) {
+	voter := api.RaftServer{Node: "id-n2", Voter: true, Alive: true}
+	group := func(servers ...api.RaftServer) *api.Raft {
+		return &api.Raft{Authority: true, Voters: 1, Servers: servers}
+	}
+	for name, c := range map[string]struct {
+		raft  *api.Raft
+		warns bool
+	}{
+		"no spare":           {group(voter), true},
+		"a dead spare":       {group(voter, api.RaftServer{Node: "id-n3"}), true},
+		"a live spare":       {group(voter, api.RaftServer{Node: "id-n3", Alive: true}), false},
+		"another node votes": {group(api.RaftServer{Node: "id-n3", Voter: true}), false},
+		"no voter is known":  {&api.Raft{Authority: true}, false},
+		"switched off":       {&api.Raft{Voters: 1, Servers: []api.RaftServer{voter}}, false},
+	} {
+		f := replicatedFleet() // its replicas add another warning
+		f.raft = c.raft
+		r, err := f.patientAdmin().Preview(asUser(t, AdminRole), Action{Kind: DrainNode, Nodes: []string{"n2"}})
+		if err != nil || strings.Contains(fmt.Sprint(r.Plan.Warnings()), "n2 is the only voter") != c.warns {
+			t.Errorf("%s: got %+v, %v", name, r, err)
+		}
 	}
 }

@@ -1,10 +1,12 @@
 package httpapi
 
 import (
+	"encoding/json"
 	"log/slog"
 	"net/http/httptest"
 	"regexp"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -260,6 +262,18 @@ func TestLatenciesHaveUnits(t *testing.T) {
 	} {
 		if got := latencyText(api.Latency{Percentiles: []api.Percentile{{Value: ns}}}); got != want {
 			t.Errorf("%v: got %s, want %s", ns, got, want)
+		}
+	}
+}
+
+// An address may have passed to another node, whose counters say nothing about the first.
+func TestRememberedPrefersTheIDToTheAddress(t *testing.T) {
+	n := newTestNode(t, func(o *NsqdOptions) {
+		o.Remembered = func(node string) json.RawMessage { return json.RawMessage(strconv.Quote(node)) }
+	})
+	for query, want := range map[string]string{"node=a:1": `"a:1"`, "node=a:1&id=b": `"b"`} {
+		if got := n.get("/remembered?" + query).Body.String(); got != want {
+			t.Errorf("%s: got %s, want %s", query, got, want)
 		}
 	}
 }

@@ -88,3 +88,23 @@ func TestFrequentErrorIsFoundAmongCountlessOthers(t *testing.T) {
 		t.Errorf("got %+v from %d groups", c, len(tally.groups))
 	}
 }
+
+func TestGroupHasNoLettersOfOtherTopics(t *testing.T) {
+	key := GroupKey(letter("c", "refused", 1))
+	storedElsewhere, fromElsewhere := letter("c", "refused", 1), letter("c", "refused", 1)
+	storedElsewhere.Topic, fromElsewhere.Letter.Topic = "other", "other"
+	for _, m := range []*api.FoundMessage{storedElsewhere, fromElsewhere} {
+		if IsInGroup(m, key) {
+			t.Errorf("the group has a letter from %q in %q", m.Letter.Topic, m.Topic)
+		}
+	}
+}
+
+func TestCountsSayWhatTheyLeaveOut(t *testing.T) {
+	for _, approximate := range []bool{false, true} {
+		got := Counts{Other: 2, Approximate: approximate}.Omission()
+		if !strings.Contains(got, "leaves out 2 letters") || strings.Contains(got, "too low") != approximate {
+			t.Errorf("approximate=%t: got %q", approximate, got)
+		}
+	}
+}

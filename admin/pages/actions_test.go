@@ -49,3 +49,13 @@ func TestNoActionReturnsToAPageThatItMayHaveRemoved(t *testing.T) {
 		t.Errorf("a repeated delete ends on: %s", text)
 	}
 }
+
+func TestActionDoesNotRunIfItsWarningsAreUnknown(t *testing.T) {
+	var posted []string
+	node := withPolicies(&posted)
+	node["POST /policy/preview"] = failure(http.StatusInternalServerError)
+	text := send(t, site(t, node, admin.AdminRole), "/actions/delete-policy", "pattern=ord*")
+	if len(posted) > 0 || !strings.Contains(text, "FAILED") {
+		t.Errorf("the node got %q, and the page says %s", posted, text)
+	}
+}

@@ -96,3 +96,37 @@ func TestGraphsSayThatTheyLackADeadNodeThatHadTheQueue(t *testing.T) {
 		t.Errorf("the list does not explain its sparklines:\n%s", text)
 	}
 }
+
+// withAnAbsentNode is withADeadNode with another status for n2.
+func withAnAbsentNode(status string) fakeNode {
+	node := withADeadNode()
+	node["GET /mesh"].(map[string]any)["members"].([]map[string]any)[1]["status"] = status
+	return node
+}
+
+func TestOnlyAbsentNodesCanBeForgottenAndShowHowTheyWent(t *testing.T) {
+	for _, status := range []string{"dead", "unknown", "left"} {
+		h := site(t, withAnAbsentNode(status), admin.AdminRole)
+		for node, isAbsent := range map[string]bool{"n1": false, "n2": true} {
+			text, page := read(t, h, "/nodes/"+node)
+			if (pathOfLink(page, "Forget") != "") != isAbsent || strings.Contains(page, ">"+status+"<") != isAbsent {
+				t.Errorf("n2 is %s, and the page of %s says %s", status, node, text)
+			}
+		}
+	}
+}
+
+func TestEmptyBesideAStoppedNodeIsShownAsPartlyDone(t *testing.T) {
+	node := withAnAbsentNode("left")
+	node["POST /topic/empty"] = api.Dropped{}
+	h, w := site(t, node, admin.AdminRole), httptest.NewRecorder()
+	req := httptest.NewRequest(http.MethodPost, "/actions/empty-topic", strings.NewReader("topic=orders&back=/"))
+	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	h.ServeHTTP(w, req)
+	if text, page := read(t, h, w.Header().Get("Location")); !strings.Contains(page, `data-key="result" class="notice warn"`) {
+		t.Errorf("the result is no warning: %s", text)
+	}
+	if row := eventRow(admin.AuditEntry{Result: admin.Result{OK: true, Partial: true}}); row.Label != "partly done" {
+		t.Errorf("such an event has the label %q", row.Label)
+	}
+}

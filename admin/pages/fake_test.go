@@ -17,6 +17,9 @@ import (
 // fakeNode holds the responses of the local node, by method and path.
 type fakeNode map[string]any
 
+// failure is a response of a fakeNode with an HTTP status that means an error.
+type failure int
+
 func (f fakeNode) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	answer, ok := f[req.Method+" "+req.URL.Path]
 	if !ok {
@@ -25,6 +28,10 @@ func (f fakeNode) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	}
 	if act, ok := answer.(func(*http.Request) any); ok {
 		answer = act(req)
+	}
+	if status, ok := answer.(failure); ok {
+		http.Error(w, `{"message":"FAILED"}`, int(status))
+		return
 	}
 	_ = json.NewEncoder(w).Encode(answer)
 }
@@ -51,11 +58,15 @@ func singleNode(more fakeNode) fakeNode {
 // site returns the pages of a node, as seen by a user with the role.
 func site(t *testing.T, node http.Handler, role admin.Role) http.Handler {
 	t.Helper()
+	return siteFor(node, access.Principal{Role: role})
+}
+
+func siteFor(node http.Handler, who access.Principal) http.Handler {
 	log := slog.New(slog.DiscardHandler)
 	a := admin.New(admin.Options{Name: "n1", Address: "10.0.0.1:4151", Nsqd: node, Lookupd: node, Log: log})
 	h := New(a).Handler()
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		h.ServeHTTP(w, req.WithContext(admin.WithUser(req.Context(), admin.User{Principal: access.Principal{Role: role}})))
+		h.ServeHTTP(w, req.WithContext(admin.WithUser(req.Context(), admin.User{Principal: who})))
 	})
 }
 

@@ -1,12 +1,18 @@
 package pages
 
 import (
+	"context"
 	"fmt"
 	"html"
+	"log/slog"
 	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -30,17 +36,20 @@ func TestGroupActionTakesOnlyTheConfirmedLetters(t *testing.T) {
 		change            func(*api.Found)
 		form, taken, says string
 	}{
-		"as confirmed":     {access.Admin, asFound, both, "0 1", "Dropped 2 dead letters"},
-		"a later letter":   {access.Admin, asFound, "count=1&last=0", "0", "Dropped 1 dead letter"},
-		"an older letter":  {access.Admin, asFound, "count=1&last=1", "", "more letters were found"},
-		"no confirmation":  {access.Admin, asFound, "", "", "Not done"},
-		"texts differ":     {access.Admin, asFound, "count=0&last=1", "", "mail 1 refused"},
-		"found twice":      {access.Admin, func(f *api.Found) { f.Messages = append(f.Messages, f.Messages[0]) }, both, "0 1", "Dropped 2"},
-		"another origin":   {access.Admin, func(f *api.Found) { f.Messages[1].Letter.Channel = "d" }, both, "0", "Dropped 1"},
-		"a longer error":   {access.Admin, func(f *api.Found) { f.Messages[1].Letter.Error += " for good" }, both, "0", "Dropped 1"},
-		"a node is down":   {access.Admin, func(f *api.Found) { f.Missing = []api.Unsearched{{Node: "n2"}} }, both, "0 1", "incomplete"},
-		"several channels": {access.Admin, inTwoChannels, both, "", "several channels"},
-		"a viewer":         {admin.Viewer, asFound, both, "", "Not allowed"},
+		"as confirmed":      {access.Admin, asFound, both, "0 1", "Dropped 2 dead letters"},
+		"a later letter":    {access.Admin, asFound, "count=1&last=0", "0", "Dropped 1 dead letter"},
+		"an older letter":   {access.Admin, asFound, "count=1&last=1", "", "more letters were found"},
+		"no confirmation":   {access.Admin, asFound, "", "", "Not done"},
+		"texts differ":      {access.Admin, asFound, "count=0&last=1", "", "mail 1 refused"},
+		"found twice":       {access.Admin, func(f *api.Found) { f.Messages = append(f.Messages, f.Messages[0]) }, both, "0 1", "Dropped 2"},
+		"another origin":    {access.Admin, func(f *api.Found) { f.Messages[1].Letter.Channel = "d" }, both, "0", "Dropped 1"},
+		"a longer error":    {access.Admin, func(f *api.Found) { f.Messages[1].Letter.Error += " for good" }, both, "0", "Dropped 1"},
+		"a node is down":    {access.Admin, func(f *api.Found) { f.Missing = []api.Unsearched{{Node: "n2"}} }, both, "0 1", "incomplete"},
+		"several channels":  {access.Admin, inTwoChannels, both, "", "Choose the one to take them from"},
+		"one is in flight":  {access.Admin, func(f *api.Found) { f.Messages[1].Places[0].State = api.InFlight }, both, "0", "1 letter cannot be dropped"},
+		"some are withheld": {access.Admin, func(f *api.Found) { f.Withheld = true }, both, "0 1", "you lack the right"},
+		"none is left":      {access.Admin, asFound, "count=2&last=-1", "", "No letter with this origin"},
+		"a viewer":          {admin.Viewer, asFound, both, "", "Not allowed"},
 	} {
 		var found api.Found
 		for i := range int64(2) {
@@ -157,4 +166,165 @@ func TestListSaysIfItHasNotReachedTheNewestLetters(t *testing.T) {
 			t.Errorf("the page says %s", text)
 		}
 	})
+}
+
+// inTurn returns a response of a fakeNode that goes through the answers, and repeats the last.
+func inTurn(answers ...any) func(*http.Request) any {
+	var asked atomic.Int64
+	return func(*http.Request) any { return answers[min(int(asked.Add(1)), len(answers))-1] }
+}
+
+// confirmedGroup is the query of a confirmed action on the letter of lettersWith("refused").
+var confirmedGroup = "?count=1&last=0&group=" + letters.GroupKey(&lettersWith("refused").Messages[0])
+
+// serve returns the markup of a page, whatever its status.
+func serve(ctx context.Context, h http.Handler, method, path string) string {
+	w := httptest.NewRecorder()
+	h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, method, path, nil))
+	return w.Body.String()
+}
+
+func TestGroupActionLooksGoodOnlyIfItTakesEveryLetter(t *testing.T) {
+	one, partial, elsewhere, shared := lettersWith("refused"), lettersWith("refused"), lettersWith("refused"), lettersWith("refused")
+	partial.Missing = []api.Unsearched{{Node: "n2", Reason: "is down"}}
+	elsewhere.Messages[0].Places[0].Node = "forgotten"
+	shared.Messages[0].Places[0].Address = "10.0.0.2:4151" // that of n2
+	took, tookNone := api.Affected{Messages: 1}, api.Affected{}
+	for name, c := range map[string]struct {
+		found, drop, foundAgain any
+		says                    string
+		good                    bool
+	}{
+		"all is well":                {one, took, nil, "Dropped 1 dead letter", true},
+		"a shared address":           {shared, took, nil, "Dropped 1 dead letter", true},
+		"a node was not searched":    {partial, took, nil, "n2 is down", false},
+		"the node refuses":           {one, failure(500), nil, "Some letters may remain", false},
+		"the node is no member":      {elsewhere, took, nil, "Some letters may remain", false},
+		"the letter is gone":         {one, tookNone, api.Found{}, "had left their place", false},
+		"a new search fails":         {one, failure(503), failure(500), "Some letters may remain", false},
+		"a new search is incomplete": {one, failure(503), api.Found{Missing: partial.Missing}, "the search is incomplete", false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			node := withADeadNode()
+			node["POST /topic/waiting/drop"], node["GET /messages/find"] = c.drop, inTurn(c.found, c.foundAgain)
+			page := serve(t.Context(), site(t, node, access.Admin), "POST", "/dead-letters/drop-waiting"+confirmedGroup)
+			if !strings.Contains(page, c.says) || strings.Contains(page, "notice good") != c.good {
+				t.Errorf("%s: want %q and good=%t: %s", name, c.says, c.good, plain(page))
+			}
+		})
+	}
+}
+
+func TestOnlyAPostedAndAllowedDropTakesAGroup(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "users")
+	const rights = `
+user both nobody - consume=* manage=*
+user origin nobody - consume=* manage=t
+user queue nobody - consume=* manage=orders`
+	if err := os.WriteFile(file, []byte("secret "+strings.Repeat("s", 40)+rights), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	users, err := access.OpenUsers(file, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct{ user, method, kind, says string }{
+		{"both", "POST", "drop-waiting", "Dropped"},
+		{"both", "GET", "drop-waiting", "Drop 1 dead letter?"},
+		{"both", "POST", "requeue", "names no action"},
+		{"origin", "POST", "drop-waiting", "Not allowed"},
+		{"queue", "POST", "drop-waiting", "Not allowed"},
+	} {
+		dropped := false
+		node := singleNode(fakeNode{"GET /messages/find": lettersWith("refused"), "POST /topic/waiting/drop": func(*http.Request) any {
+			dropped = true
+			return api.Affected{Messages: 1}
+		}})
+		text := plain(serve(t.Context(), siteFor(node, users.ByName(c.user).Principal), c.method, "/dead-letters/"+c.kind+confirmedGroup))
+		if dropped != (c.says == "Dropped") || !strings.Contains(text, c.says) {
+			t.Errorf("%+v: dropped is %t, and the page says %s", c, dropped, text)
+		}
+	}
+}
+
+func TestGroupActionGoesOnAfterItsPageIsClosed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, closePage := context.WithCancel(t.Context())
+		defer closePage()
+		tries, answer := 0, inTurn(failure(503), api.Affected{Messages: 1})
+		node := singleNode(fakeNode{"GET /messages/find": lettersWith("refused"), "POST /topic/waiting/drop": func(req *http.Request) any {
+			closePage()
+			tries++
+			return answer(req)
+		}})
+		if serve(ctx, site(t, node, access.Admin), "POST", "/dead-letters/drop-waiting"+confirmedGroup); tries != 2 {
+			t.Errorf("the node was asked %d times, want twice", tries)
+		}
+	})
+}
+
+func TestCountOfLettersReadsEveryPageOrSaysWhyNot(t *testing.T) {
+	more, one := api.Found{Next: "more"}, lettersWith("refused")
+	var varied api.Found
+	for i := range groupsShown + 1 {
+		varied.Messages = append(varied.Messages, api.FoundMessage{Topic: fmt.Sprint("dead", i)})
+	}
+	const counts = "/dead-letters?"
+	drop := "/dead-letters/drop-waiting" + confirmedGroup + "&"
+	for _, c := range []struct {
+		path       string
+		secondPage any
+		says       string
+	}{
+		{counts, one, "1 dead letter"},
+		{counts, more, "It has only the oldest letters"},
+		{counts, varied, "leaves out 1 letter"},
+		{counts, failure(400), "FAILED"},
+		{counts, failure(500), "FAILED"},
+		{drop, one, "Drop 1 dead letter?"},
+		{drop, failure(500), "FAILED"},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			answer := inTurn(more, c.secondPage)
+			node := singleNode(fakeNode{"GET /messages/find": func(req *http.Request) any {
+				if req.FormValue("state") != api.Dead || req.FormValue("channel") != "kept" {
+					t.Errorf("the node was asked for %s", req.URL)
+				}
+				time.Sleep(time.Second) // of virtual time
+				return answer(req)
+			}})
+			text := plain(serve(t.Context(), site(t, node, access.Admin), "GET", c.path+"topic=orders&channel=kept"))
+			if !strings.Contains(text, c.says) {
+				t.Errorf("%s lacks %q: %s", c.path, c.says, text)
+			}
+			if c.says == "FAILED" && strings.Contains(text, "0 dead letters") {
+				t.Errorf("%s counts letters that it could not read: %s", c.path, text)
+			}
+		})
+	}
+}
+
+func TestSendBackOfAGroupWarnsThatItRevivesJobs(t *testing.T) {
+	for _, c := range []struct {
+		kind, replaces string
+		warns          bool
+	}{{"send-back", "t", true}, {"send-back", "other", false}, {"drop-waiting", "t", false}} {
+		rules := policy.Rules{{Pattern: c.replaces, Policy: policy.Policy{"replace": "body"}}}
+		node := singleNode(fakeNode{"GET /messages/find": lettersWith("refused"), "GET /policy": map[string]any{"rules": rules}})
+		text, _ := read(t, site(t, node, access.Admin), "/dead-letters/"+c.kind+confirmedGroup)
+		if strings.Contains(html.UnescapeString(text), capital(api.SendBackRevives)) != c.warns {
+			t.Errorf("%+v: the page says %s", c, text)
+		}
+	}
+}
+
+func TestFormConfirmsOnlyTheLettersThatItShows(t *testing.T) {
+	found := lettersWith("refused", "refused", "invalid")
+	h := site(t, singleNode(fakeNode{"GET /messages/find": found}), access.Admin)
+	_, page := read(t, h, "/dead-letters/drop-waiting?group="+letters.GroupKey(&found.Messages[0]))
+	for name, value := range map[string]int64{"count": 2, "last": found.Messages[1].Timestamp.UnixNano()} {
+		if field := fmt.Sprintf(`name=%q value="%d"`, name, value); !strings.Contains(page, field) {
+			t.Errorf("the form lacks %s", field)
+		}
+	}
 }

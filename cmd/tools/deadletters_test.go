@@ -5,6 +5,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"slices"
 	"strings"
@@ -44,9 +46,6 @@ func TestOnlyChosenLettersThatCanBeTakenAreTaken(t *testing.T) {
 		succeeds bool
 	}{
 		"send back":             {"send-back t --all", asFound, "1 2", true},
-		"drop without origin":   {"drop t --all", noOrigin, "1 2", true},
-		"unknown origin":        {"send-back t --all", noOrigin, "1", false},
-		"ephemeral origin":      {"send-back t --all", func(f *api.Found) { f.Messages[1].Letter.Channel = "c#ephemeral" }, "1", false},
 		"in flight":             {"drop t --all", func(f *api.Found) { f.Messages[1].Places[0].State = api.InFlight }, "1", false},
 		"several channels":      {"drop t --all", func(f *api.Found) { f.Messages[1].Places[1].Channel = "audit" }, "", false},
 		"node is down":          {"drop t --all", func(f *api.Found) { f.Missing = []api.Unsearched{{Node: "b"}} }, "1 2", false},
@@ -83,7 +82,7 @@ func TestOnlyChosenLettersThatCanBeTakenAreTaken(t *testing.T) {
 	}
 }
 
-func TestLettersAreSoughtAgainOnlyAfterAChangeOfLeader(t *testing.T) {
+func TestSendBackSucceedsOnlyIfItReachesEveryLetter(t *testing.T) {
 	noQuorum, moved := failedWith("answered 503 NO_QUORUM"), lettersOn("b", "2", "3", "given up meanwhile")
 	for name, c := range map[string]struct {
 		results []any
@@ -92,9 +91,6 @@ func TestLettersAreSoughtAgainOnlyAfterAChangeOfLeader(t *testing.T) {
 		sent    int64
 	}{
 		"letters have moved":   {[]any{took(1), took(2)}, moved, 1, 3},
-		"leader is killed":     {[]any{failedWith("connection reset"), took(2)}, moved, 1, 3},
-		"leader stops":         {[]any{failedWith("answered 409 BUSY"), took(2)}, moved, 1, 3},
-		"quorum stays lost":    {[]any{noQuorum}, moved, 6, 1},
 		"target refuses":       {[]any{failedWith("answered 429 TOPIC_FULL")}, moved, 0, 0},
 		"search is incomplete": {[]any{noQuorum}, api.Found{Missing: []api.Unsearched{{Node: "a"}}}, 0, 0},
 		"letters are gone":     {[]any{took(1)}, api.Found{}, 0, 1},
@@ -133,6 +129,7 @@ func TestLimitCountsOnlyTheLettersWithTheError(t *testing.T) {
 func TestCountOfErrorsSaysIfItIsIncomplete(t *testing.T) {
 	for name, found := range map[string]api.Found{
 		"complete": {}, "node is down": {Missing: []api.Unsearched{{Node: "b"}}}, "withheld": {Withheld: true}, "stopped": {Next: "more"},
+		"only some topics": {Limited: true},
 	} {
 		found.Messages = lettersOn("a", "1", "2").Messages
 		m := startMesh(t, map[string][]any{"find": {found}})
@@ -212,4 +209,63 @@ func TestNewestListsTheLatestMatchesPageByPage(t *testing.T) {
 	if _, out, errOut := runLine(t, DeadLetters(), m, "list --newest -o json"); ids.MatchString(out) || next.MatchString(errOut) {
 		t.Errorf("a search that broke off printed %q and %q", out, errOut)
 	}
+}
+
+func TestLetterCommandsSayWhatTheyLeaveOutOrRisk(t *testing.T) {
+	one, inTwoChannels := lettersOn("a", "1"), lettersOn("a", "1")
+	inTwoChannels.Messages[0].Places[1].Channel = "audit"
+	var varied api.Found
+	for i := range errorsListed + 1 {
+		varied.Messages = append(varied.Messages, api.FoundMessage{ID: fmt.Sprint(i), Topic: fmt.Sprint("dead", i)})
+	}
+	rules := policy.Rules{{Pattern: "t", Policy: policy.Policy{"replace": "body", "durability": "disk"}}}
+	for _, c := range []struct {
+		line     string
+		found    any
+		says     string
+		succeeds bool
+	}{
+		{"errors --next=more", one, "the count is incomplete", true},
+		{"errors", varied, "leaves out 1 letter", true},
+		{"errors -o json", varied, `"complete":false`, true},
+		{"errors", nil, "INTERNAL_ERROR", false},
+		{"list", api.Found{Withheld: true}, admin.LettersWithheld, true},
+		{"drop t --error=refused", one, "leaves out 1 letter without a known error", true},
+		{"drop t --error=refused", nil, "INTERNAL_ERROR", false},
+		{"drop t --all", inTwoChannels, "--channel=audit", false},
+		{"drop t --all", one, "TOPIC_FULL", false},
+		{"send-back t --all", one, api.SendBackRevives, false},
+		{"send-back t --all --preview", one, api.SendBackRevives, true},
+	} {
+		m := startMesh(t, map[string][]any{
+			"find": {c.found}, "actions": {failedWith("answered 429 TOPIC_FULL")}, "policy": {map[string]any{"rules": rules}},
+		})
+		status, out, errOut := runLine(t, DeadLetters(), m, c.line)
+		if (status == cli.ExitOK) != c.succeeds || !strings.Contains(out+errOut, c.says) {
+			t.Errorf("%s: ended with %d and printed %.200q and %q, want %q", c.line, status, out, errOut, c.says)
+		}
+	}
+}
+
+func TestShorterPageBeginsWhereTheFullOneDid(t *testing.T) {
+	page := lettersOn("a", "1", "2")
+	page.Messages[0].Letter.Error, page.Messages[1].Letter.Error, page.Next = "refused", "refused", "later"
+	m := startMesh(t, map[string][]any{"find": {page, api.Found{Messages: page.Messages[:1]}}})
+	var cursors transcript
+	front := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		cursors.add(req.URL.Query()["next"]...)
+		m.ServeHTTP(w, req)
+	}))
+	defer front.Close()
+	start(t, DeadLetters(), silent, "list", "--error=refused", "-n", "1", "--next=here", "--address="+front.URL).wantSuccess(t, true)
+	cursors.want(t, "here", "here")
+}
+
+func TestLettersAtASharedAddressAreTakenByTheNameOfTheirNode(t *testing.T) {
+	found := lettersOn("a", "1")
+	found.Messages[0].Places[0].Address = "shared.invalid:4151"
+	twin := api.Member{Name: "b", Status: "dead", BroadcastAddress: "shared.invalid", HTTPPort: 4151}
+	m := startMesh(t, map[string][]any{"find": {found}, "actions": {took(1)}, "mesh": {api.Mesh{Members: []api.Member{twin}}}})
+	start(t, DeadLetters(), silent, "drop", "t", "--all", m.flag()).wantSuccess(t, true)
+	m.want(t, taking(admin.DropWaiting, "a", "1"))
 }
