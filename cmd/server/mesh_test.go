@@ -8,6 +8,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi"
@@ -90,4 +91,42 @@ func TestNodeThatStartsAloneNamesTheOthersAsMissing(t *testing.T) {
 	}
 	mustPost(t, "", at.LookupHTTP+"/mesh/forget?node=b", "")
 	testkit.Wait(t, "the last other member to be forgotten for good", func() bool { return !listsB() })
+}
+
+func TestRestartedNodeStillMissesALostMember(t *testing.T) {
+	for _, sidecar := range []bool{false, true} {
+		onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+			n := m.start(1, func(o *Options) { o.AdminHTTPAddress = o.BroadcastAddress + ":4171" })
+			lost := m.start(2, func(o *Options) { o.Sidecar = sidecar })
+			lost.mustPost("/pub?topic=t", "x")
+			time.Sleep(30 * time.Second)
+			lost.host.Crash()
+			_ = lost.end() // nobody gets its goodbye
+			time.Sleep(time.Minute)
+			n.stop()
+			n = m.start(1)
+			if !n.hasMetric(`nsqmesh_mesh_members{status="dead"} 1`) {
+				t.Errorf("sidecar=%t: the metrics have no dead member", sidecar)
+			}
+			if empty, known := n.mesh.LastCount(lost.id); empty || !known {
+				t.Errorf("sidecar=%t: its last count has empty=%t and known=%t", sidecar, empty, known)
+			}
+			if got := n.raft.MayLag(t.Context()); got == sidecar { // only a permanent node may have the catalog's log
+				t.Errorf("sidecar=%t: the catalog may lag: %t", sidecar, got)
+			}
+		})
+	}
+}
+
+func TestAdminCanWaitForTheNewTopicOfAnotherNode(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		n, other := m.start(1), m.start(2)
+		m.net.SetLatency(50 * time.Millisecond)
+		_, err := other.broker.Topic("t")
+		noError(t, err)
+		n.admin.CatchUp(other.id, "t")
+		if holders := n.registry.Holders("t"); len(holders) != 1 {
+			t.Errorf("the topic is on %v", holders)
+		}
+	})
 }

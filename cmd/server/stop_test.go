@@ -1,0 +1,76 @@
+package server
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+)
+
+func TestStopMovesOrReportsTheMessagesThatItsDiskRefuses(t *testing.T) {
+	const allLost = `ERROR msg="failed to save or move all messages" saved=0 moved=0 lost=2`
+	for name, c := range map[string]struct {
+		arrange func(stopping, other virtualNode)
+		moved   int64
+		fails   bool
+		logs    []string
+	}{
+		"another node has room": {func(_, _ virtualNode) {}, 2, false, []string{`were saved or moved" saved=0 moved=2 lost=0`}},
+		"no node has room":      {func(_, other virtualNode) { other.disk.free.Store(1 << 20) }, 0, true, []string{"no room to spare", allLost}},
+		"a second signal":       {func(n, _ virtualNode) { n.Hurry() }, 0, true, []string{allLost}},
+		"the disk works":        {func(n, _ virtualNode) { n.disk.refusesQueues.Store(false) }, 0, false, []string{"messages saved"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+				n, other := m.start(1), m.start(2)
+				n.mustPost("/mpub?topic=t", "1\n2")
+				n.disk.refusesQueues.Store(true)
+				c.arrange(n, other)
+				err := n.end()
+				if moved := max(other.depth("t", ""), 0); moved != c.moved || (err != nil) != c.fails {
+					t.Errorf("the stop has moved %d messages, and returns %v", moved, err)
+				}
+				for _, want := range c.logs {
+					if !strings.Contains(n.log.String(), want) {
+						t.Errorf("the log lacks %s", want)
+					}
+				}
+			})
+		})
+	}
+}
+
+func TestStopDuringADrainMovesEachMessageOnce(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		n, other := m.start(1), m.start(2)
+		n.mustPost("/mpub?topic=t", "1\n2")
+		n.disk.refusesQueues.Store(true)
+		m.net.SetLatency(100 * time.Millisecond)
+		n.mustPost("/drain?wait=0s&stay=true", "")
+		n.stop()
+		if got := other.depth("t", ""); got != 2 {
+			t.Errorf("the other node has %d messages, want 2", got)
+		}
+	})
+}
+
+func TestNodeKeepsAndReportsTheRoomForAStop(t *testing.T) {
+	for keeps, change := range map[bool]func(*Options){true: func(*Options) {}, false: func(o *Options) { o.KeepStopRoom = false }} {
+		onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+			n := m.start(1, change, func(o *Options) { o.MemQueueSize = 1 })
+			body := strings.Repeat("x", 500_000)
+			n.mustPost("/pub?topic=t", body)
+			n.disk.free.Store(600_000)
+			time.Sleep(10 * time.Second)
+			if unsaved := n.vitals().UnsavedBytes; unsaved < int64(len(body)) || n.nodeMetrics().UnsavedBytes != unsaved {
+				t.Errorf("the vitals have %d unsaved bytes, and the metrics %d", unsaved, n.nodeMetrics().UnsavedBytes)
+			}
+			if status, text := n.call("POST", "/pub?topic=t", body); (status != http.StatusOK) != keeps {
+				t.Errorf("keeps=%t: an overflow into that room gets %d %s", keeps, status, text)
+			}
+			if keeps && !n.hasMetric(`nsqmesh_disk_refusing{topic="t"} 1`) {
+				t.Error("the metrics lack the refused topic")
+			}
+		})
+	}
+}
