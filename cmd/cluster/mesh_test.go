@@ -48,9 +48,21 @@ func TestUnhealthyMeshIsReported(t *testing.T) {
 }
 
 func TestASilentMemberIsNotSaidToDisagree(t *testing.T) {
-	r := Report{Mesh: api.Mesh{Members: []api.Member{{Name: "n", Status: "alive", Error: "timeout"}}}}
-	if err := r.Check(0); err == nil || err.Error() != "member n does not answer" {
-		t.Errorf("got %v", err)
+	for name, c := range map[string]struct {
+		member api.Member
+		agree  bool
+		says   string // empty if the check passes
+	}{
+		"silent":                {api.Member{Error: "timeout"}, false, "member n does not answer"},
+		"it answers":            {api.Member{}, false, "do not know the same topics"},
+		"a silent sidecar":      {api.Member{Error: "timeout", Sidecar: true}, false, "do not know the same topics"},
+		"all are seen to agree": {api.Member{Error: "timeout"}, true, ""},
+	} {
+		c.member.Name, c.member.Status, c.member.Generation = "n", "alive", 1
+		r := Report{Mesh: api.Mesh{Agree: c.agree, Members: []api.Member{c.member}}}
+		if err := r.Check(0); (err == nil) != (c.says == "") || !strings.Contains(fmt.Sprint(err), c.says) {
+			t.Errorf("%s: got %v, want %q", name, err, c.says)
+		}
 	}
 }
 

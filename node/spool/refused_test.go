@@ -1,7 +1,6 @@
 package spool
 
 import (
-	"errors"
 	"math/rand/v2"
 	"path/filepath"
 	"strings"
@@ -137,10 +136,11 @@ func TestBatchGoesOnWhereItHasFailedOnceSpaceIsFreed(t *testing.T) {
 		o := testOptions(t)
 		o.MaxBytesPerFile = 1
 		q := openQueue(t, o, nil)
-		succeed(t, q.Put(numbered(1, 1)))
-		_, err := q.Lend(nil, 1) // keeps the first file
-		succeed(t, errors.Join(err, q.Put(numbered(2, 1))))
-		q.Release()
+		succeed(t, q.Put(numbered(1, 2)))
+		diskOf(o).Fail(testdisk.Remove, file0)
+		if takeFrom(t, q, 1); !q.files.exists(0) {
+			t.Fatal("there is no file left that could be freed")
+		}
 		diskOf(o).Before(func(op testdisk.Op, name string) error {
 			if op == testdisk.Write && name == filepath.Base(q.files.dataPath(3)) && q.files.exists(0) {
 				return syscall.ENOSPC
