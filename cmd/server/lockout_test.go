@@ -26,7 +26,8 @@ func TestProgramsWithoutTheRequiredTLSLeaveATrace(t *testing.T) {
 		noError(t, err)
 		defer conn.Close()
 		io.WriteString(conn, "  V2IDENTIFY\n\x00\x00\x00\x1c"+`{"feature_negotiation":true}`+"SUB t c\n")
-		testkit.Wait(t, "the address in the log", func() bool { return strings.Contains(n.log.String(), "from="+conn.LocalAddr().String()) })
+		line := "door=tcp from=" + conn.LocalAddr().String() // a request to the HTTP port may have had the same address
+		testkit.Wait(t, "the address in the log", func() bool { return strings.Contains(n.log.String(), line) })
 		want := map[access.Refused]uint64{{Door: access.TCP, Right: "untried"}: 1, {Door: access.HTTP, Right: "untried"}: refused}
 		if got := n.gate.Refusals(); !maps.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
