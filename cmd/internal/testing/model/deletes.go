@@ -14,7 +14,7 @@ func (m *Model) Delete(node int, topic, channel string) func(Outcome) {
 	del, end := m.begin(node)
 	n := t.named(channel)
 	// The node asks all others first. One that is down or cut off may have created the name again without anybody learning of it.
-	del.mayHaveNoEffect = len(m.up) > 1 && (len(t.deletes)+len(n.deletes) > 0 || len(t.unsavedOn) > 0) && !m.isStable()
+	del.mayHaveNoEffect = len(m.up) > 1 && (len(t.deletes)+len(n.deletes) > 0 || len(t.ageUnknownOn) > 0) && !m.isStable()
 	n.deletes = append(n.deletes, del)
 	if !del.mayHaveNoEffect {
 		t.markDeleted(channel, del)
@@ -60,13 +60,23 @@ func (t *topic) hadAt(node int, at time.Duration) bool {
 // then counts as created at the node's next start, and so survives a delete in between.
 func (m *Model) noteUnsavedTopic(t *topic, node int) {
 	if m.within(time.Second, t.used) && !t.hadAt(node, m.now()-time.Second) {
-		t.unsavedOn = append(t.unsavedOn, node)
+		t.ageUnknownOn = append(t.ageUnknownOn, node)
 	}
 }
 
-// noteSavedTopic records that such nodes are back, or gone for good.
-func (m *Model) noteSavedTopic(t *topic) {
-	t.unsavedOn = slices.DeleteFunc(t.unsavedOn, func(node int) bool {
+// noteUnannouncedTopic records the nodes that have got the topic within the second before a split. The
+// other side may not know its age there, and a delete spares what it cannot tell to be older.
+func (m *Model) noteUnannouncedTopic(t *topic) {
+	for _, node := range m.Members() {
+		if t.hadAt(node, m.now()) && !t.hadAt(node, m.now()-time.Second) {
+			t.ageUnknownOn = append(t.ageUnknownOn, node)
+		}
+	}
+}
+
+// noteKnownAges records that such nodes are back, or gone for good.
+func (m *Model) noteKnownAges(t *topic) {
+	t.ageUnknownOn = slices.DeleteFunc(t.ageUnknownOn, func(node int) bool {
 		up, isMember := m.up[node]
 		return (up || !isMember) && m.faultFreeFor(Settle)
 	})

@@ -235,7 +235,7 @@ func (m *Model) passTime() {
 		m.applyPolicies(t)
 		m.beginEra(t)
 		m.spreadChannels(t)
-		m.noteSavedTopic(t)
+		m.noteKnownAges(t)
 	}
 	m.finalizeFinished()
 	m.resolveDoubts()

@@ -158,6 +158,16 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.wait(either(wrong, Settle, 0))
 			s.Delivered(billing, body, 1)
 		}},
+		{"a delete misses only a topic that came just before a split", "deleted", nil, func(s *story, wrong bool) {
+			s.Create(1, "new", "billing")(OK)
+			s.Publish(1, "new", []string{"x"}, 0)(OK, "")
+			s.wait(either(wrong, 2*time.Second, 0))
+			s.Fault(Split, true)
+			s.Delete(2, "new", "")(OK)
+			s.Fault(Split, false)
+			s.wait(Recovery)
+			s.Delivered(Consumer{1, "new", "billing"}, "x", 1)
+		}},
 		{"a second delete misses a topic that has come back only during a fault", "deleted", nil, func(s *story, wrong bool) {
 			s.Delete(2, "orders", "")(OK)
 			s.wait(Settle)

@@ -54,8 +54,9 @@ type topic struct {
 
 	eras []*era
 
-	// unsavedOn holds the nodes that may have crashed before they saved the topic's age, until they are back.
-	unsavedOn []int
+	// ageUnknownOn holds the nodes that may have crashed before they saved the topic's age, or were cut off
+	// before they announced it, until they are back.
+	ageUnknownOn []int
 
 	// homeMayBeLost is set once a node has lost its disk.
 	homeMayBeLost bool

@@ -103,6 +103,11 @@ func (m *Model) Fault(name string, begins bool) {
 	} else {
 		m.noteDisruption()
 	}
+	if name == Split && begins {
+		for _, t := range m.topics {
+			m.noteUnannouncedTopic(t)
+		}
+	}
 	if m.faults[name] = true; !begins {
 		delete(m.faults, name)
 	}

@@ -166,6 +166,7 @@ func (p *planner) passOnUnevenly() {
 func (p *planner) resetWhileCutOff() {
 	topic, nodes := p.beginTopic("cut-off", p.storage+" {,key=topic,key=topic}"), some(p, p.members(), 2)
 	onEveryNode("publish node=%d " + topic)(p)
+	p.add("wait for={1ms,2s,2s}") // a delete must remove only the queues that were announced before the cut
 	p.add("cut node=%d", nodes[0])
 	p.add("delete node=%d %s {,channel=billing}", nodes[1], topic)
 	p.add("create node=%d %s channel=billing port=lookupd", nodes[1], topic)
