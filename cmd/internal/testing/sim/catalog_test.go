@@ -52,13 +52,23 @@ func TestUncommittedDeleteHasNoEffect(t *testing.T) {
 	})
 }
 
+// Rarely, the returning node copies the catalog from a member before its raft server hears from the leader.
+// It then needs no repeated delete, so the test begins again.
 func TestRepeatedDeleteReachesANodeThatHasMissedTheEcho(t *testing.T) {
-	byHand(t, groupWithATopic, func(w *world, take func(string)) {
-		take("cut node=3\ndelete port=lookupd\nwait for=70s\nheal\ndisk node=3 fault=writes\nwait for=30s")
-		w.wantOrders(t, true, 3)
-		w.deleteOrders(1)
-		w.wantOrders(t, false, 3)
-	})
+	for range 5 {
+		var hasMissedIt bool
+		byHand(t, groupWithATopic, func(w *world, take func(string)) {
+			take("cut node=3\ndelete port=lookupd\nwait for=70s\nheal\ndisk node=3 fault=writes\nwait for=30s")
+			stats, _ := w.stats(3)
+			hasMissedIt = len(stats.Topics) > 0
+			w.deleteOrders(1)
+			w.wantOrders(t, false, 3)
+		})
+		if hasMissedIt {
+			return
+		}
+	}
+	t.Error("the node has never missed the delete")
 }
 
 func TestEchoOfADeleteSparesRestoredDisks(t *testing.T) {
