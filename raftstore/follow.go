@@ -62,6 +62,10 @@ func (s *Store) serveFollower(ctx context.Context, conn net.Conn) error {
 	if err := json.NewDecoder(io.LimitReader(conn, 1<<16)).Decode(&at); err != nil {
 		return fmt.Errorf("read a follower's position: %w", err)
 	}
+	// The follower has gone by gossip, which may be about a disk that this node no longer has.
+	if !s.replica.position().canFeed(at.identity) {
+		return errors.New("this node does not have the follower's catalog")
+	}
 	beat := time.NewTicker(followHeartbeat)
 	defer beat.Stop()
 	w := bufio.NewWriter(conn)
@@ -139,13 +143,20 @@ func (s *Store) Current() bool {
 	return g.fedByRaft() && g.raft.AppliedIndex() >= g.raft.CommitIndex() && s.replica.isConfirmed()
 }
 
+// canFeed reports whether a follower may copy a catalog with this identity. The snapshot of an empty,
+// foreign or outdated one would replace the follower's channels and policies.
+func (i identity) canFeed(follower identity) bool {
+	isItsGroup := follower.Cluster == "" || follower.Cluster == i.Cluster
+	return i.Cluster != "" && isItsGroup && i.Generation >= follower.Generation
+}
+
 // findMember picks a random live member of the catalog group to copy the catalog from. It takes one of the highest
 // generation, which rises with each recovery of the group.
 func (s *Store) findMember() (peer, bool) {
 	at := s.replica.position()
 	all := slices.DeleteFunc(s.peers(), func(p peer) bool {
-		inOurGroup := p.Cluster != "" && p.Role != roleNone && !p.foreignTo(at.Cluster)
-		return !p.Alive || p.Self || !inOurGroup || p.Generation < at.Generation
+		announced := identity{Cluster: p.Cluster, Generation: p.Generation}
+		return !p.Alive || p.Self || p.Role == roleNone || !announced.canFeed(at.identity)
 	})
 	if len(all) == 0 {
 		return peer{}, false

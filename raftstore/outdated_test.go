@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"testing"
@@ -336,4 +337,35 @@ func TestMemberThatHasKeptItsLogStartsAgain(t *testing.T) {
 		h.hadLog = true
 		h.open()
 	})
+}
+
+func TestNodeFeedsOnlyFollowersWhoseCatalogItHas(t *testing.T) {
+	first, recovered := identity{Cluster: "c", Generation: 1}, identity{Cluster: "c", Generation: 2}
+	for name, c := range map[string]struct {
+		own, follower identity
+		feeds         bool
+	}{
+		"the same group":        {first, first, true},
+		"a new follower":        {first, identity{}, true},
+		"a later generation":    {recovered, first, true},
+		"an empty disk":         {identity{}, first, false},
+		"two empty disks":       {identity{}, identity{}, false},
+		"an earlier generation": {first, recovered, false},
+		"another group":         {identity{Cluster: "other", Generation: 1}, first, false},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			s := idleStore(t, Options{})
+			s.replica.id = c.own
+			near, far := net.Pipe()
+			defer near.Close()
+			go func() {
+				defer far.Close()
+				s.serveFollower(t.Context(), far)
+			}()
+			json.NewEncoder(near).Encode(position{identity: c.follower})
+			if n, _ := near.Read(make([]byte, 1)); (n > 0) != c.feeds {
+				t.Errorf("%s: the follower gets a frame: %t", name, n > 0)
+			}
+		})
+	}
 }
