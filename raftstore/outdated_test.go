@@ -369,3 +369,26 @@ func TestNodeFeedsOnlyFollowersWhoseCatalogItHas(t *testing.T) {
 		})
 	}
 }
+
+func TestOutdatedNoteOfAWipedVoterCostsNoNodeItsCatalog(t *testing.T) {
+	simulate(t, 36, func(s *sim) {
+		leader, stale, wiped := s.startThree()
+		leader.must(1, "create", "t")
+		s.within(time.Minute, "the entry, and a note that names the group", func() bool {
+			p, _ := byServer(stale.peers(), wiped.group.Load().o.Server)
+			return stale.ledger.has("t") && p.Cluster != "" && p.Role == roleVoter
+		})
+		stale.missesNotes.Store(true)
+		wiped.missesNotes.Store(true)
+		leader.crash()
+		wiped.crash()
+		wiped.wipe()
+		s.mu.Lock()
+		clear(wiped.seen) // so it finds nobody to follow, and stays empty
+		s.mu.Unlock()
+		s.start(wiped.index(), 3)
+		if time.Sleep(time.Minute); !stale.ledger.has("t") {
+			s.t.Error("the node has copied the empty catalog")
+		}
+	})
+}
