@@ -38,7 +38,7 @@ func (t *Topic) startMigration() {
 		moved, err := t.migrate()
 		if moved > 0 {
 			t.options.Log.Info("moved messages to a safer journal", "topic", t.name, "messages", moved, "left", t.lessSafe())
-			err = errors.Join(err, t.durable.Settle()) // they may have to go on to the topic's home
+			err = errors.Join(err, t.settleJournals()) // they may have to go on to the topic's home
 		}
 		if err != nil && !errors.Is(err, ErrExiting) {
 			t.options.Log.Warn("failed to move messages to a safer journal, retrying", "topic", t.name, "err", err)
@@ -50,6 +50,14 @@ func (t *Topic) startMigration() {
 			t.startMigration()
 		})
 	})
+}
+
+// settleJournals calls Durable.Settle between changes of policy. During one, it would remove the old
+// stream before publishers have the new one.
+func (t *Topic) settleJournals() error {
+	t.enforcing.Lock()
+	defer t.enforcing.Unlock()
+	return t.durable.Settle()
 }
 
 // migrate moves the backlog of a topic that has become durable to its journal, a batch of each queue

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 func TestBacklogStaysUntilItsJournalHasSyncedIt(t *testing.T) {
@@ -64,5 +66,33 @@ func TestNodeWithoutReplicasKeepsItsBacklogUntilAnotherTakesIt(t *testing.T) {
 			sent = append(sent, fmt.Sprint(a.Topic, "/", a.Channel, bodiesOf(a.Messages)))
 			return nil
 		}
+	})
+}
+
+// slowDurable lingers after it has opened a journal or moved a batch, as a busy machine may.
+type slowDurable struct{ Durable }
+
+func (d slowDurable) Open(p *policy.Limits) (Stream, error) {
+	defer time.Sleep(3 * time.Second)
+	return d.Durable.Open(p)
+}
+
+func (d slowDurable) PublishFor(c *Channel, batch []message.Message) (bool, error) {
+	defer time.Sleep(time.Second)
+	return d.Durable.PublishFor(c, batch)
+}
+
+func TestPublishSucceedsIfAMigrationEndsDuringAChangeOfDurability(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		tp := s.topic()
+		tp.durable = slowDurable{tp.durable}
+		s.fill("a")
+		s.setPolicy("durability=disk")
+
+		published := make(chan error)
+		time.AfterFunc(2*time.Second, func() { published <- tp.Put(bodies(0, "b")) })
+		s.setPolicy("durability=fsync")
+		succeed(t, <-published)
+		wantDelivered(t, s.Broker, "t", "a", "b")
 	})
 }
