@@ -328,7 +328,8 @@ func TestQueueThatFailedToOpenKeepsItsMessages(t *testing.T) {
 
 // failReadAhead stores messages 1 to 3, takes two, and makes go-diskqueue fail once while it reads the third. It returns with d.mu held,
 // so the queue has not reacted yet.
-func failReadAhead(t *testing.T, d *Queue) {
+// The steps in before run between the first read and the failure.
+func failReadAhead(t *testing.T, d *Queue, before ...func() error) {
 	t.Helper()
 	batch := numbered(1, 3)
 	for i := range batch {
@@ -347,6 +348,9 @@ func failReadAhead(t *testing.T, d *Queue) {
 	}
 	defer file.Close()
 	wantIDs(t, takeFrom(t, d, 1), 1)
+	for _, step := range before {
+		succeed(t, step())
+	}
 	d.mu.Lock()
 	errTruncate := file.Truncate(int64(len(whole) - 100))
 	_, read, errTake := d.take(nil, 1)

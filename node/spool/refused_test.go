@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"path/filepath"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -149,5 +150,43 @@ func TestBatchGoesOnWhereItHasFailedOnceSpaceIsFreed(t *testing.T) {
 		})
 		succeed(t, q.Put(numbered(3, 2)))
 		wantIDs(t, takeFrom(t, q, 9), 2, 3, 4)
+	})
+}
+
+func TestQueueGoesOnAfterARefusedBatchInADamagedFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		o.MaxBytesPerFile = 1
+		q := openQueue(t, o, nil)
+		damage := sync.OnceFunc(func() { dirContent{file0: make([]byte, rawSize)}.write(t, o.Dir) })
+		diskOf(o).Before(func(op testdisk.Op, name string) error {
+			if op == testdisk.Write && name == file1 {
+				damage()
+				return testdisk.Err
+			}
+			return nil
+		})
+		if q.Put(numbered(1, 2)) == nil || filesLike(t, o, file0+".bad") == nil {
+			t.Fatal("the batch is accepted, or its first file is not set aside")
+		}
+		diskOf(o).Mend()
+		succeed(t, q.Put(numbered(3, 1)))
+		wantIDs(t, takeFrom(t, q, 1), 3)
+	})
+}
+
+// A start counts records from the meta file's write position, which must not lie within one.
+func TestMessageInThePlaceOfARefusedOneSurvivesACrash(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o, afterCrash := testOptions(t), testOptions(t)
+		o.Disk = &tightDisk{}
+		q := openQueue(t, o, nil)
+		succeed(t, q.Put(numbered(1, 1)))
+		if q.Put([]message.Message{{ID: 2, Body: "short"}, {ID: 3, Body: strings.Repeat("x", writeBytes)}}) == nil {
+			t.Fatal("the disk has taken a large batch")
+		}
+		succeed(t, q.Put([]message.Message{{ID: 4, Body: "longer"}}))
+		copyOver(t, o.Dir, afterCrash.Dir)
+		wantIDs(t, takeFrom(t, openQueue(t, afterCrash, nil), 9), 1, 4)
 	})
 }

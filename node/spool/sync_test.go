@@ -2,6 +2,7 @@ package spool
 
 import (
 	"errors"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -113,4 +114,51 @@ func TestRecordsOfAKilledProcessAreSyncedButNotByAPublish(t *testing.T) {
 			})
 		})
 	}
+}
+
+// survivesPowerCut reports whether action syncs the directory, and a file is there at the last such sync.
+func survivesPowerCut(t *testing.T, o *Options, file string, action func() error) (survives bool) {
+	t.Helper()
+	diskOf(o).Before(func(op testdisk.Op, name string) error {
+		if op == testdisk.Sync && name == filepath.Base(o.Dir) {
+			survives = filesLike(t, o, file) != nil
+		}
+		return nil
+	})
+	defer diskOf(o).Mend()
+	succeed(t, action())
+	return survives
+}
+
+func TestFileCreatedAgainAfterARefusedBatchSurvivesAPowerCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		o.SyncEvery = 1
+		succeed(t, Open("q", o, nil).Close(numbered(1, 2)))
+		q := openQueue(t, o, nil)
+		takeFrom(t, q, 1) // syncs the directory before the next file exists
+		diskOf(o).Fail(testdisk.Sync, file1)
+		if q.Put(numbered(3, 1)) == nil || q.files.exists(1) {
+			t.Fatal("the batch is accepted, or has left its file")
+		}
+		if !survivesPowerCut(t, o, file1, func() error { return q.Put(numbered(3, 1)) }) {
+			t.Error("the directory was not synced with the new file")
+		}
+	})
+}
+
+func TestQueueSavedAfterAFailedReadSurvivesAPowerCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		q := openQueue(t, o, nil)
+		failReadAhead(t, q, q.Flush) // which opens the file, so the next sync does not notice the rename
+		defer q.mu.Unlock()
+		save := func() error {
+			_, err := q.saveLocked(nil)
+			return err
+		}
+		if !survivesPowerCut(t, o, file0, save) {
+			t.Error("the data file would keep the name .bad")
+		}
+	})
 }
