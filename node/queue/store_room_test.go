@@ -482,3 +482,20 @@ func TestFilesNeverExceedTheConfiguredSize(t *testing.T) {
 		}
 	}
 }
+
+func TestDeletedChannelClaimsNoRoomForABatchThatItMissed(t *testing.T) {
+	inRoom(t, "", func(t *testing.T, s *scene, room *testRoom) {
+		s.fill("a", "b")
+		other := channelOf(t, s.topic(), "other")
+		s.pauseOnFullDisk("missed")
+		if s.resume(); other.Depth() != 1 {
+			t.Fatal("the batch has not reached the other channel")
+		}
+		succeed(t, s.topic().DeleteChannel("c"))
+		_, err := s.topic().Transfer(sendNowhere) // ends the interrupted copy
+		succeed(t, errors.Join(err, other.Empty()))
+		if claimed := room.claimed.Load(); claimed != 0 {
+			t.Errorf("%d bytes are claimed for nothing", claimed)
+		}
+	})
+}
