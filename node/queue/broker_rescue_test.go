@@ -280,3 +280,24 @@ func TestRescueRepeatsNoJobWithACopyBesideUnsavedMessages(t *testing.T) {
 		})
 	}
 }
+
+func TestRescueFindsAllOfAKeptBatchAfterAFailedRead(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.pauseOnFullDisk(slices.Repeat([]string{strings.Repeat("x", 1000)}, 100)...) // more than one read returns
+		s.worker(Terms{})
+		s.resume()
+		wantError(t, s.Save(), syscall.ENOSPC)
+		reads := 0
+		s.disk.Before(func(op testdisk.Op, name string) error {
+			if op == testdisk.Read && strings.HasPrefix(name, "t.diskqueue.0") {
+				if reads++; reads == 2 {
+					return testdisk.Err
+				}
+			}
+			return nil
+		})
+		if n := s.BeginRescue().Unsaved(); n > 0 || reads < 2 {
+			t.Errorf("after %d reads, %d messages would be moved, and come again from the disk", reads, n)
+		}
+	}, withoutMemory)
+}
