@@ -41,6 +41,15 @@ func TestEmptyNodeIsReadyOnceItVotes(t *testing.T) {
 			wait(5 * time.Second)
 			return w.replace("c", "d")
 		}, forever},
+		"if only one node remembers its seat": {func(w *testMesh) *host {
+			w.kill("c")
+			w.forget("c")
+			wait(5 * time.Second)
+			w.kill("b")
+			w.boot("b")
+			wait(5 * time.Second)
+			return w.replace("c", "d")
+		}, forever},
 		"without an invitation": {func(w *testMesh) *host {
 			w.refuseInvitations.Store(true)
 			w.kill("c")
