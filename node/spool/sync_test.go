@@ -162,3 +162,16 @@ func TestQueueSavedAfterAFailedReadSurvivesAPowerCut(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstFileAfterAStartSurvivesAPowerCut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		o.SyncEvery = 1
+		succeed(t, Open("q", o, nil).Close(numbered(1, 2)))
+		q := openQueue(t, o, nil)
+		takeFrom(t, q, 1) // syncs the directory before the next file exists
+		if !survivesPowerCut(t, o, file1, func() error { return q.Put(numbered(3, 1)) }) {
+			t.Error("the directory was not synced with the new file")
+		}
+	})
+}

@@ -114,7 +114,6 @@ func (q *Queue) rollBack(n int64, starts batchStarts) (err error) {
 		}
 		q.write = at
 	}
-	q.savedFile = noFile // a file may be created again under the same number
 	q.setUnread(max(q.unread-n, 0))
 	return errors.Join(err, q.files.overwriteMeta(q.state()))
 }
@@ -254,6 +253,7 @@ func (q *Queue) openFile() (err error) {
 	}
 	path := q.files.dataPath(q.write.file)
 	if q.write.offset == 0 {
+		q.savedFile = noFile // an earlier sync under this number did not include the file
 		q.file, err = q.files.disk.Open(path, os.O_RDWR|os.O_CREATE)
 		return err
 	}
