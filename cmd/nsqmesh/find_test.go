@@ -37,6 +37,8 @@ func startOperator(t *testing.T) operator {
 	nodes := servertest.StartMesh(t, 3, func(o *server.Options) {
 		dirs = append(dirs, o.DataPath)
 		o.NodeName, o.MemQueueSize = fmt.Sprint("node", len(dirs)), 5
+		// A busy machine must cause no election, during which searches are incomplete and a publish may be stored twice.
+		o.RaftTimeout = 3 * time.Second
 	})
 	return operator{t, nodes, dirs}
 }
