@@ -110,10 +110,15 @@ check: needs build ## run the linter and all tests that make test leaves out
 fmt: ## format the code
 	gofmt -w .
 
+# A workspace lets one run cover all modules, so that the linter analyses their common dependencies once.
 .PHONY: lint
+lint: export GOWORK := $(CURDIR)/bin/lint.work
 lint: ## format check, vet and linter with the import rules
-	$(LINTER) run $(PKG)
-	for module in $(MODULES); do (cd $$module && $(LINTER) run ./...); done
+	mkdir -p bin && rm -f "$$GOWORK" && go work init . $(MODULES)
+	GOGC=400 GOMEMLIMIT=3GiB $(LINTER) run $(PKG) $(MODULES:%=./%/...)
+
+# Inlining more than doubles the time to compile Redis's client, whose speed matters only to make peers.
+lint long: GOFLAGS += '-gcflags=github.com/redis/go-redis/v9=-l -dwarf=false'
 
 .PHONY: docs
 docs: ## write the OpenAPI description, docs/reference and the chart's schema of policies from the code
