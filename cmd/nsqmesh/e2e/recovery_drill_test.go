@@ -224,7 +224,16 @@ func (d *recoveryDrill) forget(at *process, lost ...*process) {
 	d.t.Helper()
 	command := d.next("mesh forget")
 	for _, p := range lost {
-		d.soon(at, command, "NODE", d.names[p])
+		mayHaveWorked := false // a forget can take effect although its answer comes too late
+		testkit.Retry(d.t, func() error {
+			_, err := d.try(at, command, "NODE", d.names[p])
+			isGone := err != nil && strings.Contains(err.Error(), "the mesh has no member")
+			if isGone && mayHaveWorked {
+				return nil
+			}
+			mayHaveWorked = !isGone
+			return err
+		})
 	}
 }
 
