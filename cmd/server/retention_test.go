@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"encoding/json"
 	"fmt"
 	"io/fs"
 	"log/slog"
@@ -135,8 +136,7 @@ func keptRequests(t *testing.T, data string, sent map[filler]string) (kept []str
 	if err != nil {
 		t.Fatal(err)
 	}
-	runtime.GC()
-	runtime.GC() // the second empties the pools
+	collectGarbage()
 	debug.WriteHeapDump(dump.Fd())
 	dump.Close()
 	for where, root := range map[string]string{"in memory": dir, "on disk": data} {
@@ -154,6 +154,18 @@ func keptRequests(t *testing.T, data string, sent map[filler]string) (kept []str
 	}
 	slices.Sort(kept)
 	return kept
+}
+
+// collectGarbage leaves only those fillers in the heap that a node keeps.
+//
+// Two collections empty the pools, except for what is used in between. On a slow machine, the nodes'
+// periodic work keeps a buffer of package json alive that way, and its unused end can hold a filler.
+// Each processor has its own buffer, so only one processor runs here, and its buffer is overwritten.
+func collectGarbage() {
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
+	_, _ = json.Marshal(strings.Repeat(" ", maxProbeAnswer))
+	runtime.GC()
+	runtime.GC()
 }
 
 // enlargements are the ways to make a request huge by one of its inputs, whose valid value is given.
