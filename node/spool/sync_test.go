@@ -130,21 +130,28 @@ func survivesPowerCut(t *testing.T, o *Options, file string, action func() error
 	return survives
 }
 
-func TestFileCreatedAgainAfterARefusedBatchSurvivesAPowerCut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o := testOptions(t)
-		o.SyncEvery = 1
-		succeed(t, Open("q", o, nil).Close(numbered(1, 2)))
-		q := openQueue(t, o, nil)
-		takeFrom(t, q, 1) // syncs the directory before the next file exists
-		diskOf(o).Fail(testdisk.Sync, file1)
-		if q.Put(numbered(3, 1)) == nil || q.files.exists(1) {
-			t.Fatal("the batch is accepted, or has left its file")
-		}
-		if !survivesPowerCut(t, o, file1, func() error { return q.Put(numbered(3, 1)) }) {
-			t.Error("the directory was not synced with the new file")
-		}
-	})
+func TestFirstFileAfterAStartSurvivesAPowerCut(t *testing.T) {
+	for name, isRefusedOnce := range map[string]bool{"created at once": false, "created again after a refused batch": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := testOptions(t)
+				o.SyncEvery = 1
+				succeed(t, Open("q", o, nil).Close(numbered(1, 2)))
+				q := openQueue(t, o, nil)
+				takeFrom(t, q, 1) // syncs the directory before the next file exists
+				put := func() error { return q.Put(numbered(3, 1)) }
+				if isRefusedOnce {
+					diskOf(o).Fail(testdisk.Sync, file1)
+					if put() == nil || q.files.exists(1) {
+						t.Fatal("the batch is accepted, or has left its file")
+					}
+				}
+				if !survivesPowerCut(t, o, file1, put) {
+					t.Error("the directory was not synced with the new file")
+				}
+			})
+		})
+	}
 }
 
 func TestQueueSavedAfterAFailedReadSurvivesAPowerCut(t *testing.T) {
@@ -159,19 +166,6 @@ func TestQueueSavedAfterAFailedReadSurvivesAPowerCut(t *testing.T) {
 		}
 		if !survivesPowerCut(t, o, file0, save) {
 			t.Error("the data file would keep the name .bad")
-		}
-	})
-}
-
-func TestFirstFileAfterAStartSurvivesAPowerCut(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		o := testOptions(t)
-		o.SyncEvery = 1
-		succeed(t, Open("q", o, nil).Close(numbered(1, 2)))
-		q := openQueue(t, o, nil)
-		takeFrom(t, q, 1) // syncs the directory before the next file exists
-		if !survivesPowerCut(t, o, file1, func() error { return q.Put(numbered(3, 1)) }) {
-			t.Error("the directory was not synced with the new file")
 		}
 	})
 }
