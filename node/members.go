@@ -32,12 +32,9 @@ func (n *Node) describeMember(m peers.Member) api.Member {
 	return one
 }
 
-// Advertise publishes the registry entries of a starting node, and waits until the linked nodes have them. Otherwise
-// they could still believe that it stopped holding nothing, when it has already taken messages.
-func (n *Node) Advertise() {
-	n.registry.Advertise()
-	n.intents.PushDocument()
-}
+// Advertise publishes the registry entries of a starting node, and waits until the linked nodes have them. It also
+// fetches the creates, deletes and pauses that this node failed to save, so call ApplyRegistry after it.
+func (n *Node) Advertise() { n.intents.Advertise() }
 
 // CatchUpWith returns when the registry shows a topic as another member has it now, or that member has failed to answer.
 func (n *Node) CatchUpWith(id, topic string) { n.intents.PullDocument(id, topic) }

@@ -146,7 +146,7 @@ func (s *Server) firstSync(ctx context.Context) error {
 	s.node.AwaitStarters(ctx) // nodes that start at the same time advertise their entries only now
 	s.learnUsers(ctx)
 	s.node.CompareClocks(ctx)
-	s.node.ApplyRegistry() // again, for the deletes and pauses of those nodes
+	s.node.ApplyRegistry() // again, for the deletes and pauses of those nodes, and for those that this node had lost
 	s.node.MatchChannels()
 	s.broker.SetJoining(false)
 	s.markSynced()

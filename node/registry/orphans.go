@@ -74,30 +74,6 @@ func (r *Registry) inheritEarly(d *document) {
 	}
 }
 
-// inheritLostIntents republishes the deletes, pauses and resumes that a node announced and then lost in a crash or a
-// restore, so that it learns again what the other nodes have applied. d is that node's document before the restart, and
-// restarted has its entries afterwards. Only a few nodes, chosen by hash, do this.
-func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
-	savedStamp := func(k string) Stamp { return decodeStamped(restarted[k].value, d.owner).stamp }
-	lost := map[string]entry{}
-	for k, e := range d.entries {
-		s, valid := parseKey(k)
-		mustSurvive := s.kind == kindPause || (s.kind == kindDelete && !s.ephemeral())
-		if !valid || !mustSurvive || e.deleted {
-			continue
-		}
-		announced := decodeStamped(e.value, d.owner).stamp
-		deleted := later(savedStamp(key(kindDelete, s.topic)), savedStamp(key(kindDelete, s.topic, s.channel)))
-		saved := later(savedStamp(k), deleted) // the entry is not needed if the node has kept it or a later delete
-		if inForce, _ := r.findIntent(IntentKind(s.kind), s.topic, s.channel); inForce.Stamp == announced && saved.Less(announced) {
-			lost[k] = e
-		}
-	}
-	if len(lost) > 0 && r.successorRank(d.owner) < wantedCopies {
-		r.inheritFrom(d.owner, lost)
-	}
-}
-
 // inheritFrom republishes another node's entries as this node's, with their original timestamps, so they outlive it.
 func (r *Registry) inheritFrom(owner string, entries map[string]entry) {
 	for k, e := range entries {
@@ -110,20 +86,22 @@ func (r *Registry) inheritFrom(owner string, entries map[string]entry) {
 }
 
 // successorRank returns this node's place, from 0, in the line of live nodes that take over a departed node's entries.
-// A hash gives all nodes the same order without coordination. Sidecars come last.
 func (r *Registry) successorRank(owner string) (rank uint) {
-	hashOf := func(successor *document) uint64 {
-		h := fnv.New64a()
-		_, _ = h.Write([]byte(owner + successor.owner))
-		return uint64(bit(successor.node.Sidecar))<<63 | mix(h.Sum64())>>1
-	}
-	own := hashOf(r.own)
+	own := successorOrder(owner, r.own)
 	for id, d := range r.docs.all {
-		if d.alive && id != owner && hashOf(d) < own {
+		if d.alive && id != owner && successorOrder(owner, d) < own {
 			rank++
 		}
 	}
 	return rank
+}
+
+// successorOrder returns the key by which nodes line up to take over the entries of owner. A hash gives all nodes the
+// same order without coordination. Sidecars come last.
+func successorOrder(owner string, successor *document) uint64 {
+	h := fnv.New64a()
+	_, _ = h.Write([]byte(owner + successor.owner))
+	return uint64(bit(successor.node.Sidecar))<<63 | mix(h.Sum64())>>1
 }
 
 // inheritDueOrphans republishes as this node's own the entries of forgotten nodes that still have too few copies, and

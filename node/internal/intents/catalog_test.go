@@ -23,7 +23,10 @@ type testNode struct {
 }
 
 func addNode(m *testmesh.Mesh, edits ...func(*queue.Options)) testNode {
-	n := m.Add(registry.Node{}, edits...)
+	return withIntents(m.Add(registry.Node{}, edits...))
+}
+
+func withIntents(n *testmesh.Node) testNode {
 	store := policies.NewStore(policies.Options{Broker: n.Broker, Journals: n.Journals, Registry: n.Registry, Log: testmesh.Log}, nil)
 	in := New(Options{
 		Broker: n.Broker, Registry: n.Registry, Peers: n.Peers, Catalog: &n.Catalog, Policies: store, Log: testmesh.Log,

@@ -3,6 +3,7 @@
 //	intents.go, scope.go, lookup.go   record a change, and notify the other nodes (neighbours.go)
 //	catalog.go                        commits it first, if there is a catalog group
 //	apply.go                          applies it to the queues of this node
+//	start.go                          gets back the changes that this node had not saved
 //	channels.go, missing.go           create the queues that other nodes have
 //	replicated.go                     takes a new channel to the nodes with its replicas
 //	transfers.go                      orders deletes and the messages that travel between nodes
@@ -51,6 +52,7 @@
 //	That includes a drained permanent node, for 72 hours.           registry: isPermanentNodeAway
 //	A committed delete is gossiped too, for catalogs that lag.      registry/echo.go
 //	A starting node takes no message before it has looked for them. server: firstSync
+//	That includes its own, if it had not saved them.                Intents.Advertise
 //	A node gives another its deletes before it sends messages.      Intents.ShareDeletes
 //
 // And these say how long a delete lasts:

@@ -73,13 +73,11 @@ func (in *Intents) deleteTopicLocally(ctx context.Context, topic string) error {
 		in.endPauses(Everywhere(ctx), topic)
 	}
 	if err == nil {
-		in.PushDocument() // from an outdated one, a neighbour that recreates the topic could copy a deleted channel
+		// With an outdated document of this node, a neighbour that recreates the topic could copy a deleted channel.
+		in.neighbours.notify(in.peers.Near(), changedQueue{})
 	}
 	return err
 }
-
-// PushDocument returns when the linked nodes have this node's registry document, or have failed to answer.
-func (in *Intents) PushDocument() { in.neighbours.notify(in.peers.Near(), changedQueue{}) }
 
 // PullDocument returns when this node has another's current registration of a topic, or that node has failed to answer.
 func (in *Intents) PullDocument(id, topic string) {

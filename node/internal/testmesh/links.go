@@ -93,7 +93,8 @@ func (l links) Members() (all []gossip.Member) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, n := range m.nodes {
-		all = append(all, gossip.Member{ID: n.ID, Name: n.Name, Status: n.status, Empty: n.Empty, Linked: n != l.of && n.status.Alive()})
+		linked := n != l.of && n.status.Alive() && !n.Unlinked
+		all = append(all, gossip.Member{ID: n.ID, Name: n.Name, Status: n.status, Empty: n.Empty, Linked: linked})
 	}
 	return all
 }

@@ -71,6 +71,9 @@ type Node struct {
 	// Empty is the node's gossip.Member.Empty.
 	Empty bool
 
+	// Unlinked makes the node nobody's neighbour, as most are in a large mesh. Calls still reach it.
+	Unlinked bool
+
 	mesh      *Mesh
 	status    gossip.Status
 	hook      Hook
@@ -104,6 +107,14 @@ func (m *Mesh) Add(about registry.Node, edits ...func(*queue.Options)) *Node {
 	defer m.mu.Unlock()
 	m.nodes = append(m.nodes, n)
 	return n
+}
+
+// LoseRegistry gives the node the registry of its next run, which has nothing of the last and is not advertised yet.
+// The test must build its part of the node again.
+func (n *Node) LoseRegistry() {
+	n.Registry = registry.New(registry.Options{ID: n.ID, Generation: 2, Hold: true}, links{n})
+	n.Registry.SetNode(registry.Node{Name: n.Name})
+	n.Peers = peers.New(links{n}, n.Registry)
 }
 
 func (m *Mesh) all() []*Node {

@@ -1,0 +1,51 @@
+package registry
+
+import (
+	"cmp"
+	"slices"
+)
+
+// A node announces a create, delete or pause before it has saved it. After a crash, a full disk or the restore of an
+// old disk, it can therefore start without one that the other nodes have applied. Its successors, a few nodes chosen
+// by hash, notice that when its new document replaces the old one, and publish the intent in its place.
+
+// inheritLostIntents republishes the intents that another node has lost, if this node is one of its successors. d is
+// that node's document before the restart, and restarted has its entries afterwards.
+func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
+	savedStamp := func(k string) Stamp { return decodeStamped(restarted[k].value, d.owner).stamp }
+	lost := map[string]entry{}
+	for k, e := range d.entries {
+		s, valid := parseKey(k)
+		mustSurvive := s.kind == kindPause || (s.isIntent() && !s.ephemeral())
+		if !valid || !mustSurvive || e.deleted {
+			continue
+		}
+		announced := decodeStamped(e.value, d.owner).stamp
+		deleted := later(savedStamp(key(kindDelete, s.topic)), savedStamp(key(kindDelete, s.topic, s.channel)))
+		saved := later(savedStamp(k), deleted) // the entry is not needed if the node has kept it or a later delete
+		if inForce, _ := r.findIntent(IntentKind(s.kind), s.topic, s.channel); inForce.Stamp == announced && saved.Less(announced) {
+			lost[k] = e
+		}
+	}
+	if len(lost) > 0 && r.successorRank(d.owner) < wantedCopies {
+		r.inheritFrom(d.owner, lost)
+	}
+}
+
+// Successors returns the ids of the nodes that will republish the intents which this node has lost. Call it before
+// Advertise. It returns none if no peer has a document from an earlier run of this node.
+func (r *Registry) Successors() (ids []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.knownToOthers {
+		return nil
+	}
+	order := map[string]uint64{}
+	for id, d := range r.docs.all {
+		if d.alive && d != r.own {
+			ids, order[id] = append(ids, id), successorOrder(r.own.owner, d)
+		}
+	}
+	slices.SortFunc(ids, func(a, b string) int { return cmp.Compare(order[a], order[b]) })
+	return ids[:min(len(ids), wantedCopies)]
+}
