@@ -35,6 +35,9 @@ type disk struct {
 
 	throttledSync atomic.Int64 // nanoseconds, while it is throttled
 
+	// idleSince is when the disk was throttled or its last throttled sync began, in Unix nanoseconds.
+	idleSince atomic.Int64
+
 	erring atomic.Pointer[diskError] // nil except in a sweep of errors
 
 	mu      sync.Mutex
@@ -178,6 +181,7 @@ func (d *disk) nextSyncTime(f *diskFile) time.Duration {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.fault == throttled {
+		d.idleSince.Store(time.Now().UnixNano())
 		return time.Duration(d.throttledSync.Load())
 	}
 	if log := filepath.Dir(f.path); d.fault == "stall" && filepath.Base(f.path) != votesFile && !slices.Contains(d.stalled, log) {

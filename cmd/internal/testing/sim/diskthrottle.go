@@ -47,8 +47,15 @@ func (w *world) throttle(s Step) {
 	if n := w.nodes[s.node()]; n != nil && n.process != nil {
 		invariants.Sometimes("fault: a disk stays slow")
 		n.disk.throttledSync.Store(int64(s.duration("sync", time.Second)))
+		n.disk.idleSince.Store(time.Now().UnixNano())
 		w.breakDisk(stepf("disk node=%d fault=%s", n.number, throttled))
 	}
+}
+
+// isIdle reports whether a throttled disk has long had no slow sync, so that its node cannot know that it is slow.
+// That happens if the node has no replica of the busy journals. A node that doubts its disk keeps testing it.
+func (d *disk) isIdle() bool {
+	return time.Since(time.Unix(0, d.idleSince.Load())) > 30*time.Second
 }
 
 // awaitProgress demands what the model does not during a fault: that all journals have leaders, and that the healthy
@@ -88,7 +95,7 @@ func (w *world) obstacleToProgress(topic string) string {
 	var all []api.Journal
 	slow := ""
 	for _, n := range w.running() {
-		if n.disk.currentFault() == throttled {
+		if n.disk.currentFault() == throttled && !n.disk.isIdle() {
 			slow = nodeName(n.number)
 		}
 		p := publication{topic: topic, by: "tcp"}

@@ -30,3 +30,26 @@ func TestSlowDiskLeadsOnlyWhileItsMessagesBelongThere(t *testing.T) {
 		wantLeader("without the relay", true)
 	})
 }
+
+func TestSlowDiskMayLeadOnlyWhileItIsIdle(t *testing.T) {
+	long(t)
+	byHand(t, "mesh nodes=3\npolicy replicas=3\ncreate\ncreate topic=events\nwait for=12s", func(w *world, take func(string)) {
+		wantObstacle := func(when, want string) {
+			t.Helper()
+			if got, _, _ := strings.Cut(w.obstacleToProgress("events"), " journal "); got != want {
+				t.Errorf("%s the obstacle is %q, want %q", when, got, want)
+			}
+		}
+		take("throttle node=3 sync=600ms\nwait for=29s")
+		wantObstacle("before the disk counts as idle,", "node3 still leads")
+		take("wait for=2s")
+		wantObstacle("with an idle disk,", "")
+		take("publish node=3")
+		wantObstacle("after a slow sync,", "node3 still leads")
+		take("wait for=20s")
+		wantObstacle("once the node has tested its disk,", "")
+		if take("wait for=1m"); w.nodes[3].disk.isIdle() {
+			t.Error("a disk that is known to be slow counts as idle")
+		}
+	})
+}
