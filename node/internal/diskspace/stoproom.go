@@ -63,7 +63,7 @@ type StopRoom struct {
 	// nearlyFull is set if that measurement found little more than the most that is kept free.
 	nearlyFull atomic.Bool
 
-	// measuring guards the next two fields, and is held while the disk is measured.
+	// measuring guards the next two fields, and is held while the disk is measured for them.
 	measuring sleep.Mutex
 
 	// free is the space at the last measurement, less the writes that have begun since.
@@ -136,17 +136,24 @@ func (r *StopRoom) checkLocked(w overflow.Write) error {
 // measure asks the disk for its space. The result lasts longer where that is slow, as on a network volume.
 // r.measuring is held.
 func (r *StopRoom) measure() {
-	const shortest, unlimited = 10 * time.Millisecond, math.MaxInt64 / 2
+	const shortest = 10 * time.Millisecond
 	began, writing := time.Now(), r.writing.Load()
+	r.free = r.updateSizes() - writing
+	r.freshUntil = time.Now().Add(min(max(lifeFactor*time.Since(began), shortest), longestLife))
+}
+
+// updateSizes asks the disk for its space, sets total, fileSize and nearlyFull, and returns the free bytes.
+// It needs no lock.
+func (r *StopRoom) updateSizes() int64 {
+	const unlimited = math.MaxInt64 / 2
 	free, total := r.size()
 	if free < 0 || total <= 0 {
 		free, total = unlimited, unlimited
 	}
-	r.free = free - writing
 	r.fileSize.Store(fileSizeFor(free, total))
 	r.total.Store(total)
 	r.nearlyFull.Store(free < mostKept(total)+wholeMargin(total))
-	r.freshUntil = time.Now().Add(min(max(lifeFactor*time.Since(began), shortest), longestLife))
+	return free
 }
 
 // fits reports whether a write leaves the space that its kind must. r.measuring is held.
@@ -262,9 +269,7 @@ func (r *StopRoom) MayHaveRecovered() bool {
 // FileSize implements overflow.Room.
 func (r *StopRoom) FileSize() int64 {
 	if r.fileSize.Load() == 0 {
-		r.measuring.Lock()
-		defer r.measuring.Unlock()
-		r.measure()
+		r.updateSizes()
 	}
 	return r.fileSize.Load()
 }

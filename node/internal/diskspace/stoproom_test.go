@@ -226,6 +226,17 @@ func TestSlowMeasurementMissesNoWrite(t *testing.T) {
 	})
 }
 
+func TestFirstFileSizeWaitsForNoLock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		room := &newTestDisk(160, 0).StopRoom
+		room.measuring.Lock()
+		defer room.measuring.Unlock()
+		if size, atStop := room.FileSize(), room.StopFileSize(); size != 10*mb || atStop != 64*mb {
+			t.Errorf("files have %d MB, and %d MB at a stop, want 10 and 64", size/mb, atStop/mb)
+		}
+	})
+}
+
 func TestDiskOfUnknownSizeRefusesNothing(t *testing.T) {
 	for free, total := range map[int64]int64{-1: 4096 * mb, 0: 0} {
 		room := &New(func() (int64, int64) { return free, total }, nil).StopRoom

@@ -27,7 +27,8 @@ type Room interface {
 	// MayHaveRecovered reports whether a disk that was full has enough space to try it again.
 	MayHaveRecovered() bool
 
-	// FileSize returns the size that the files of disk queues should not exceed.
+	// FileSize returns the size that the files of disk queues should not exceed. A disk queue calls it
+	// under a sync.Mutex, so it must take no sleep.Mutex.
 	FileSize() int64
 
 	// StopFileSize is FileSize during a stop. It never waits.
