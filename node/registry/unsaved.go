@@ -16,15 +16,25 @@ func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 	lost := map[string]entry{}
 	for k, e := range d.entries {
 		s, valid := parseKey(k)
-		mustSurvive := s.kind == kindPause || (s.isIntent() && !s.ephemeral())
+		mustSurvive := s.kind == kindPause || ((s.isIntent() || s.kind == kindChannel) && !s.ephemeral())
 		if !valid || !mustSurvive || e.deleted {
 			continue
 		}
-		announced := decodeStamped(e.value, d.owner).stamp
+		announced := decodeStamped(e.value, d.owner)
 		deleted := later(savedStamp(key(kindDelete, s.topic)), savedStamp(key(kindDelete, s.topic, s.channel)))
-		saved := later(savedStamp(k), deleted) // the entry is not needed if the node has kept it or a later delete
-		if inForce, _ := r.findIntent(IntentKind(s.kind), s.topic, s.channel); inForce.Stamp == announced && saved.Less(announced) {
-			lost[k] = e
+		if !later(savedStamp(k), deleted).Less(announced.stamp) { // the node has kept it, or a later delete
+			continue
+		}
+		switch topic := r.index.state(s.topic); {
+		case s.isIntent():
+			if inForce, _ := topic.intent(IntentKind(s.kind), s.channel); inForce.Stamp == announced.stamp {
+				lost[k] = e
+			}
+		case announced.stamp.Less(topic.deletes.latest(s.channel)): // the node has applied a delete that it had missed
+		case announced.shared && topic.isOnOtherNode(s.channel, d):
+			// A subscription acts as a create for the mesh. It is inherited in the same form as from a departed node.
+			inherited := stamped{stamp: announced.stamp, shared: true, flag: true}
+			lost[key(kindName, s.topic, s.channel)] = entry{value: inherited.encode(d.owner)}
 		}
 	}
 	if len(lost) > 0 && r.successorRank(d.owner) < wantedCopies {

@@ -41,6 +41,63 @@ func TestSuccessorsRepublishTheIntentsThatANodeHasLost(t *testing.T) {
 	}
 }
 
+func TestLostSubscriptionBringsBackAChannelThatOtherNodesHave(t *testing.T) {
+	for name, c := range map[string]struct {
+		lost, ofOther Topic
+		comesBack     bool
+	}{
+		"the other node has copied it": {sharing("c"), with("c"), true},
+		"no other node has it":         {sharing("c"), with(), false},
+		"it never had a consumer":      {with("c"), with("c"), false},
+	} {
+		author, other := newRelaying(1), newRelaying(2)
+		author.SetTopic("t", c.lost)
+		other.SetTopic("t", c.ofOther)
+		exchange(t, author, other)
+		restarted := nextRun(author)
+		restarted.SetTopic("t", with())
+		restarted.Advertise()
+		exchange(t, restarted, other)
+		if got := restarted.ChannelsBeyond("t", nil); slices.Contains(got, MeshChannel{Name: "c", Shared: true}) != c.comesBack {
+			t.Errorf("%s: the node sees %+v", name, got)
+		}
+		restarted.SetTopic("t", sharing("c"))
+		if pull(t, other, restarted); len(other.Inherited()) > 0 {
+			t.Errorf("%s: the other node keeps the name although the consumer is back", name)
+		}
+	}
+}
+
+func TestDeletedSubscriptionDoesNotReplaceANewerName(t *testing.T) {
+	author, other := newRelaying(1), newRelaying(2)
+	author.SetTopic("t", sharing("c"))
+	pull(t, other, author)
+	deleteChannel(other, "t", "c")
+	other.SetTopic("t", with("c"))
+	other.KeepNames("t", true)
+	restarted := nextRun(author)
+	restarted.Advertise()
+	pull(t, other, restarted)
+	if other.RemoveTopic("t"); !other.Known("t", "c") {
+		t.Error("the name of the new channel is gone")
+	}
+}
+
+func TestNothingIsInheritedFromANodeThatHasSavedEverything(t *testing.T) {
+	author, other := newRelaying(1), newRelaying(2)
+	other.SetTopic("t", with("c"))
+	own := other.own.version
+	for _, run := range []*Registry{author, nextRun(author)} {
+		run.SetTopic("t", sharing("c"))
+		createChannel(run, "t", "d")
+		run.Advertise()
+		pull(t, other, run)
+	}
+	if other.own.version != own {
+		t.Errorf("the other node has changed its document to %q", other.own.liveKeys())
+	}
+}
+
 func TestLostCreateDoesNotUndoALaterDelete(t *testing.T) {
 	author, successor, deleter := newTest(1), newTest(2), newTest(3)
 	createChannel(author, "t", "c")
