@@ -17,6 +17,7 @@ const (
 	Trimmed   Deed = "trimmed"   // dropped by max-depth
 	Skipped   Deed = "skipped"   // dropped by a replay
 	Unused    Deed = "unused"    // the whole channel is about to be deleted by channel-idle-delete
+	Stamped   Deed = "stamped"   // a move gives a creation stamp to the cursor of a channel whose name has been deleted
 	Spooled   Deed = "spooled"   // written to a disk queue
 	Unspooled Deed = "unspooled" // read from there, or about to be removed
 )

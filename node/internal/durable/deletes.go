@@ -3,6 +3,7 @@ package durable
 import (
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 )
 
@@ -64,6 +65,19 @@ func (js *Journals) isChannelDeleted(t *journal.Topic, channel string) bool {
 // topic, for the reason given at isChannelDeleted. js.Mesh must be set.
 func (js *Journals) LogStamp(log journal.Name) uint64 {
 	return max(js.Mesh.Created(log.Topic, ""), js.Mesh.Created(log.Topic, log.Channel))
+}
+
+// CursorStamp returns the creation stamp for a cursor that moves out of a local journal. js.Mesh must be set.
+//
+// A channel that is being deleted is no longer registered, and so gets the stamp of a new one and survives. That is a
+// known issue. An older stamp could instead lose the messages of a channel that has just been created again.
+func (js *Journals) CursorStamp(topic, channel string) uint64 {
+	const oldestStamp = 1
+	stamp := js.Mesh.Created(topic, channel)
+	if invariants.Listening() && js.Mesh.Deleted(topic, channel, oldestStamp) {
+		(&invariants.Queue{DataPath: js.dir, Topic: topic, Channel: channel}).Report(invariants.Stamped, "")
+	}
+	return stamp
 }
 
 // removeDeleted removes a log, or its cursors, if the mesh has deleted the topic or those channels. t may be nil.

@@ -86,7 +86,9 @@ func (c *Copy) Rest(ctx context.Context) (map[string]journal.Outline, error) {
 		}
 		o.Created = cmp.Or(o.Created, journals.LogStamp(log.Name()))
 		for i, cursor := range o.Cursors {
-			o.Cursors[i].Created = cmp.Or(cursor.Created, journals.Mesh.Created(c.Topic, cursor.Channel))
+			if cursor.Created == 0 {
+				o.Cursors[i].Created = journals.CursorStamp(c.Topic, cursor.Channel)
+			}
 		}
 		all[log.Name().String()] = o
 	}

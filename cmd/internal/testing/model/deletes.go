@@ -44,6 +44,22 @@ func (t *topic) markDeleted(channel string, del *change) {
 	}
 }
 
+// allowSurvival lets a channel outlive those of its deletes that are still unanswered, because a move has just stamped
+// its cursor as new. The known issues of the manual describe that.
+func (t *topic) allowSurvival(channel string) {
+	for _, del := range t.channel(channel).deletes {
+		if del.answered {
+			continue
+		}
+		del.mayHaveNoEffect = true
+		for _, msg := range t.messages {
+			if d := msg.debts[channel]; d != nil && d.deleted == del {
+				d.deleted = nil
+			}
+		}
+	}
+}
+
 // hadAt reports whether a node surely had the topic at some time, and no delete has begun since.
 func (t *topic) hadAt(node int, at time.Duration) bool {
 	for _, c := range t.channels {

@@ -207,6 +207,19 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 		{"lookups list what exists", "names", nil, func(s *story, wrong bool) {
 			s.Names(2)(map[string][]string{"orders": either(wrong, nil, []string{"billing"})})
 		}},
+		{"a channel survives its delete only if a move stamps it meanwhile", "names", nil, func(s *story, wrong bool) {
+			body, answer := s.publish(0, OK), s.Delete(1, "orders", "billing")
+			if !wrong {
+				s.report(invariants.Stamped, "")
+			}
+			answer(OK)
+			s.report(invariants.Stamped, "")
+			s.wait(Recovery)
+			s.Names(2)(map[string][]string{"orders": {"billing"}})
+			if !wrong {
+				s.deliver(body, 1)
+			}
+		}},
 		{"deferred messages are not in the depth", "depth", nil, func(s *story, wrong bool) {
 			s.publish(time.Minute, OK)
 			s.Depth()("orders", "billing", either(wrong, Counts{Waiting: 1}, Counts{Deferred: 1}))
