@@ -63,6 +63,9 @@ type era struct {
 	// begun is set once all members have had that change.
 	begun bool
 
+	// backlog holds the messages that surely waited on their own nodes when that change began.
+	backlog []*message
+
 	// lanes holds the messages of each key, in the order of their calls.
 	lanes map[string][]*message
 }
@@ -89,8 +92,21 @@ func (e *era) holdsOn(node int) bool {
 func (m *Model) setTerms(t *topic, node int, s Settings, set *change) {
 	givesUp := s["home"] == "auto" && !m.faultFreeFor(Settle)
 	if e, next := t.era(), effective(t.config[EveryNode], s).terms; !e.holdsOn(node) || e.terms != next || givesUp {
-		t.eras = append(t.eras, &era{terms: next, set: set, begun: set == nil, lanes: map[string][]*message{}})
+		t.eras = append(t.eras, &era{terms: next, set: set, begun: set == nil, backlog: m.backlogInPlace(t), lanes: map[string][]*message{}})
 	}
+}
+
+// backlogInPlace returns the messages of a topic that surely wait where their publishes have put them.
+func (m *Model) backlogInPlace(t *topic) (backlog []*message) {
+	for _, msg := range t.messages {
+		for channel := range msg.debts {
+			if m.waitsInPlace(msg, channel) {
+				backlog = append(backlog, msg)
+				break
+			}
+		}
+	}
+	return backlog
 }
 
 // beginEra notices when the last member gets a policy. One that is down may lead the home when it returns, so it counts.

@@ -120,9 +120,24 @@ func (r *removal) reaches(msg *message) bool {
 	t := msg.topic
 	// An older message stays where it is while a consumer has it, and if the home is less safe.
 	hadOtherSafety := t.everHadPolicy(func(p policy) bool { return p.survives != msg.survives && p.isDurable() })
-	hasMovedHome := r.gathered && len(msg.sends) == 0 && !hadOtherSafety
+	hasMovedHome := r.gathered && len(msg.sends) == 0 && !hadOtherSafety && !r.era.mayHaveOverlooked(msg)
 	isInSameHome := r.era != nil && r.era == t.era() && (r.era == msg.era || hasMovedHome) && !t.homeMayBeLost
 	return isInSameHome && !msg.mayBeDuplicated && !msg.mayHaveLeftTopic
+}
+
+// mayHaveOverlooked reports whether a message may have stayed outside the home, which is a known issue.
+// A node looks for logs to move when it gets a policy, and does not wait for the publishes under way.
+// If it finds the log empty, their messages stay there until it gets the next policy.
+func (e *era) mayHaveOverlooked(msg *message) bool {
+	if e.set == nil || msg.era != nil || len(msg.storedOn) == 0 {
+		return false
+	}
+	node := msg.storedOn[0]
+	wasUnderWay := msg.ended >= e.set.began && msg.began <= e.set.knownTo[node]+transit
+	hadBacklog := slices.ContainsFunc(e.backlog, func(other *message) bool { return other.node == node && other.isUntouched() })
+	latest := msg.topic.policy[len(msg.topic.policy)-1]
+	hasLookedAgain := latest.began > msg.ended && latest.isKnownTo(node)
+	return wasUnderWay && !hadBacklog && !hasLookedAgain
 }
 
 // isRemoved reports whether a channel surely no longer has a message. A replay brings it back, and so does a new channel

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 // beginJob begins the publish of a message of the job "j".
@@ -76,6 +78,56 @@ func TestTheModelObjectsToWrongReplacements(t *testing.T) {
 			s.job(OK)
 			s.cancel(Cancelled)
 			s.cancel(either(wrong, Cancelled, UnknownJob))
+		}},
+	})
+}
+
+func TestOnlyAJobThatMeetsTheNewPolicyMayStayOutsideTheHome(t *testing.T) {
+	replicated := Settings{"replicas": "3"}
+	setReplace := func(s *story) { s.SetPolicy(1, "orders", Settings{"replicas": "3", "replace": "/job"})(OK) }
+	publishAround := func(s *story, meanwhile func(*story)) string {
+		body, end := s.beginJob()
+		meanwhile(s)
+		s.report(invariants.Stored, body)
+		end(OK, "")
+		return body
+	}
+	nothing := func(*story) {}
+	replaceAndDeliver := func(s *story, old string) {
+		s.wait(Recovery)
+		s.job(OK)
+		s.deliver(old, 1)
+	}
+	tellBoth(t, []twoStories{
+		{"an earlier job moves", "replaced", replicated, func(s *story, wrong bool) {
+			old := publishAround(s, either(wrong, nothing, setReplace))
+			if wrong {
+				setReplace(s)
+			}
+			replaceAndDeliver(s, old)
+		}},
+		{"a later job goes to the home", "replaced", replicated, func(s *story, wrong bool) {
+			setReplace(s)
+			s.wait(transit + either(wrong, time.Millisecond, -time.Millisecond))
+			replaceAndDeliver(s, publishAround(s, nothing))
+		}},
+		{"it moves with the backlog of its node", "replaced", replicated, func(s *story, wrong bool) {
+			s.Publish(either(wrong, 1, 2), "orders", []string{"backlog"}, 0)(OK, "")
+			replaceAndDeliver(s, publishAround(s, setReplace))
+		}},
+		{"the next policy moves it", "replaced", replicated, func(s *story, wrong bool) {
+			old := publishAround(s, setReplace)
+			if s.wait(Recovery); wrong {
+				setReplace(s)
+			}
+			replaceAndDeliver(s, old)
+		}},
+		{"a topic with a key has its home already", "replaced", replicated, func(s *story, wrong bool) {
+			if wrong {
+				s.SetPolicy(1, "orders", Settings{"replicas": "3", "key": "topic"})(OK)
+				s.wait(Recovery)
+			}
+			replaceAndDeliver(s, publishAround(s, setReplace))
 		}},
 	})
 }
