@@ -112,6 +112,18 @@ func TestLostCreateDoesNotUndoALaterDelete(t *testing.T) {
 	}
 }
 
+func TestLostPauseDoesNotReplaceALaterResume(t *testing.T) {
+	author, successor := newTest(1), newTest(2)
+	pauseTopic(author, "t", true)
+	pull(t, successor, author)
+	pauseTopic(successor, "t", false)
+	restarted := nextRun(author)
+	restarted.Advertise()
+	if pull(t, successor, restarted); successor.Paused("t", "") {
+		t.Error("the topic is paused again")
+	}
+}
+
 func TestOnlyANodeThatRanBeforeHasSuccessorsAndTheyAreUp(t *testing.T) {
 	lastRun, up, down := newTest(1), newTest(2), newTest(3)
 	r := nextRun(lastRun)
