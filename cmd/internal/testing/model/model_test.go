@@ -220,6 +220,14 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 				s.deliver(body, 1)
 			}
 		}},
+		{"a channel that returns during its delete may begin in the history", "deleted", nil, func(s *story, wrong bool) {
+			s.SetPolicy(1, "orders", Settings{"retain": "1h", "new-channel-from": either(wrong, "end", "start")})(OK)
+			s.wait(Recovery)
+			body, answer := s.publish(0, OK), s.Delete(1, "orders", "billing")
+			s.Subscribe(2, "orders", "billing")(OK)
+			answer(OK)
+			s.deliver(body, 1)
+		}},
 		{"deferred messages are not in the depth", "depth", nil, func(s *story, wrong bool) {
 			s.publish(time.Minute, OK)
 			s.Depth()("orders", "billing", either(wrong, Counts{Waiting: 1}, Counts{Deferred: 1}))

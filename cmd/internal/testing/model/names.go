@@ -148,8 +148,9 @@ func (m *Model) noteUse(t *topic, channel string) {
 	c := t.channel(channel)
 	t.used, c.used = m.now(), m.now()
 	fromThePast := m.anyPolicy(t, func(p policy) bool { return p.newChannelFromPast })
+	mayBeNew := !m.isOnAllNodes(c) || m.deleting(&c.name) // a delete under way may have removed it already
 	for _, msg := range t.messages {
-		if fromThePast && !m.isOnAllNodes(c) {
+		if fromThePast && mayBeNew {
 			msg.allowAgain(channel)
 		} else if msg.mayBeInTopicQueue || !msg.answered {
 			msg.debt(channel)
