@@ -26,6 +26,7 @@ func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 			continue
 		}
 		switch topic := r.index.state(s.topic); {
+		case s.kind == kindCreate && d.has(key(kindDeclined, s.topic, s.channel)): // the node had deleted its own copy since
 		case s.isIntent():
 			if inForce, _ := topic.intent(IntentKind(s.kind), s.channel); inForce.Stamp == announced.stamp {
 				lost[k] = e

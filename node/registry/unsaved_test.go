@@ -112,6 +112,18 @@ func TestLostCreateDoesNotUndoALaterDelete(t *testing.T) {
 	}
 }
 
+func TestLostCreateDoesNotUndoALaterLocalDelete(t *testing.T) {
+	author, successor := newTest(1), newTest(2)
+	createChannel(author, "t", "c")
+	author.SetDeclined("t", "c", true)
+	pull(t, successor, author)
+	restarted := nextRun(author)
+	restarted.Advertise()
+	if exchange(t, restarted, successor); restarted.Known("t", "c") {
+		t.Errorf("the channel is back: %+v", restarted.IntentsOf("t"))
+	}
+}
+
 func TestLostPauseDoesNotReplaceALaterResume(t *testing.T) {
 	author, successor := newTest(1), newTest(2)
 	pauseTopic(author, "t", true)
