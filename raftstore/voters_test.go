@@ -153,6 +153,22 @@ func TestLastVoterLeavesOnlyWhenAnotherHasTheCatalog(t *testing.T) {
 	})
 }
 
+func TestVoterThatHasLeftGetsNoVoteWhileItsAnnouncementIsLate(t *testing.T) {
+	simulate(t, 30, func(s *sim) {
+		leader, first, second := s.startThree()
+		time.Sleep(2 * promoteDelay)
+		leader.missesNotes.Store(true)
+		for _, n := range []*simNode{first, second} {
+			if err := n.Leave(s.t.Context()); err != nil {
+				s.t.Fatal(err)
+			}
+			time.Sleep(promoteDelay / 2)
+			n.halt()
+		}
+		leader.must(1, "create", "t")
+	})
+}
+
 func TestServerThatCannotSaveItsTermLeavesItsGroupAlone(t *testing.T) {
 	simulate(t, 23, func(s *sim) {
 		for i := range 4 {
