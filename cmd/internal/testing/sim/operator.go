@@ -10,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
@@ -69,7 +70,8 @@ func (w *world) renew(s Step) {
 				return
 			}
 		case after == "ready" && i > 0:
-			if !await(func() bool { return w.call(newest.number, nsqdPort, "GET /health/ready", "").outcome == model.OK }) {
+			isReady := func() bool { return w.call(newest.number, nsqdPort, "GET /health/ready", "").outcome == model.OK }
+			if !await(func() bool { return isReady() && !w.awaitsVote(newest) }) {
 				return
 			}
 			invariants.Sometimes("fault: a disk is destroyed once the previous node is ready")
@@ -84,6 +86,13 @@ func (w *world) renew(s Step) {
 		newest = w.succeed(old, s.text("names", "old") == "old")
 		w.renewed++
 	}
+}
+
+// awaitsVote reports whether a candidate for the catalog group has no vote yet. The manual warns that it is ready anyway.
+func (w *world) awaitsVote(n *node) bool {
+	var group api.Raft
+	answered := w.call(n.number, lookupPort, "GET /raft", "").into(&group)
+	return answered && group.Candidate && (group.Role == "none" || group.Role == "spare")
 }
 
 // await reports whether a signal comes in time.
