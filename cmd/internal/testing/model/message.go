@@ -27,6 +27,10 @@ type batch struct {
 	// follows is the publish before this one in a pipeline, or nil.
 	follows *batch
 
+	// mayAwaitChannels is set if the topic may be new on its node and has several channels. It then holds
+	// its messages for a moment, until all those channels exist.
+	mayAwaitChannels bool
+
 	// mayLackRoom is set if its node's disk is so full that the node may refuse or forward it.
 	mayLackRoom bool
 

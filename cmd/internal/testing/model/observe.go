@@ -63,7 +63,8 @@ func (m *Model) checkDepth(t *topic, topic, channel string, got Counts) {
 
 // inHistory reports whether a topic's history has to hold a message.
 func (m *Model) inHistory(msg *message) bool {
-	removedInTopic := msg.mayBeRemoved() && msg.mayWaitInTopic()
+	removedAtOnce := slices.ContainsFunc(msg.removers, func(r *removal) bool { return r.began <= msg.ended })
+	removedInTopic := msg.mayBeRemoved() && (msg.mayWaitInTopic() || (msg.mayAwaitChannels && removedAtOnce))
 	return msg.acknowledged && !removedInTopic && m.now()+transit < msg.began+msg.retained
 }
 

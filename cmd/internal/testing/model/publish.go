@@ -44,6 +44,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 	t.used = m.now()
 	b := &batch{topic: t, node: node, began: m.now(), delay: delay, pausedBy: m.surePause(t, &t.name)}
 	b.mayLackRoom = m.mayLackRoom(node, t, bodies)
+	b.mayAwaitChannels = len(t.channels) > 1 && !t.hadAt(node, b.began)
 	first, number := len(t.messages), len(m.messages)
 	for _, body := range bodies {
 		msg := &message{batch: b, body: body, survives: Wipe, replicas: math.MaxInt, retained: forever,

@@ -132,6 +132,34 @@ func TestOnlyAJobThatMeetsTheNewPolicyMayStayOutsideTheHome(t *testing.T) {
 	})
 }
 
+func TestOnlyAJobThatIsReplacedAsItsTopicBeginsMayMissTheHistory(t *testing.T) {
+	tell := func(s *story, isTopicNew, overlaps bool) {
+		s.Delete(1, "orders", "")(OK)
+		s.wait(Recovery)
+		s.Declare(1, "orders", "billing")(OK)
+		s.Declare(1, "orders", "audit")(OK)
+		if !isTopicNew {
+			s.Create(1, "orders", "audit")(OK)
+		}
+		s.wait(Recovery)
+		_, endOld := s.beginJob()
+		if !overlaps {
+			endOld(OK, "")
+		}
+		latest, end := s.beginJob()
+		if end(OK, ""); overlaps {
+			endOld(OK, "")
+		}
+		s.wait(Recovery)
+		s.History("orders")([]string{latest})
+	}
+	retaining := Settings{"replace": "/job", "retain": "1h"}
+	tellBoth(t, []twoStories{
+		{"an older topic", "history", retaining, func(s *story, wrong bool) { tell(s, !wrong, true) }},
+		{"a later replacement", "history", retaining, func(s *story, wrong bool) { tell(s, true, !wrong) }},
+	})
+}
+
 func TestTheModelObjectsToWrongTicks(t *testing.T) {
 	const hour = time.Hour
 	hourly := func(tell func(s *story, wrong bool)) func(*story, bool) {
