@@ -24,6 +24,7 @@ func (m *Model) DropChosen(topic, channel string, bodies []string) func(Outcome)
 	t := m.topic(topic)
 	confirm := m.expectGone(t, channel, m.publishedTo(t, bodies))
 	end := m.during(func() {
+		m.takeBack(topic, channel, m.messagesOf(bodies))
 		for _, msg := range m.messagesOf(bodies) {
 			if msg.topic == t {
 				m.remove(msg, event{kind: droppedByID, channel: channel})
@@ -41,12 +42,16 @@ func (m *Model) DropChosen(topic, channel string, bodies []string) func(Outcome)
 
 // MoveChosen moves messages to another topic. If that is full, they are still owed where they were.
 func (m *Model) MoveChosen(topic, channel, to string, bodies []string) func(Outcome) {
-	return m.during(func() { m.move(m.publishedTo(m.topic(topic), bodies), channel, m.topic(to)) })
+	return m.during(func() {
+		m.takeBack(topic, channel, m.messagesOf(bodies))
+		m.move(m.publishedTo(m.topic(topic), bodies), channel, m.topic(to))
+	})
 }
 
 // Release ends the delays and deliveries of messages. That excuses none.
 func (m *Model) Release(topic, channel string, bodies []string) func(Outcome) {
 	return m.during(func() {
+		m.takeBack(topic, channel, m.messagesOf(bodies))
 		for _, msg := range m.publishedTo(m.topic(topic), bodies) {
 			msg.mayBeReleased = true
 			if d := msg.debts[channel]; d != nil {

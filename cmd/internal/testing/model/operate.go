@@ -73,6 +73,9 @@ func (m *Model) Empty(topic, channel string) func(Outcome) {
 	return func(o Outcome) {
 		removed(o)
 		confirm(o)
+		if o != Refused {
+			m.takeBack(topic, channel, t.messages)
+		}
 	}
 }
 

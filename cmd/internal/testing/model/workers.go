@@ -52,6 +52,10 @@ type Worker struct {
 type arrival struct {
 	at, answered time.Duration
 	sender       int // the node that stores the job
+	msg          *message
+
+	// takenBack is set if an operator may have ended its delivery. The node then no longer counts it, although it still runs.
+	takenBack bool
 }
 
 // sharing is what the model knows of workers, and of the distances between them.
@@ -132,7 +136,7 @@ func (w *Worker) Leave() {
 func (w *Worker) Got(body string) {
 	m := w.m
 	m.passTime()
-	got := arrival{at: m.now(), answered: forever}
+	got := arrival{at: m.now(), answered: forever, msg: m.messages[body]}
 	if msg := m.messages[body]; msg != nil && msg.debts[w.Channel] != nil && msg.topic == m.topic(w.Topic) {
 		got.sender = msg.debts[w.Channel].sender
 		if m.sharesFreely(w.Consumer) && w.present() {
@@ -209,12 +213,33 @@ func (w *Worker) idleAt(at time.Duration) bool {
 	return before == 0 || w.arrivals[before-1].answered <= at
 }
 
+// inFlight counts the worker's unanswered jobs that neither a timeout nor an operator may have taken back.
+func (w *Worker) inFlight() (n int) {
+	for _, job := range w.arrivals[w.answered:] {
+		if job.at > w.m.now()-w.m.timeout+transit && !job.takenBack {
+			n++
+		}
+	}
+	return n
+}
+
+// takeBack records that an operator ends the deliveries of some jobs.
+func (m *Model) takeBack(topic, channel string, jobs []*message) {
+	if pool := m.sharing.pools[m.topic(topic).channels[channel]]; pool != nil {
+		for _, w := range pool.workers {
+			for i, job := range w.arrivals {
+				w.arrivals[i].takenBack = job.takenBack || slices.Contains(jobs, job.msg)
+			}
+		}
+	}
+}
+
 // checkChoice raises a doubt for each worker that the sender knew to be idle, if this one is busy.
 func (w *Worker) checkChoice(job *message, sender int) {
 	m := w.m
 	known := m.now() - m.sharing.news
-	ahead := min(len(w.arrivals)-w.answered, len(w.since(m.now()-m.timeout+transit))) // the node has taken the others back
-	moves := w.moved > known                                                          // otherwise the sender knows that it has a long job
+	ahead := w.inFlight()
+	moves := w.moved > known // otherwise the sender knows that it has a long job
 	if ahead == 0 || (moves && m.within(Recovery, w.quick)) {
 		return
 	}

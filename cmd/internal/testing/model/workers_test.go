@@ -73,8 +73,22 @@ func (s *story) moveOn() {
 	s.passTime()
 }
 
+// takingBack returns a story in which an operator ends the running job of a worker, or else some other job, and
+// the worker then gets the next.
+func takingBack(end func(m *Model, topic, channel string, bodies []string) func(Outcome)) func(*story, bool) {
+	return func(s *story, wrong bool) {
+		w, running := s.employ(1, 1), s.publishAt(1)
+		s.hand(running, w[0])
+		end(s.Model, "orders", "billing", []string{either(wrong, s.publish(time.Hour, OK), running)})(OK)
+		s.give(w[0], 1)
+		s.moveOn()
+	}
+}
+
 func TestTheModelObjectsToAJobForABusyWorker(t *testing.T) {
 	tellBoth(t, []twoStories{
+		{"a dropped job no longer counts", "idle", nil, takingBack((*Model).DropChosen)},
+		{"a released job no longer counts", "idle", nil, takingBack((*Model).Release)},
 		{"an idle worker on another node comes first", "idle", nil, func(s *story, wrong bool) {
 			w := s.employ(1, 2)
 			s.give(w[0], 1)
