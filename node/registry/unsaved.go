@@ -13,6 +13,7 @@ import (
 // that node's document before the restart, and restarted has its entries afterwards.
 func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 	savedStamp := func(k string) Stamp { return decodeStamped(restarted[k].value, d.owner).stamp }
+	startsWith := func(k string) bool { e, found := restarted[k]; return found && !e.deleted }
 	lost := map[string]entry{}
 	for k, e := range d.entries {
 		s, valid := parseKey(k)
@@ -26,12 +27,15 @@ func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 			continue
 		}
 		switch topic := r.index.state(s.topic); {
+		case s.kind == kindCreate && announced.stamp.Node != d.owner: // a copy, which a node drops if the author is up
 		case s.kind == kindCreate && d.has(key(kindDeclined, s.topic, s.channel)): // the node had deleted its own copy since
 		case s.isIntent():
 			if inForce, _ := topic.intent(IntentKind(s.kind), s.channel); inForce.Stamp == announced.stamp {
 				lost[k] = e
 			}
 		case announced.stamp.Less(topic.deletes.latest(s.channel)): // the node has applied a delete that it had missed
+		case !startsWith(key(kindTopic, s.topic)): // a node that gets a topic takes all its channels anyway
+		case startsWith(key(kindDeclined, s.topic, s.channel)): // the node has deleted the channel for itself, unheard
 		case announced.shared && topic.isOnOtherNode(s.channel, d):
 			// A subscription acts as a create for the mesh. It is inherited in the same form as from a departed node.
 			inherited := stamped{stamp: announced.stamp, shared: true, flag: true}

@@ -124,6 +124,47 @@ func TestLostCreateDoesNotUndoALaterLocalDelete(t *testing.T) {
 	}
 }
 
+func TestChannelThatItsNodeHasGivenUpIsNotGivenBack(t *testing.T) {
+	for name, start := range map[string]func(*Registry){
+		"the node deleted its copy while it was cut off": func(r *Registry) {
+			r.SetTopic("t", with())
+			r.SetDeclined("t", "c", true)
+		},
+		"the node no longer has the topic": func(*Registry) {},
+	} {
+		author, other := newRelaying(1), newRelaying(2)
+		author.SetTopic("t", sharing("c"))
+		other.SetTopic("t", with("c"))
+		exchange(t, author, other)
+		restarted := nextRun(author)
+		start(restarted)
+		restarted.Advertise()
+		exchange(t, restarted, other)
+		if other.SetTopic("t", with()); other.Known("t", "c") {
+			t.Errorf("%s: the channel is still listed, although no node has it", name)
+		}
+	}
+}
+
+func TestCopyOfAnotherNodesCreateIsNotRepublished(t *testing.T) {
+	author, holder, other := newTest(1), newTest(2), newTest(3)
+	createChannel(author, "t", "c")
+	exchange(t, author, holder, other)
+	holder.mu.Lock()
+	holder.inheritFrom(author.ID(), holder.index.orphanedEntries(holder.docs.all[author.ID()]))
+	holder.commitAndUnlock()
+	pull(t, other, holder)
+	if !other.docs.all[holder.ID()].has(key(kindCreate, "t", "c")) {
+		t.Fatal("the holder has no copy")
+	}
+
+	restarted := nextRun(holder) // it drops its copy if it finds the author up
+	restarted.Advertise()
+	if pull(t, other, restarted); other.own.has(key(kindCreate, "t", "c")) {
+		t.Error("the other node has copied the create")
+	}
+}
+
 func TestLostPauseDoesNotReplaceALaterResume(t *testing.T) {
 	author, successor := newTest(1), newTest(2)
 	pauseTopic(author, "t", true)
