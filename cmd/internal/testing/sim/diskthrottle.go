@@ -81,12 +81,13 @@ func (w *world) awaitProgress(s Step) {
 }
 
 // mayCrawl reports whether a topic has the known issue that each of its jobs waits for several slow commits: it is
-// ordered, and a node is down, so that the majority needs a disk whose syncs take seconds.
+// ordered, and needs a disk whose syncs take seconds. That is so if a node is down, or the slow node must keep leading.
 func (w *world) mayCrawl(topic string) (may bool) {
-	needsSlowDisk := len(w.running()) < len(w.nodes) && slices.ContainsFunc(w.running(), func(n *node) bool {
+	hasSlowDisk := slices.ContainsFunc(w.running(), func(n *node) bool {
 		return n.disk.currentFault() == throttled && time.Duration(n.disk.throttledSync.Load()) >= 2*time.Second
 	})
-	w.tell(func(m *model.Model) { may = needsSlowDisk && m.HasKeys(topic) })
+	nodeIsDown := len(w.running()) < len(w.nodes)
+	w.tell(func(m *model.Model) { may = hasSlowDisk && (nodeIsDown || m.SlowDiskMayLead()) && m.HasKeys(topic) })
 	return may
 }
 
