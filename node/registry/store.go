@@ -22,9 +22,12 @@ const (
 	// would rewrite a small state often, and more makes the start after a crash read more.
 	minLogSize = 256 << 10
 
-	// retryDelay is the wait after a failed save, unless another change comes first. Each retry
-	// writes the whole state, and logs an error if it fails.
-	retryDelay = 30 * time.Second
+	// A failed save is retried soon, because a disk that works again takes messages at once, and a
+	// crash before the retry would make their queue seem older than its last delete. But each retry
+	// writes the whole state, so the wait grows by shortestRetry for each retryEntries.
+	shortestRetry = time.Second
+	longestRetry  = 30 * time.Second
+	retryEntries  = 5000
 
 	// saveDelay and saveSoon are how long changes wait to share one fsync. Longer waits lose more
 	// in a crash. New topics and channels get saveDelay, because a start registers them again. This
@@ -388,7 +391,7 @@ func (r *Registry) saveLocked(now instant) error {
 	if err != nil {
 		st.closeLog() // the next save writes everything
 		r.mu.Lock()
-		r.saveWithin(retryDelay)
+		r.saveWithin(retryDelay(len(r.own.entries)))
 		r.mu.Unlock()
 		return fmt.Errorf("write %s: %w", stateFile, err)
 	}
@@ -403,6 +406,11 @@ func (r *Registry) saveLocked(now instant) error {
 	defer r.mu.Unlock()
 	st.savedDeletes = deletes
 	return nil
+}
+
+// retryDelay returns the wait after a failed save of a document with that many entries, unless another change comes first.
+func retryDelay(entries int) time.Duration {
+	return min(shortestRetry*time.Duration(1+entries/retryEntries), longestRetry)
 }
 
 // closeStore writes everything into the state file, and removes the log.

@@ -1,8 +1,13 @@
 package registry
 
 import (
+	"bytes"
+	"fmt"
+	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
@@ -54,6 +59,44 @@ func TestQueueThatFollowsADeleteIsSavedOrRefused(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestFailedSaveIsRetriedSoonUnlessTheStateIsLarge(t *testing.T) {
+	if got := retryDelay(1_000_000); got != 30*time.Second {
+		t.Errorf("the largest states wait for %v", got)
+	}
+	for topics, delay := range map[int]time.Duration{0: time.Second, retryEntries: 2 * time.Second} {
+		dir := t.TempDir()
+		synctest.Test(t, func(t *testing.T) {
+			var logged bytes.Buffer
+			disk := new(testdisk.Disk)
+			r := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: disk, Log: slog.New(slog.NewTextHandler(&logged, nil))}, nil)
+			for n := range topics {
+				r.SetTopic(fmt.Sprint("other", n), with())
+			}
+			succeed(t, r.Persist())
+			runUntilCleanup(t, r)
+			isSaved := func() bool {
+				synctest.Wait()
+				return reopened(t, dir).Known("t", "c")
+			}
+
+			disk.Fail(testdisk.Write, "*")
+			createChannel(r, "t", "c")
+			time.Sleep(saveSoon + 4*time.Second) // a multiple of each delay
+			synctest.Wait()
+			disk.Mend()
+			if time.Sleep(delay - time.Millisecond); isSaved() {
+				t.Errorf("a state with %d topics is written again before %v", topics, delay)
+			}
+			if time.Sleep(time.Millisecond); !isSaved() {
+				t.Errorf("a state with %d topics is not saved %v after the disk works again", topics, delay)
+			}
+			if lines := strings.Count(logged.String(), "failed to save the registry"); lines != 1 {
+				t.Errorf("the failure is logged %d times in a minute", lines)
+			}
+		})
 	}
 }
 
