@@ -188,9 +188,17 @@ func TestNodeStaysWhileAJournalNeedsItsReplica(t *testing.T) {
 	}
 }
 
+// pairWithSettledHome is like pairWithHome, but waits until the second node has recorded that it is the home. If it began
+// to drain sooner, the other node would become the home without a handover.
+func pairWithSettledHome(t *testing.T) (next, home *testNode) {
+	next, home = pairWithHome(t, "key")
+	synctest.Wait()
+	return next, home
+}
+
 func TestHomeStaysUntilItHasHandedItsTopicOver(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		next, home := pairWithHome(t, "key")
+		next, home := pairWithSettledHome(t)
 		d, _ := startDrainer(t, home, next)
 		startGossip(t, home, next)
 		linkIsCut.set(home, next, true)
@@ -310,7 +318,7 @@ func TestLoneHomeLeavesOnlyWithoutMessages(t *testing.T) {
 
 func TestHomeStaysWhileAHandoverInDoubtHidesItsMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		next, home := pairWithHome(t, "key")
+		next, home := pairWithSettledHome(t)
 		home.put(t, "t", "x", "y")
 		d, streams := startDrainer(t, home, next)
 		startGossip(t, home, next)
