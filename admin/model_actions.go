@@ -221,7 +221,7 @@ type NodeResult struct {
 	Text string `json:"text"`
 
 	// Status is the HTTP status with which the node has refused the action. It is absent after a success,
-	// if the node gave no answer, and in release 0.13.0.
+	// and if the node gave no answer.
 	Status int `json:"status,omitempty"`
 
 	TookMs float64 `json:"took_ms"`

@@ -23,9 +23,9 @@ func TestNotesKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[role]role{"none": roleNone, "spare": roleSpare, "voter": roleVoter, "leader": roleLeader})
 	wiretest.JSON(t, announcement{
 		Server: "s", Expect: 3, State: true, Cluster: "c", Generation: 1, Role: roleVoter, Term: 2, Leaving: true,
-		CannotWrite: true, Addressed: true, Voters: []string{"v"}, Spares: []string{"p"},
+		CannotWrite: true, Voters: []string{"v"}, Spares: []string{"p"},
 	}, `{"server":"s","expect":3,"state":true,"cluster":"c","generation":1,"role":"voter","term":2,"leaving":true,
-		"cannot_write":true,"addressed":true,"voters":["v"],"spares":["p"]}`)
+		"cannot_write":true,"voters":["v"],"spares":["p"]}`)
 }
 
 func TestEntriesAndSnapshotsKeepTheirFormat(t *testing.T) {

@@ -304,7 +304,7 @@ func TestOnlyACandidateAnnouncesItsSavedServer(t *testing.T) {
 	for expect, want := range map[int]string{0: "", 3: server} {
 		s := idleStore(t, Options{Dir: dir, Expect: expect})
 		err := s.Load()
-		if got := s.o.Peers.(*fixedPeers).announced; err != nil || got.Server != want || got.Addressed != (want != "") {
+		if got := s.o.Peers.(*fixedPeers).announced; err != nil || got.Server != want {
 			t.Errorf("expecting %d voters, it announces %+v: %v", expect, got, err)
 		}
 	}

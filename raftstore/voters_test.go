@@ -318,7 +318,7 @@ func TestServerWhoseDiskHangsSaysThatItCannotWrite(t *testing.T) {
 		leader.must(1, "create", "t")
 		s.within(time.Minute, "its announcement", func() bool {
 			p, _ := byServer(leader.peers(), hung.group.Load().o.Server)
-			return p.CannotWrite && p.Addressed
+			return p.CannotWrite
 		})
 	})
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"slices"
@@ -232,9 +231,5 @@ func (ch *Choice) take(perform Perform) (n int64, mayRepeat bool, failed error) 
 // isUnavailable reports whether a node that has failed gave no answer, or says that it stops or has no quorum.
 // The only conflict that a drop or send-back can meet is BUSY.
 func isUnavailable(r admin.NodeResult) bool {
-	status := r.Status
-	if status == 0 { // release 0.13.0 has the status only in the text
-		_, _ = fmt.Sscanf(r.Text, "answered %d", &status)
-	}
-	return status == 0 || status == http.StatusServiceUnavailable || status == http.StatusConflict
+	return r.Status == 0 || r.Status == http.StatusServiceUnavailable || r.Status == http.StatusConflict
 }

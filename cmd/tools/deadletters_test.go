@@ -83,7 +83,7 @@ func TestOnlyChosenLettersThatCanBeTakenAreTaken(t *testing.T) {
 }
 
 func TestSendBackSucceedsOnlyIfItReachesEveryLetter(t *testing.T) {
-	noQuorum, moved := failedWith("answered 503 NO_QUORUM"), lettersOn("b", "2", "3", "given up meanwhile")
+	noQuorum, moved := failedWith(503, "NO_QUORUM"), lettersOn("b", "2", "3", "given up meanwhile")
 	for name, c := range map[string]struct {
 		results []any
 		again   api.Found
@@ -91,7 +91,7 @@ func TestSendBackSucceedsOnlyIfItReachesEveryLetter(t *testing.T) {
 		sent    int64
 	}{
 		"letters have moved":   {[]any{took(1), took(2)}, moved, 1, 3},
-		"target refuses":       {[]any{failedWith("answered 429 TOPIC_FULL")}, moved, 0, 0},
+		"target refuses":       {[]any{failedWith(429, "TOPIC_FULL")}, moved, 0, 0},
 		"search is incomplete": {[]any{noQuorum}, api.Found{Missing: []api.Unsearched{{Node: "a"}}}, 0, 0},
 		"letters are gone":     {[]any{took(1)}, api.Found{}, 0, 1},
 	} {
@@ -238,7 +238,7 @@ func TestLetterCommandsSayWhatTheyLeaveOutOrRisk(t *testing.T) {
 		{"send-back t --all --preview", one, api.SendBackRevives, true},
 	} {
 		m := startMesh(t, map[string][]any{
-			"find": {c.found}, "actions": {failedWith("answered 429 TOPIC_FULL")}, "policy": {map[string]any{"rules": rules}},
+			"find": {c.found}, "actions": {failedWith(429, "TOPIC_FULL")}, "policy": {map[string]any{"rules": rules}},
 		})
 		status, out, errOut := runLine(t, DeadLetters(), m, c.line)
 		if (status == cli.ExitOK) != c.succeeds || !strings.Contains(out+errOut, c.says) {

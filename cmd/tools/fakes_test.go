@@ -263,6 +263,6 @@ func took(messages int64) admin.Result {
 	return admin.Result{OK: true, Nodes: []admin.NodeResult{{OK: true, Messages: messages}}}
 }
 
-func failedWith(text string) admin.Result {
-	return admin.Result{Nodes: []admin.NodeResult{{Text: text}}}
+func failedWith(status int, code string) admin.Result {
+	return admin.Result{Nodes: []admin.NodeResult{{Status: status, Text: fmt.Sprintf("answered %d %s", status, code)}}}
 }

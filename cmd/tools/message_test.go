@@ -23,7 +23,7 @@ func TestMessageCommandsSucceedOnlyIfTheyReachEveryID(t *testing.T) {
 		"one is gone":        {"drop t c", []any{took(1)}, []admin.Kind{admin.DropWaiting}, false},
 		"both wait":          {"move t c aside", []any{took(2)}, []admin.Kind{admin.MoveWaiting}, true},
 		"one is in flight":   {"move t c aside", []any{took(1)}, []admin.Kind{admin.MoveWaiting, admin.Move}, true},
-		"the target is full": {"move t c aside", []any{failedWith("answered 429 TOPIC_FULL")}, []admin.Kind{admin.MoveWaiting, admin.Move}, false},
+		"the target is full": {"move t c aside", []any{failedWith(429, "TOPIC_FULL")}, []admin.Kind{admin.MoveWaiting, admin.Move}, false},
 		"preview":            {"drop t c --preview", nil, nil, true},
 		"empty id":           {"drop t c ", nil, nil, false},
 		"mistyped id":        {"drop t c 0a", nil, nil, false},

@@ -56,7 +56,7 @@ type TokenGuard struct {
 
 	// HasNoLogins reports whether the member with an id has told the mesh that it takes no token. If
 	// it is set, no token travels in the clear to such a member, nor to a port with Entry.NoLogins.
-	// Neither is enough alone: the mesh learns of a restart late, and a port of 0.13.0 does not say.
+	// Neither is enough alone: the mesh learns of a restart late, and the answer of a port is cached.
 	//
 	// It is nil in a command, whose token may be meant for a proxy in front of the node, or for the
 	// other members.

@@ -238,8 +238,8 @@ const (
 	// guarantees.go.
 	kept
 
-	// protocol14 means that a node with an older protocol would ignore the setting.
-	protocol14
+	// protocol15 means that a node with an older protocol would ignore the setting.
+	protocol15
 
 	// harmless means that the setting removes no message, whatever its value and whatever other
 	// policies set.
@@ -258,8 +258,8 @@ const (
 
 // Protocol returns the version of the protocol that all nodes must speak before the mesh may have the setting, or 0.
 func (s Setting) Protocol() int {
-	if s.marks&protocol14 != 0 {
-		return 14
+	if s.marks&protocol15 != 0 {
+		return 15
 	}
 	return 0
 }
