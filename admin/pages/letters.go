@@ -44,10 +44,10 @@ type letterSearch struct {
 	wants func(*api.FoundMessage) bool
 }
 
-// each calls use once with each wanted letter.
+// each calls use once with each wanted letter, which may lack its body.
 func (s *letterSearch) each(ctx context.Context, a *admin.Admin, use func(*api.FoundMessage) error) error {
 	seed, seen := maphash.MakeSeed(), map[uint64]bool{}
-	return s.scan(ctx, a, admin.Params("topic", s.Topic, "channel", s.Channel), func(m *api.FoundMessage) error {
+	return s.scan(ctx, a, admin.Params("topic", s.Topic, "channel", s.Channel, "no_bodies", "true"), func(m *api.FoundMessage) error {
 		key := maphash.Comparable(seed, letters.IdentityOf(m))
 		if seen[key] {
 			return nil
