@@ -364,3 +364,12 @@ type ChannelDetail struct {
 	// user may consume the channel.
 	Errors []api.Failure `json:"errors"`
 }
+
+// TraceList holds the traces of a channel on all nodes.
+type TraceList struct {
+	// Traces has the latest example of each different trace, the newest first.
+	Traces []api.Trace `json:"traces"`
+
+	// Missing lists the nodes that may have other traces, or whose release keeps none.
+	Missing []api.Unsearched `json:"missing"`
+}

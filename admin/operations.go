@@ -34,6 +34,14 @@ func (a *Admin) routes() []route {
 			Answer:  ChannelDetail{},
 			Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
 		}},
+		{ofPath(access.Consume), func(req *http.Request) (any, error) {
+			return a.Traces(req.Context(), req.PathValue("topic"), req.PathValue("channel"))
+		}, openapi.Operation{
+			ID: "getTraces", Route: "GET /api/v1/topics/{topic}/channels/{channel}/traces", Tag: openapi.Mesh,
+			Summary: "The whole traces of a channel's errors, from all nodes",
+			Details: "A channel that does not exist has none.",
+			Answer:  TraceList{},
+		}},
 		listRoute("Channels", ofState(a, (*MeshState).channelList), ChannelColumns,
 			func(l *ChannelList) (*[]ChannelRow, **Page) { return &l.Channels, &l.Page }),
 		listRoute("Nodes", ofState(a, (*MeshState).nodeList), NodeColumns,

@@ -3,6 +3,7 @@ package admin
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"slices"
 	"sync"
 
@@ -15,8 +16,10 @@ const (
 	// shownErrors is the number of errors that one channel shows.
 	shownErrors = 10
 
-	// comparedErrors is the number of distinct errors from which those are chosen.
-	comparedErrors = 100
+	// A worker stands out if it has had an error outstandingCount times, and outstandingFactor times as
+	// often as the others on average.
+	outstandingCount  = 10
+	outstandingFactor = 4
 
 	// channelsWithErrors limits the channels with errors in one listing, because each costs a request
 	// to each of its nodes.
@@ -31,10 +34,10 @@ func (a *Admin) latestErrors(ctx context.Context, s *MeshState, c *ChannelRow) [
 	if forbidden {
 		return []api.Failure{}
 	}
-	var all []api.Failure
+	var all []api.FailureTally
 	holders := s.members.withQueue(&c.Queue).withoutStock()
 	for _, answer := range askAll[api.Failures](ctx, a, holders, "/channel/errors"+Query("topic", c.Topic, "channel", c.Name)).answered() {
-		all = append(all, answer.Errors...)
+		all = append(all, talliesOf(answer)...)
 	}
 	return mergeFailures(all)
 }
@@ -43,33 +46,67 @@ func (a *Admin) latestErrors(ctx context.Context, s *MeshState, c *ChannelRow) [
 // which raise no counter.
 func (c *ChannelRow) hasFailed() bool { return c.Requeues+c.Timeouts > 0 }
 
-// mergeFailures returns the newest failures, and sums up those that several nodes report about one worker.
-func mergeFailures(all []api.Failure) []api.Failure {
-	slices.SortStableFunc(all, func(x, y api.Failure) int { return cmp.Compare(x.AgoMs, y.AgoMs) })
-	merged := []api.Failure{}
-	for _, f := range all {
-		f.Worker, f.Error = plaintext.OneLine(f.Worker), plaintext.OneLine(f.Error) // anybody may register with a lookup as a node
-		f.Reason = plaintext.OneLine(f.Reason)
-		f.ID = plaintext.OneLine(f.ID)
-		same := func(g api.Failure) bool { return g.Worker == f.Worker && areAlike(f, g) }
-		if i := slices.IndexFunc(merged, same); i >= 0 {
-			merged[i].Count += f.Count
-		} else if len(merged) < comparedErrors {
-			merged = append(merged, f)
-		}
+// talliesOf returns the tallies of a node. One of release 0.14.0 has an entry for each worker instead.
+func talliesOf(answer *api.Failures) (all []api.FailureTally) {
+	if answer.Tallies != nil {
+		return answer.Tallies
 	}
-	// An error that many workers have must not push out a rare one.
-	for i := len(merged) - 1; i > 0 && len(merged) > shownErrors; i-- {
-		if slices.ContainsFunc(merged[:i], func(newer api.Failure) bool { return areAlike(newer, merged[i]) }) {
-			merged = slices.Delete(merged, i, i+1)
-		}
+	for _, f := range answer.Errors {
+		all = append(all, api.FailureTally{Failure: f, ByWorker: map[string]int64{plaintext.WithoutPort(f.Worker): f.Count}})
 	}
-	return merged[:min(len(merged), shownErrors)]
+	return all
 }
 
-// areAlike reports whether two failures have the same reason and error, apart from ids in the text.
-func areAlike(f, g api.Failure) bool {
-	return f.Reason == g.Reason && plaintext.WithoutIDs(f.Error) == plaintext.WithoutIDs(g.Error)
+// mergeFailures returns the newest failures. It sums up those with the same reason and error, apart from ids in the text.
+func mergeFailures(all []api.FailureTally) []api.Failure {
+	slices.SortStableFunc(all, func(x, y api.FailureTally) int { return cmp.Compare(x.AgoMs, y.AgoMs) })
+	var rows []*api.FailureTally
+	byError := map[string]*api.FailureTally{}
+	for _, t := range all {
+		key := t.Reason + ": " + plaintext.WithoutIDs(t.Error)
+		row := byError[key]
+		if row == nil {
+			row = &api.FailureTally{Failure: t.Failure, ByWorker: map[string]int64{}} // t's own map is cached
+			byError[key], rows = row, append(rows, row)
+		} else {
+			row.Count += t.Count
+			row.Workers, row.MoreWorkers = max(row.Workers, t.Workers), row.MoreWorkers || t.MoreWorkers
+		}
+		for name, count := range t.ByWorker {
+			row.ByWorker[name] += count
+		}
+	}
+	merged := []api.Failure{}
+	for _, row := range rows[:min(len(rows), shownErrors)] {
+		row.SumUp()
+		makeOneLine(&row.Reason, &row.Error, &row.ID, &row.Worker, &row.TopWorker)
+		merged = append(merged, row.Failure)
+	}
+	return merged
+}
+
+// makeOneLine escapes texts that a node has sent, because anybody may register with a lookup as one.
+func makeOneLine(texts ...*string) {
+	for _, text := range texts {
+		*text = plaintext.OneLine(*text)
+	}
+}
+
+// DescribeOtherWorkers returns what follows the name of a failure's latest worker, such as " and 9 more". It
+// names a worker that has failed far more often than the others. It is empty if there are no others.
+func DescribeOtherWorkers(f api.Failure) string {
+	others := int64(f.Workers - 1)
+	if others < 1 {
+		return ""
+	}
+	text := fmt.Sprintf(" and %d more", others)
+	if f.MoreWorkers {
+		text = fmt.Sprintf(" and at least %d more", others)
+	}
+	if f.TopWorkerCount >= outstandingCount && f.TopWorkerCount*others >= outstandingFactor*(f.Count-f.TopWorkerCount) {
+		text += ", but " + Plural(f.TopWorkerCount, "time") + " at " + f.TopWorker
+	}
+	return text
 }
 
 // addErrors adds the latest errors of the channels that are worst off: the stuck ones, and then those with most unfinished messages.

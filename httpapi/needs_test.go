@@ -69,7 +69,7 @@ var rules = map[rule]string{
 	{operators, byUsersFile}:     "GET /audit, POST /client/disconnect",
 
 	{topicReaders, byAuthServer}: "GET /messages, GET /topic/peek",
-	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find, GET /channel/keys, GET /channel/errors, " +
+	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find, GET /channel/keys, GET /channel/errors, GET /channel/traces, " +
 		"POST /receive, POST /finish, POST /fail, POST /reject, POST /postpone, POST /touch",
 	{topicOperator, byAuthServer}: "POST /reschedule",
 	{operators, byAuthServer}:     "GET /message/peek",

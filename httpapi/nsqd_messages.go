@@ -44,6 +44,7 @@ func (a *Nsqd) addMessages(r *router) {
 	r.api(opPeekChannel, ofChannel(access.Consume), a.peekChannel)
 	r.api(opListKeys, ofChannel(access.Consume), a.longestKeys)
 	r.api(opListErrors, ofChannel(access.Consume), a.latestErrors)
+	r.api(opListTraces, ofChannel(access.Consume), a.traces)
 	r.api(opLocateMessage, ofMesh(access.Consume), a.findMessage)
 	r.change(opRequeueInFlight, admin.Requeue, a.requeueInFlight)
 	r.change(opReleaseMessages, admin.ReleaseMessage, a.releaseMessages)
@@ -117,7 +118,15 @@ func (a *Nsqd) latestErrors(_ *http.Request, q *params) (any, error) {
 	if q.err != nil {
 		return nil, q.err
 	}
-	return api.Failures{Errors: channel.Errors()}, nil
+	return channel.Failures(), nil
+}
+
+func (a *Nsqd) traces(_ *http.Request, q *params) (any, error) {
+	channel := a.findChannel(q)
+	if q.err != nil {
+		return nil, q.err
+	}
+	return api.Traces{Traces: channel.Traces()}, nil
 }
 
 // reclaimArg reads which messages in flight a request selects: those given by id=, or all, restricted to client= if it is given.

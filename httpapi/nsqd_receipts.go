@@ -60,12 +60,19 @@ func consumesSome(*http.Request, *params) []access.Need {
 func (a *Nsqd) answer(w http.ResponseWriter, req *http.Request, op openapi.Operation) int {
 	q := new(paramsOf(req))
 	answer := answerOf(q, op)
-	receipts := receiptsOf(req, q)
+	hasTrace, lists := sendsTrace(req), q.all("receipt")
+	if !hasTrace {
+		lists = append(lists, receiptsInBody(req, q))
+	}
+	receipts := receiptsOf(lists, q)
 	if q.err != nil {
 		return writeError(w, a.routes.clientError(req, q.err))
 	}
 	consumesAll := func(*http.Request, *params) []access.Need { return needsOf(receipts) }
 	return a.routes.guarded(consumesAll, func(w http.ResponseWriter, req *http.Request) int {
+		if hasTrace && answer.ReadTrace(req.Body) != nil { // the client has left, or was too slow
+			return writeError(w, errInvalidRequest)
+		}
 		result, status := resultOf(receipts, a.Node.Workers.Answer(req.Context(), answer, receipts))
 		result.IgnoredArguments = ignoredArguments(req, op)
 		body, _ := json.Marshal(result) // strings and numbers cannot fail
@@ -73,6 +80,15 @@ func (a *Nsqd) answer(w http.ResponseWriter, req *http.Request, op openapi.Opera
 		write(w, status, jsonType, body)
 		return status
 	})(w, req)
+}
+
+// sendsTrace reports whether the body of a request is a trace, and not a list of receipts.
+func sendsTrace(req *http.Request) bool {
+	if req.URL.Path != opFail.Path() && req.URL.Path != opReject.Path() {
+		return false
+	}
+	q := paramsOf(req)
+	return q.Get("body") == "trace"
 }
 
 // answerOf reads the arguments that a route has besides its receipts.
@@ -98,7 +114,8 @@ func ignoredArguments(req *http.Request, op openapi.Operation) (ignored []string
 		name, _, _ := strings.Cut(pair, "=")
 		name, _ = url.QueryUnescape(name) // a malformed query has been refused
 		isExtra := seen[name] && name != "receipt"
-		if name != "" && (isExtra || !op.Takes(name)) {
+		isUnknown := !op.Takes(name) || (name == "body" && !isExtra && !sendsTrace(req))
+		if name != "" && (isExtra || isUnknown) {
 			ignored = append(ignored, name)
 		}
 		seen[name] = true
@@ -107,8 +124,8 @@ func ignoredArguments(req *http.Request, op openapi.Operation) (ignored []string
 	return slices.Compact(ignored)
 }
 
-// receiptsOf returns the receipts in the URL and in the body. White space separates them.
-func receiptsOf(req *http.Request, q *params) []node.Receipt {
+// receiptsInBody returns the body of a request, as a list for receiptsOf.
+func receiptsInBody(req *http.Request, q *params) string {
 	body, err := readBody(req, maxReceiptsBody)
 	if err != nil {
 		q.fail(errInvalidRequest) // the client has left, or was too slow
@@ -117,10 +134,15 @@ func receiptsOf(req *http.Request, q *params) []node.Receipt {
 		q.fail(errTooManyReceipts)
 	}
 	if isEmptyBody(body) {
-		body = ""
+		return ""
 	}
+	return body
+}
+
+// receiptsOf returns the receipts in some lists. White space separates them.
+func receiptsOf(lists []string, q *params) []node.Receipt {
 	var texts []string
-	for _, list := range append(q.all("receipt"), body) {
+	for _, list := range lists {
 		for text := range strings.FieldsSeq(list) {
 			if texts = append(texts, text); len(texts) > maxReceipts {
 				q.fail(errTooManyReceipts)
@@ -134,7 +156,7 @@ func receiptsOf(req *http.Request, q *params) []node.Receipt {
 	receipts, err := node.ParseReceipts(texts)
 	if err != nil {
 		q.fail(&apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_RECEIPT: %v; receipt= and all other arguments belong in the URL, "+
-			"and the body takes only receipts, one a line (with curl use --data-binary, because -d joins the lines)", err)})
+			"and without body=trace the body takes only receipts, one a line (with curl use --data-binary, because -d joins the lines)", err)})
 	}
 	return receipts
 }

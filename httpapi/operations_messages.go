@@ -49,6 +49,13 @@ var (
 		Answer:  api.Failures{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
 	}
+	opListTraces = openapi.Operation{
+		ID: "listTraces", Route: "GET /channel/traces", Tag: openapi.Messages,
+		Summary: "List the latest example of each trace that this node's workers have sent for a channel",
+		Args:    []openapi.Arg{topicArg, channelArg},
+		Answer:  api.Traces{},
+		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
+	}
 	opLocateMessage = openapi.Operation{
 		ID: "locateMessage", Route: "GET /message/peek", Tag: openapi.Messages,
 		Summary: "List the queues of this node that have a message, as far as it can read them in a second",

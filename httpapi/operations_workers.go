@@ -8,7 +8,10 @@ import (
 // The routes of workers.
 var (
 	receiptArg = openapi.Text("receipt", "from /receive, at any node. More may be in the body, one a line; 1,000 in all").Repeated()
-	errorArg   = openapi.Text("error", "why, for the channel's errors and the dead letter; 256 bytes are kept, and stack frames give way first")
+	errorArg   = openapi.Text("error", "why, for the channel's errors and the dead letter; those keep 256 bytes, and stack frames give way first. "+
+		"A longer error is also its own trace")
+	bodyArg = openapi.Text("body", "`trace` makes the body the error's whole text, of which the first and last 8 kB are kept. "+
+		"All receipts are then in the URL, and `error` defaults to the trace")
 
 	opReceive = openapi.Operation{
 		ID: "receive", Route: "POST /receive", Tag: openapi.Consuming,
@@ -47,9 +50,9 @@ var (
 			503: "NODE_UNREACHABLE, if the node of a receipt does not answer, or AUTH_UNAVAILABLE; it is safe to ask again",
 		},
 	}
-	opFail = likeFinish("fail", "Fail messages, so that they are retried", errorArg, openapi.Text("delay",
+	opFail = likeFinish("fail", "Fail messages, so that they are retried", errorArg, bodyArg, openapi.Text("delay",
 		"until the retry, at least the policy's retry-delay. Without either it is 90s for each attempt so far, and at most 15m"))
-	opReject   = likeFinish("reject", "Give messages up without a retry, as dead letters if the policy has a topic for those", errorArg)
+	opReject   = likeFinish("reject", "Give messages up without a retry, as dead letters if the policy has a topic for those", errorArg, bodyArg)
 	opPostpone = likeFinish("postpone", "Delay messages that have not failed, at no cost of an attempt", openapi.Text("delay",
 		"such as 30s; 0 gives them back. It is cut to --max-req-timeout, or the policy's max-defer").Required())
 	opTouch = likeFinish("touch", "Restart the timeouts of messages, up to --max-msg-timeout after their delivery")

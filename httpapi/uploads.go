@@ -21,7 +21,8 @@ func CountUploads(h http.Handler, allowance *node.Uploads, longest int64) http.H
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		chunked := req.ContentLength < 0
-		if !chunked && req.ContentLength <= node.SmallBody {
+		isSmall := !chunked && req.ContentLength <= node.SmallBody
+		if isSmall || sendsTrace(req) { // only the ends of a trace are ever in memory
 			h.ServeHTTP(w, req)
 			return
 		}

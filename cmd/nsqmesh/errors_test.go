@@ -46,6 +46,8 @@ func TestARelayedFailureSaysWhoAndWhy(t *testing.T) {
 			id := <-seen
 			o.await(0, id, "dead-letter", "list", topic)
 			o.await(0, fmt.Sprintf(`billing .* 7 +%s +%s +requeued +%s`, workerPattern, id, text), "channel", "lag", topic)
+			trace := id + `, attempt 7, requeued by ` + workerPattern + ` at .*\n.*\n    no such\n    account \\x1b\[2Jü+\n.* left out .*\n    ü+\n$`
+			o.await(0, trace, "channel", "info", topic+"/billing", "--traces")
 		})
 	}
 }

@@ -39,7 +39,8 @@ func printErrors(rows []lagRow, std cli.Stdio, p cli.Paint) {
 	table := &cli.Table{Head: []string{"TOPIC", "CHANNEL", " AGO", " TIMES", "WORKER", "MESSAGE", "REASON", "LATEST ERRORS"}}
 	for _, r := range rows {
 		for _, f := range r.Errors[:min(len(r.Errors), printedErrors)] {
-			table.Add(r.Topic, r.Channel, cli.Brief(time.Duration(f.AgoMs)*time.Millisecond), f.Count, f.Worker, f.ID, f.Reason, f.Error)
+			workers := f.Worker + admin.DescribeOtherWorkers(f)
+			table.Add(r.Topic, r.Channel, cli.Brief(time.Duration(f.AgoMs)*time.Millisecond), f.Count, workers, f.ID, f.Reason, f.Error)
 		}
 	}
 	table.PrintSection(std.Out, p, "")

@@ -46,6 +46,7 @@ var smallFiles = []struct {
 	{pattern: "nsqmesh.clock", want: reports},
 	{pattern: "nsqmesh.catalog", want: reports},
 	{pattern: "nsqmesh.history", want: reports},
+	{pattern: "nsqmesh.traces", want: reports},
 	{pattern: "nsqmesh.audit", want: goesOn},
 	{pattern: "nsqmesh.events", want: goesOn},
 	{pattern: "nsqmesh.events-of-others", want: goesOn},
@@ -132,6 +133,8 @@ func fillDataDirectory(t *testing.T) (Options, string) {
 			mustPost(t, m.admin, at+route+"?channel=c&topic="+topic, "x")
 		}
 	}
+	job := receiveOne(t, m.admin, at+"/receive?topic=memory&channel=c")
+	mustPost(t, m.admin, at+"/fail?body=trace&delay=0s&receipt="+job.Receipt, "a trace")
 	noError(t, n.node.LastBackup.Record(time.Minute))
 	for _, pattern := range []string{
 		meshFile, membersFile, catalogCache, "nsqmesh.events", "nsqmesh.events-of-others", "journal/replicas/*/group.copy",

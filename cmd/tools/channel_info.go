@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"net/url"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -21,6 +20,9 @@ usage: nsqmesh channel info [options] TOPIC CHANNEL
 
     nsqmesh channel info orders/billing
 
+    nsqmesh channel info orders/billing --traces
+        also the latest example of each trace that its workers have sent
+
     nsqmesh channel info orders/billing -o json | jq .on_nodes
         its part on each node
 `
@@ -28,26 +30,52 @@ usage: nsqmesh channel info [options] TOPIC CHANNEL
 // ChannelInfo returns the command that shows one channel.
 func ChannelInfo() cli.Command {
 	return cli.ToolCommand("channel info", "show one channel", channelInfoManual, func(f *cli.Flags) cli.Run {
-		return cluster.NewFlags().Add(f).With(channelInfoTool{queuearg.New(f)}.run)
+		t := &channelInfoTool{queues: queuearg.New(f)}
+		f.Add(&t.withTraces, "traces", "also show the whole traces of its errors, the newest first")
+		return cluster.NewFlags().Add(f).With(t.run)
 	})
 }
 
-type channelInfoTool struct{ queues *queuearg.Names }
+type channelInfoTool struct {
+	queues     *queuearg.Names
+	withTraces bool
+}
 
-func (t channelInfoTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
+// channelInfo is the output of channel info.
+type channelInfo struct {
+	*admin.ChannelDetail
+
+	// Traces and TracesMissing are those of an admin.TraceList, and absent without --traces.
+	Traces        []api.Trace      `json:"traces,omitzero"`
+	TracesMissing []api.Unsearched `json:"traces_missing,omitempty"`
+}
+
+func (t *channelInfoTool) run(ctx context.Context, c *cluster.Cluster, words []string, std cli.Stdio) error {
 	topic, channel, err := t.queues.Read(words).OneValid()
 	if err != nil || channel == "" {
 		return cmp.Or(err, cli.WrongUsage("which channel? nsqmesh channel info TOPIC/CHANNEL"))
 	}
 	var detail admin.ChannelDetail
-	err = c.View(ctx, "/topics/"+url.PathEscape(topic)+"/channels/"+url.PathEscape(channel), nil, &detail)
+	err = c.View(ctx, channelPath(topic, channel), nil, &detail)
 	if cluster.IsNotFound(err) {
 		return cmp.Or(c.CheckQueue(ctx, topic, channel), err)
 	}
 	if err != nil {
 		return err
 	}
-	err = std.Show(&detail, func(std cli.Stdio) { printChannel(&detail, std) })
+	var traces admin.TraceList
+	if t.withTraces {
+		if traces, err = fetchTraces(ctx, c, topic, channel); err != nil {
+			return err
+		}
+	}
+	err = std.Show(channelInfo{&detail, traces.Traces, traces.Missing}, func(std cli.Stdio) {
+		printChannel(&detail, std)
+		if t.withTraces {
+			printTraces(traces.Traces, std)
+		}
+	})
+	noteMissingTraces(traces.Missing, std)
 	return cmp.Or(err, c.Uncovered(ctx, detail.Coverage, std))
 }
 
@@ -73,7 +101,8 @@ func printChannel(d *admin.ChannelDetail, std cli.Stdio) {
 func errorTable(latest []api.Failure) *cli.Table {
 	table := &cli.Table{Head: []string{" AGO", " TIMES", "WORKER", "MESSAGE", " ATTEMPT", "REASON", "LATEST ERRORS"}}
 	for _, f := range latest {
-		table.Add(cli.Brief(time.Duration(f.AgoMs)*time.Millisecond), f.Count, f.Worker, f.ID, f.Attempt, f.Reason, f.Error)
+		workers := f.Worker + admin.DescribeOtherWorkers(f)
+		table.Add(cli.Brief(time.Duration(f.AgoMs)*time.Millisecond), f.Count, workers, f.ID, f.Attempt, f.Reason, f.Error)
 	}
 	return table
 }

@@ -6,26 +6,33 @@ import (
 	"strings"
 
 	"github.com/nsqio/go-nsq"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/abridge"
 )
 
 // go-nsq's defaults for failed messages defeat a channel's max-attempts and retry-delay: they discard a message before it can become a
 // dead letter, delay its retry by minutes, and pause all other messages. So a node reports whether the channel has such a policy, and the
 // consumer then drops their counterparts, unless its program has chosen them. outage.go says when the backoff returns.
 
-// maxErrorText leaves a node enough of an error to find the cause behind its stack frames. Escapes may double it,
-// and a node closes a connection whose line exceeds 16 KiB.
-const maxErrorText = 4 << 10
+// maxErrorLine leaves room for the rest of a REQ. A node closes a connection whose line exceeds 16 KiB.
+const maxErrorLine = 16<<10 - 64
 
 var lineEnds = strings.NewReplacer("\n", `\n`, "\r", `\r`)
 
 // errorLine returns the text of an error as the end of a command. The node escapes the other control characters.
 func errorLine(err error) string {
 	text := fmt.Sprint(err) // unlike err.Error, this survives a nil pointer in err
-	return lineEnds.Replace(text[:min(len(text), maxErrorText)])
+	for limit := maxErrorLine; ; {
+		line := lineEnds.Replace(abridge.Text(text, limit))
+		if len(line) <= maxErrorLine {
+			return line
+		}
+		limit = limit * maxErrorLine / len(line) // the escapes have made it longer, at most twice as long
+	}
 }
 
 // Fail requeues a message as if its handler had returned err, for programs that answer messages themselves. An nsqmesh node shows up
-// to 256 bytes of err among the channel's latest errors, and with the dead letter.
+// to 256 bytes of err among the channel's latest errors, and with the dead letter. It keeps up to 16 kB as a trace.
 func Fail(m *nsq.Message, err error) { answerWith(m, err, func() { m.Requeue(defaultDelay) }) }
 
 // defaultDelay is go-nsq's delay for a requeue that leaves the choice to the consumer.

@@ -68,8 +68,11 @@ func TestAPolicyOverridesOnlyDefaults(t *testing.T) {
 }
 
 func TestErrorLineReachesALateCauseAndFitsACommand(t *testing.T) {
-	line := errorLine(errors.New(strings.Repeat("\n", 4000) + "refused" + strings.Repeat("\n", 30_000)))
-	if !strings.Contains(line, "refused") || len(line) > 15<<10 {
+	line := errorLine(errors.New(strings.Repeat("\n", 4000) + "refused" + strings.Repeat("\n", 30_000) + "end"))
+	if !strings.Contains(line, "refused") || !strings.HasSuffix(line, "end") || len("REQ 0123456789abcdef 9223372036854 reject \n"+line) > 16<<10 {
 		t.Errorf("the line has %d bytes, or lacks the cause", len(line))
+	}
+	if whole := strings.Repeat("x", 16_000); errorLine(errors.New(whole)) != whole {
+		t.Error("an error of 16 kB is cut")
 	}
 }

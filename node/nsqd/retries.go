@@ -4,6 +4,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/traces"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -29,9 +30,15 @@ var requeueWords = map[string]queue.Outcome{
 // know.
 func (s *consumer) explain(id message.ID, rest []byte) {
 	word, text := cutWord(rest)
-	if outcome, known := requeueWords[string(word)]; known {
-		s.sub.Explain(id, queue.Failure{Outcome: outcome, Error: immutable(text)}) // Explain copies the text
+	outcome, known := requeueWords[string(word)]
+	if !known {
+		return
 	}
+	why := queue.Failure{Outcome: outcome, Error: immutable(text)}.Cleaned()
+	if whole := traces.FromLine(immutable(text)); whole != why.Error {
+		s.sub.KeepTrace([]message.ID{id}, why, whole) // like Cleaned, it copies the text
+	}
+	s.sub.Explain(id, why)
 }
 
 // workerName returns the name by which errors and dead letters refer to the connection.

@@ -18,6 +18,18 @@ func ClientName(id, host string) string {
 	return Brief(id, 2*maxNamePart-len(host)) + " on " + host
 }
 
+// WithoutPort turns the name of a connection, "NAME (HOST:PORT)", into that of its worker, which may
+// connect again or to several nodes. A bare address keeps its TCP port, as nothing else tells those apart.
+func WithoutPort(connection string) string {
+	switch i := strings.LastIndexByte(connection, ':'); {
+	case strings.HasSuffix(connection, ")") && i > strings.LastIndexByte(connection, '('):
+		return connection[:i] + ")"
+	case i > 0 && strings.HasPrefix(connection[i:], ":http-"):
+		return connection[:i]
+	}
+	return connection
+}
+
 // maxName is how many bytes a node keeps of a name that a client gives itself.
 const maxName = 1 << 10
 

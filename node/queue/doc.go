@@ -24,7 +24,7 @@
 //	broker    the topics of a node, its options, its data directory, its health and its stop
 //	topic     admitting a batch, and routing it to channels, a journal or the topic queue
 //	channel   a channel's state, its subscriptions, its timers, and waking its consumers
-//	flight    a delivery: how it begins, the table that holds it, its answers, its end and its record
+//	flight    a delivery: how it begins, the table that holds it, its answers, its end, record and trace
 //	contents  where the messages of a queue are; counting, reading, moving and dropping them
 //	store     the interfaces to disk queues and journals, how queues use them, and the room for a stop
 //	memory    what a queue charges to the node's memory budget, and how much it may take in

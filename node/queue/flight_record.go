@@ -156,9 +156,12 @@ func (c *Channel) attemptsOf(ids []message.ID, reach *attempts.Reach) []attempts
 func (b *Broker) AttemptsReach() attempts.Reach { return b.options.attempts.Reach() }
 
 // Errors returns the latest different failures of this node's messages, the newest first.
-func (c *Channel) Errors() []api.Failure {
+func (c *Channel) Errors() []api.Failure { return c.Failures().Errors }
+
+// Failures is Errors, together with the counts from which those of several nodes can be summed up.
+func (c *Channel) Failures() api.Failures {
 	c.mu.Lock()
 	records := c.recorded
 	c.mu.Unlock()
-	return records.Errors(c.contents.monotonic())
+	return records.Failures(c.contents.monotonic())
 }

@@ -12,6 +12,7 @@
 //	series.go   the records of one channel in one pool
 //	records.go  what a channel writes and reads
 //	errors.go   sums up the failures of a channel as its latest errors
+//	workers.go  counts the workers that have had one error
 //	merge.go    joins the reports of several nodes
 package attempts
 
@@ -87,7 +88,7 @@ type pool struct {
 	growths uint64
 
 	// reusesBlocks spares a busy channel from making garbage. It is not set for failures, whose blocks
-	// Records.Errors reads without the lock.
+	// Records.Failures reads without the lock.
 	reusesBlocks bool
 
 	// spare is a forgotten block of full size, or nil.

@@ -132,7 +132,7 @@ func TestMemoryIsBoundedAndFreed(t *testing.T) {
 					finish(r, id, 1)
 					finish(r, id, 2)
 					if id%2000 == 0 {
-						r.Errors(0)
+						r.Failures(0)
 					}
 				}
 			})
@@ -159,14 +159,14 @@ func TestAFrequentFailureDoesNotPushOutARareOne(t *testing.T) {
 	for id := range times {
 		fail(r, id, "w", "frequent")
 	}
-	got := r.Errors(times - 1 + int64(time.Second))
+	got := r.Failures(times - 1 + int64(time.Second)).Errors
 	if len(got) != 2 || got[0].Count != times || got[0].AgoMs != 1000 || got[1].Error != "rare" {
 		t.Fatalf("got %+v", got)
 	}
 	for id := range 100 {
 		fail(r, id, "w", fmt.Sprint("status ", id))
 	}
-	if got = r.Errors(0); len(got) != maxErrors || got[0].Error != "status 99" || got[maxErrors-1].Error != "status 90" {
+	if got = r.Failures(0).Errors; len(got) != maxErrors || got[0].Error != "status 99" || got[maxErrors-1].Error != "status 90" {
 		t.Errorf("got %+v, want the last ten", got)
 	}
 }
@@ -190,7 +190,7 @@ func TestErrorsThatDifferOnlyInIDsShareARow(t *testing.T) {
 		r := NewLog(0).NewRecords()
 		fail(r, 1, "w", c.first)
 		fail(r, 2, "w", c.second)
-		if got := r.Errors(0); len(got) != c.rows || got[0].Error != c.second {
+		if got := r.Failures(0).Errors; len(got) != c.rows || got[0].Error != c.second {
 			t.Errorf("got %+v, want %d rows that begin with the last text", got, c.rows)
 		}
 	}
@@ -202,7 +202,39 @@ func TestAnErrorOfManyWorkersDoesNotPushOutARareOne(t *testing.T) {
 	for id := range 100 {
 		fail(r, id, fmt.Sprint(id), fmt.Sprint("order ", id))
 	}
-	if got := r.Errors(0); len(got) != maxErrors || got[maxErrors-1].Error != "rare" {
+	if got := r.Failures(0).Errors; len(got) != 2 || got[0].Workers != 100 || got[1].Error != "rare" {
 		t.Errorf("got %+v", got)
+	}
+}
+
+func TestCountsAreTrueWithManyErrorsAndWorkers(t *testing.T) {
+	const kinds, workers, times = 3 * maxErrors, 7, 700 // more than the records hold
+	r := NewLog(4 * smallNode).NewRecords()
+	for id := range kinds * times {
+		fail(r, id, fmt.Sprintf("pod-%d (10.0.0.1:%d)", id%workers, id), fmt.Sprint("status ", id%kinds))
+	}
+	for id := range 2 * maxCounted {
+		fail(r, id, "w", fmt.Sprint("code ", id))
+	}
+	r.Failures(0) // reading must change nothing
+	for _, got := range r.Failures(0).Tallies[maxCounted-kinds:] {
+		if got.Count != times || got.Workers != workers || got.MoreWorkers || got.TopWorkerCount != times/workers {
+			t.Fatalf("got %+v", got)
+		}
+	}
+}
+
+func TestABrokenWorkerStandsOutAmongCountlessOthers(t *testing.T) {
+	for _, memory := range []int64{0, smallNode / 4} {
+		const times = 5 * maxWorkers
+		r := NewLog(memory).NewRecords()
+		for id := range times {
+			fail(r, id, "broken", "timeout")
+			fail(r, id, fmt.Sprint("pod-", id), "timeout")
+		}
+		got := r.Failures(0).Errors[0]
+		if got.Count != 2*times || !got.MoreWorkers || got.Workers > maxWorkers || got.TopWorker != "broken" || got.TopWorkerCount != times {
+			t.Errorf("got %+v", got)
+		}
 	}
 }

@@ -1,7 +1,6 @@
 package attempts
 
 import (
-	"slices"
 	"unsafe"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -193,12 +192,12 @@ func (s *series) addBlock(p *pool) {
 	s.newest = b
 }
 
-// forgetOldest drops the oldest block or, if forgottenErrors takes most of the memory, one of those.
+// forgetOldest drops the oldest block or, if forgottenErrors takes most of the memory, a part of that.
 // It returns the bytes that this has freed, which are negative if forgottenErrors has grown by more.
 func (s *series) forgetOldest(p *pool) (freed int) {
 	errorBytes := s.forgottenErrors.bytes()
 	if 2*errorBytes > s.bytes {
-		s.forgottenErrors = slices.Clone(s.forgottenErrors.withoutMostRedundant()) // the copy has no spare room
+		s.forgottenErrors = s.forgottenErrors.shrunk()
 		return errorBytes - s.forgottenErrors.bytes()
 	}
 	b := s.oldest

@@ -3,11 +3,15 @@ package receiver
 import (
 	"context"
 	"encoding/hex"
+	"io"
 	"iter"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/abridge"
+	"github.com/nsqmesh/nsqmesh/node/internal/traces"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -37,9 +41,30 @@ type Answer struct {
 	// Error is the worker's reason for Fail or Reject.
 	Error string `json:"error,omitempty"`
 
+	// Trace is the whole text of that error, or empty. A node of protocol 14 ignores it.
+	Trace string `json:"trace,omitempty"`
+
 	// Delay is the time until the next delivery after Fail or Postpone, or nil if the worker has named
 	// none.
 	Delay *time.Duration `json:"delay,omitempty"`
+}
+
+// ReadTrace reads a Trace of any length, which is also the Error if there is none.
+func (a *Answer) ReadTrace(r io.Reader) (err error) {
+	a.Trace, err = abridge.Read(r, 2*traces.MaxText) // more than is kept, because the cause may be in the middle
+	if a.Error == "" && strings.TrimSpace(a.Trace) != "" {
+		a.Error = a.Trace
+	}
+	return err
+}
+
+// clean brings the worker's texts within their limits. An error that this changes is its own trace.
+func (a *Answer) clean() {
+	whole := a.Error
+	a.Error, a.Trace = queue.Failure{Error: whole}.Cleaned().Error, traces.Clean(a.Trace)
+	if a.Trace == "" && a.Error != whole {
+		a.Trace = traces.Clean(whole)
+	}
 }
 
 // Cause says why an answer has had no effect on a delivery. Its values travel between nodes.
@@ -86,8 +111,7 @@ const (
 
 // Answer applies an answer to deliveries of any nodes, with one call to each, and returns a cause for each receipt.
 func (s *Service) Answer(ctx context.Context, a Answer, receipts []Receipt) []Cause {
-	// Clean the worker's text before it travels to other nodes.
-	a.Error = queue.Failure{Error: a.Error}.Cleaned().Error
+	a.clean() // before it travels to other nodes
 	positions := map[nodeID][]int{}
 	for start, end := range runs(receipts, func(r Receipt) nodeID { return r.node }) {
 		at := positions[receipts[start].node]
@@ -208,6 +232,7 @@ func (a Answer) apply(jobs []job, failed func(i int, err error)) {
 		from.Return(ids)
 	default:
 		why, delays := queue.Failure{Outcome: outcomes[a.Verb], Error: a.Error}, make([]time.Duration, len(jobs))
+		from.KeepTrace(ids, why, a.Trace)
 		for i, j := range jobs {
 			from.Explain(j.id, why)
 			delays[i] = a.delayOf(j)

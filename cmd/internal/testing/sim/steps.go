@@ -410,6 +410,7 @@ func (w *world) look(s Step) {
 				w.call(n.number, nsqdPort, "GET /channel/peek", "", "topic", topic, "channel", channel)
 				w.call(n.number, nsqdPort, "GET /channel/keys", "", "topic", topic, "channel", channel)
 				w.call(n.number, nsqdPort, "GET /channel/errors", "", "topic", topic, "channel", channel)
+				w.call(n.number, nsqdPort, "GET /channel/traces", "", "topic", topic, "channel", channel)
 			}
 		}
 	}

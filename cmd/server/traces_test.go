@@ -1,0 +1,79 @@
+package server
+
+import (
+	"encoding/json"
+	"net/http"
+	"net/url"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
+)
+
+func tracesAt(t *testing.T, address string) []api.Trace {
+	t.Helper()
+	var got api.Traces
+	noError(t, json.Unmarshal([]byte(wantAnswer(t, "", "GET", address+"/channel/traces?topic=jobs&channel=c", http.StatusOK)), &got))
+	return got.Traces
+}
+
+func TestATraceGoesToItsWorkersNode(t *testing.T) {
+	t.Parallel()
+	a, b := startWith(t, nil, func(*Options) {})
+	atA, atB := a.Addresses().HTTP, b.Addresses().HTTP
+	long := "Traceback:\n" + strings.Repeat("  File \"a.py\"\n", 1000) + "KeyError"
+	huge := "begin\n" + strings.Repeat("<\n", 3<<20) + "end"
+	for _, c := range []struct{ request, body, reason, short, begins, ends string }{
+		{"/fail?body=trace&error=short", long, "requeued", "short", long, long},
+		{"/reject?body=trace", long, "rejected", plaintext.BriefError(long), long, long},
+		{"/fail?error=" + url.QueryEscape(long), "", "requeued", plaintext.BriefError(long), long, long},
+		{"/fail?body=trace&error=huge", huge, "requeued", "huge", huge[:7000], huge[len(huge)-7000:]},
+	} {
+		mustPost(t, "", atA+"/pub?topic=jobs", "x")
+		job := receiveOne(t, "", atB+pollJobs+"&client_id=mailer")
+		mustPost(t, "", atA+c.request+"&receipt="+job.Receipt, c.body)
+		got := tracesAt(t, atB)[0]
+		if got.ID != job.ID || got.Attempt != 1 || got.Reason != c.reason || got.Error != c.short || !strings.HasPrefix(got.Worker, "mailer") {
+			t.Errorf("%.30s: got %.300v", c.request, got)
+		}
+		if !strings.HasPrefix(got.Text, c.begins) || !strings.HasSuffix(got.Text, c.ends) || len(got.Text) > 16<<10 {
+			t.Errorf("%.30s: got %d bytes: %.300q", c.request, len(got.Text), got.Text)
+		}
+	}
+	for _, request := range []string{"/fail?error=short", "/fail?body=other", "/finish?body=trace"} { // their bodies are receipts
+		mustPost(t, "", atA+"/pub?topic=jobs", "x")
+		mustPost(t, "", atA+request, receiveOne(t, "", atB+pollJobs).Receipt)
+	}
+	if atSource, atWorker := len(tracesAt(t, atA)), len(tracesAt(t, atB)); atSource != 0 || atWorker != 4 {
+		t.Errorf("the nodes have %d and %d traces", atSource, atWorker)
+	}
+}
+
+func TestTracesSurviveARestartAndGoWithTheirChannel(t *testing.T) {
+	t.Parallel()
+	for _, deleted := range []string{"/channel/delete?topic=jobs&channel=c", "/topic/delete?topic=jobs"} {
+		dir := t.TempDir()
+		n := startNode(t, func(o *Options) { o.DataPath = dir })
+		at := n.Addresses().HTTP
+		restart := func(want int) {
+			t.Helper()
+			n.stop()
+			n = startNode(t, func(o *Options) { o.DataPath = dir })
+			at = n.Addresses().HTTP
+			if got := tracesAt(t, at); len(got) != want {
+				t.Errorf("%s: got %+v, want %d", deleted, got, want)
+			}
+		}
+		for _, trace := range []string{"saved at once", "saved by the stop"} {
+			mustPost(t, "", at+"/pub?topic=jobs", "x")
+			mustPost(t, "", at+"/reject?body=trace&receipt="+receiveOne(t, "", at+pollJobs).Receipt, trace)
+		}
+		restart(2)
+		for _, request := range []string{deleted, "/topic/create?topic=jobs", "/channel/create?topic=jobs&channel=c"} {
+			mustPost(t, "", at+request, "")
+		}
+		restart(0)
+		n.stop()
+	}
+}

@@ -1,0 +1,123 @@
+package traces
+
+import (
+	"log/slog"
+	"os"
+	"reflect"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+)
+
+func newFile(dir string) *File {
+	return NewFile(NewStore(0), files.On(new(testdisk.Disk)), dir, func(int64) error { return nil }, slog.New(slog.DiscardHandler))
+}
+
+func load(dir string) *File {
+	f := newFile(dir)
+	f.Load(func(api.QueueName) bool { return true })
+	return f
+}
+
+func TestOnlyTheTracesOfLastingChannelsSurviveARestart(t *testing.T) {
+	dir := t.TempDir()
+	f := load(dir)
+	for _, name := range []api.QueueName{jobs, mails, {Topic: "t", Channel: "c#ephemeral"}, {Topic: "t#ephemeral", Channel: "c"}} {
+		f.store.Add(name, example("a", "first"))
+		f.store.Add(name, example("b", "second"))
+	}
+	want := f.store.Of(jobs)
+	f.Close()
+	f.store.Forget(jobs)
+	f.Close() // it must write no more
+
+	f = newFile(dir)
+	f.Load(func(name api.QueueName) bool { return name != mails })
+	f.Close()
+	if s := load(dir).store; len(s.channels) != 1 || !reflect.DeepEqual(s.Of(jobs), want) {
+		t.Errorf("got %d channels, and %+v", len(s.channels), s.Of(jobs))
+	}
+}
+
+func TestSavesAreFewAndWaitForRoom(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		var isFull atomic.Bool
+		var saves atomic.Int32
+		f := load(dir)
+		f.checkRoom = func(int64) error {
+			saves.Add(1)
+			if isFull.Load() {
+				return testdisk.Err
+			}
+			return nil
+		}
+		go f.Run(t.Context())
+		wantSaved := func(name api.QueueName, want int) {
+			t.Helper()
+			time.Sleep(2 * shortestPause)
+			synctest.Wait()
+			if got := load(dir).store.Of(name); len(got) != want {
+				t.Errorf("the file has %+v for %v, want %d", got, name, want)
+			}
+		}
+		for range 100 {
+			f.store.Add(jobs, example("a", "first"))
+			time.Sleep(time.Millisecond)
+		}
+		wantSaved(jobs, 1)
+		if saves.Load() != 2 {
+			t.Errorf("it has saved %d times", saves.Load())
+		}
+		isFull.Store(true)
+		f.store.Add(mails, example("b", "second"))
+		wantSaved(mails, 0)
+		wantSaved(jobs, 1)
+		f.store.Forget(jobs)
+		wantSaved(jobs, 0)
+		isFull.Store(false)
+		wantSaved(mails, 1)
+	})
+}
+
+const stored = `{"format":1,"channels":[{"topic":"jobs","channel":"c","traces":[{"fingerprint":"","reason":"rejected",` +
+	`"error":"e","text":"a\n\tb","id":"00000000000000a1","attempt":2,"worker":"w","time":"2020-01-02T03:04:05Z"}]}]}`
+
+func TestOnlyAnIntactFileOfItsFormatIsRead(t *testing.T) {
+	sealed := func(text string) string { return string(files.Seal([]byte(text))) }
+	for text, want := range map[string]int{
+		sealed(stored):      1,
+		sealed(stored)[:90]: 0,
+		strings.Replace(sealed(stored), "a1", "a2", 1):   0,
+		sealed(strings.Replace(stored, ":1,", ":2,", 1)): 0,
+	} {
+		dir := t.TempDir()
+		os.WriteFile(newFile(dir).file.Path, []byte(text), 0o600)
+		if got := load(dir).store.Of(jobs); len(got) != want || (want == 1 && got[0].Text != "a\n\tb") {
+			t.Errorf("got %+v from %s", got, text)
+		}
+	}
+}
+
+func FuzzFile(f *testing.F) {
+	f.Add([]byte(stored))
+	f.Add(files.Seal([]byte(stored)))
+	f.Add([]byte(`{"channels":[null,{"traces":[null,{"text":"\u001b\r\n"}]}]}`))
+	f.Fuzz(func(t *testing.T, data []byte) {
+		first, second := newFile(""), NewStore(0)
+		loaded, _ := first.file.Decode(data)
+		first.store.restore(loaded.Value)
+		checkBounds(t, first.store)
+		want, _ := first.store.snapshot()
+		second.restore(want)
+		if got, _ := second.snapshot(); !reflect.DeepEqual(got, want) {
+			t.Errorf("a restart turns %+v into %+v", want, got)
+		}
+	})
+}
