@@ -293,3 +293,10 @@ func TestPackageKeepsItsConfigFile(t *testing.T) {
 		t.Error("any change of debian/nsqmesh.toml stops unattended upgrades; put advice into docs/install.md")
 	}
 }
+
+func TestImageGetsCurrentTimeZones(t *testing.T) {
+	steps := regexp.MustCompile(`(?s)AS zones\n.*apt-get update.* tzdata .*\nFROM scratch.*\nCOPY --from=zones /usr/share/zoneinfo /usr/share/zoneinfo\n`)
+	if !steps.MatchString(readDeployFile(t, "Dockerfile")) {
+		t.Error("the image would fall back on the old rules that Go compiles in")
+	}
+}

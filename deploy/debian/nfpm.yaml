@@ -11,7 +11,7 @@ description: |
   Every node is an nsqd and an nsqlookupd; nodes find each other by gossip. Clients of NSQ work with it unchanged.
 homepage: https://github.com/nsqmesh/nsqmesh
 license: MIT
-recommends: [ca-certificates]
+recommends: [ca-certificates, tzdata]
 contents:
   - {src: "${BINARY}", dst: /usr/bin/nsqmesh, file_info: {mode: 0755}, expand: true}
   - {src: deploy/debian/nsqmesh.service, dst: /lib/systemd/system/nsqmesh.service}

@@ -64,7 +64,8 @@ placement:
   priorityClassName: ""
 
 timing:
-  # How long a restarted node must be ready before it counts as available.
+  # How long a restarted node must be ready before it counts as available. By default this does not slow an update,
+  # because the pods are managed in parallel: Kubernetes restarts the next node as soon as the last one is ready.
   minReadySeconds: 10
   # How long a node keeps serving after its pod was told to end, so that Services stop sending clients to it first.
   stopDelaySeconds: 5

@@ -1,5 +1,5 @@
 // Package timetable reads the value of the setting schedule, and works out the times of its ticks. They are whole
-// seconds, and depend on the value alone, so all nodes find the same ones.
+// seconds, and depend only on the value and the rules of its time zone, so nodes with the same rules find the same ones.
 package timetable
 
 import (
@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 	"time"
-	_ "time/tzdata" // containers and Windows have no files of zones
+	_ "time/tzdata" // for hosts without files of zones; it can be a year old
 
 	cron "github.com/netresearch/go-cron"
 
