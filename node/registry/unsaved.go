@@ -3,6 +3,7 @@ package registry
 import (
 	"cmp"
 	"slices"
+	"strings"
 )
 
 // A node announces a create, delete or pause before it has saved it. After a crash, a full disk or the restore of an
@@ -44,7 +45,28 @@ func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 	}
 	if len(lost) > 0 && r.successorRank(d.owner) < wantedCopies {
 		r.inheritFrom(d.owner, lost)
+		r.logGivenBack(d, lost)
 	}
+}
+
+// logGivenBack logs the channels among a node's lost entries, because an operator who has removed them
+// from its disk on purpose would not know why they return.
+func (r *Registry) logGivenBack(d *document, lost map[string]entry) {
+	const maxNamed = 5
+	var channels []string
+	for k, e := range lost {
+		s, _ := parseKey(k)
+		if s.channel != "" && (s.kind == kindCreate || s.kind == kindName) && !e.hasExpired(r.clock.now()) {
+			channels = append(channels, s.topic+"/"+s.channel)
+		}
+	}
+	if len(channels) == 0 {
+		return
+	}
+	slices.Sort(channels)
+	channels = slices.Compact(channels)
+	r.log.Warn("gave a node back the channels that it has restarted without; to remove one, use nsqmesh channel delete",
+		"node", cmp.Or(d.node.Name, d.owner), "count", len(channels), "channels", strings.Join(channels[:min(len(channels), maxNamed)], ","))
 }
 
 // Successors returns the ids of the nodes that will republish the intents which this node has lost. Call it before

@@ -1,7 +1,9 @@
 package registry
 
 import (
+	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -51,6 +53,8 @@ func TestLostSubscriptionBringsBackAChannelThatOtherNodesHave(t *testing.T) {
 		"it never had a consumer":      {with("c"), with("c"), false},
 	} {
 		author, other := newRelaying(1), newRelaying(2)
+		var log strings.Builder
+		other.log = slog.New(slog.NewTextHandler(&log, nil))
 		author.SetTopic("t", c.lost)
 		other.SetTopic("t", c.ofOther)
 		exchange(t, author, other)
@@ -60,6 +64,9 @@ func TestLostSubscriptionBringsBackAChannelThatOtherNodesHave(t *testing.T) {
 		exchange(t, restarted, other)
 		if got := restarted.ChannelsBeyond("t", nil); slices.Contains(got, MeshChannel{Name: "c", Shared: true}) != c.comesBack {
 			t.Errorf("%s: the node sees %+v", name, got)
+		}
+		if strings.Contains(log.String(), "count=1 channels=t/c") != c.comesBack {
+			t.Errorf("%s: the other node has logged %q", name, &log)
 		}
 		restarted.SetTopic("t", sharing("c"))
 		if pull(t, other, restarted); len(other.Inherited()) > 0 {
