@@ -1,6 +1,7 @@
 package statsd
 
 import (
+	"maps"
 	"strconv"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -15,15 +16,21 @@ type report struct {
 	line    []byte // reused for each line
 
 	before, now counters
+
+	// backlogs says for each gauge of messages or clients whether it is above 0.
+	backlogs map[string]bool
 }
 
 // counters holds the values of one report by name. Deleted topics and channels are not in the next one, so a topic that is
 // created again starts from zero.
 type counters map[string]uint64
 
-func (p *Pusher) report() [][]byte {
-	r := &report{prefix: p.o.Prefix, limit: p.o.PacketSize, before: p.before, now: counters{}}
-	for _, t := range p.source.Stats("", "") {
+func (p *Pusher) report() [][]byte { return p.reportOf(p.source.Stats("", "")) }
+
+// reportOf returns the datagrams for some statistics, and remembers their values for the next report.
+func (p *Pusher) reportOf(topics []api.Topic) [][]byte {
+	r := &report{prefix: p.o.Prefix, limit: p.o.PacketSize, before: p.before, now: counters{}, backlogs: map[string]bool{}}
+	for _, t := range topics {
 		if p.o.ExcludeEphemeral && names.Ephemeral(t.Name) {
 			continue
 		}
@@ -37,7 +44,13 @@ func (p *Pusher) report() [][]byte {
 	if p.o.MemStats {
 		r.memory(ReadMemory())
 	}
-	p.before = r.now
+	for name := range p.backlogs {
+		if _, exists := r.backlogs[name]; !exists { // its queue has left, and the server would keep the last value
+			r.gauge(name, 0)
+		}
+	}
+	maps.DeleteFunc(r.backlogs, func(_ string, positive bool) bool { return !positive })
+	p.before, p.backlogs = r.now, r.backlogs
 	return r.packets
 }
 
@@ -45,21 +58,21 @@ func (r *report) topic(t *api.Topic) {
 	scope := "topic." + t.Name + "."
 	r.counter(scope+"message_count", uint64(t.MessageCount))
 	r.counter(scope+"message_bytes", uint64(t.MessageBytes))
-	r.gauge(scope+"depth", t.Depth)
-	r.gauge(scope+"backend_depth", t.BackendDepth)
+	r.backlog(scope+"depth", t.Depth)
+	r.backlog(scope+"backend_depth", t.BackendDepth)
 	r.latency(scope, t.Latency)
 }
 
 func (r *report) channel(topic string, c *api.Channel) {
 	scope := "topic." + topic + ".channel." + c.Name + "."
 	r.counter(scope+"message_count", uint64(c.MessageCount))
-	r.gauge(scope+"depth", c.Depth)
-	r.gauge(scope+"backend_depth", c.BackendDepth)
-	r.gauge(scope+"in_flight_count", c.InFlight)
-	r.gauge(scope+"deferred_count", c.Deferred)
+	r.backlog(scope+"depth", c.Depth)
+	r.backlog(scope+"backend_depth", c.BackendDepth)
+	r.backlog(scope+"in_flight_count", c.InFlight)
+	r.backlog(scope+"deferred_count", c.Deferred)
 	r.counter(scope+"requeue_count", uint64(c.RequeueCount))
 	r.counter(scope+"timeout_count", uint64(c.TimeoutCount))
-	r.gauge(scope+"clients", c.ClientCount)
+	r.backlog(scope+"clients", c.ClientCount)
 	r.latency(scope, c.Latency)
 }
 
@@ -90,6 +103,12 @@ func (r *report) counter(name string, value uint64) {
 		value -= last
 	}
 	r.add(name, strconv.AppendUint(nil, value, 10), "|c\n")
+}
+
+// backlog reports a gauge that must return to 0 when its queue is gone.
+func (r *report) backlog(name string, value int64) {
+	r.backlogs[name] = value > 0
+	r.gauge(name, value)
 }
 
 func (r *report) gauge(name string, value int64) {

@@ -1,7 +1,8 @@
 // Package statsd pushes the counters of a node's topics and channels to a statsd server over UDP, under the names that stock
 // nsqd uses, so existing graphs continue.
 //
-// A Pusher never waits for an answer and keeps no socket between pushes. Only Run uses the last counters, so no lock guards them.
+// A Pusher never waits for an answer and keeps no socket between pushes. Only Run, and after it LastReport, use the
+// last values, so no lock guards them.
 //
 // This package is a part of the program and may change.
 package statsd
@@ -53,6 +54,12 @@ type Pusher struct {
 	source StatsReader
 	dial   func(context.Context) (net.Conn, error) // replaced by tests
 	before counters
+
+	// backlogs holds the names of the gauges that counted messages or clients in the last report, and were not 0.
+	backlogs map[string]bool
+
+	// unsent holds the rest of the report that the end of Run has interrupted.
+	unsent [][]byte
 }
 
 // New returns a Pusher that has pushed nothing yet.
@@ -87,17 +94,20 @@ func (p *Pusher) push(ctx context.Context) error {
 		return fmt.Errorf("dial statsd: %w", err)
 	}
 	defer conn.Close()
-	return p.send(ctx, conn, p.report())
+	window := p.o.Interval - min(time.Second, p.o.Interval/2) // done well before the next report
+	return p.send(ctx, conn, p.report(), window)
 }
 
-// send spreads the datagrams over time, because a burst would overflow buffers on the way. It continues after a failed write: with
+// send spreads the datagrams over a window, because a burst would overflow buffers on the way. It continues after a failed write: with
 // UDP that reports an earlier datagram, and the server may be back for the next.
-func (p *Pusher) send(ctx context.Context, conn net.Conn, packets [][]byte) error {
-	window := p.o.Interval - min(time.Second, p.o.Interval/2) // done well before the next report
+func (p *Pusher) send(ctx context.Context, conn net.Conn, packets [][]byte, window time.Duration) error {
+	began := time.Now()
 	pause := window / time.Duration(max(len(packets), 1))
 	var failed error
 	for i, packet := range packets {
-		if i > 0 && !sleep.For(ctx, pause) {
+		// Short sleeps overshoot, so each datagram has its own time.
+		if wait := time.Duration(i)*pause - time.Since(began); wait > 0 && !sleep.For(ctx, wait) {
+			p.unsent = packets[i:]
 			return ctx.Err()
 		}
 		if _, err := conn.Write(packet); err != nil {

@@ -228,14 +228,16 @@ func TestPacketsBreakAtLines(t *testing.T) {
 // fakeConn replaces the socket of every push and records when datagrams are sent.
 type fakeConn struct {
 	net.Conn
-	start  time.Time
-	sent   []time.Duration
-	closed int
-	err    error
+	start   time.Time
+	sent    []time.Duration
+	packets [][]byte
+	closed  int
+	err     error
 }
 
 func (w *fakeConn) Write(b []byte) (int, error) {
 	w.sent = append(w.sent, time.Since(w.start))
+	w.packets = append(w.packets, b)
 	return len(b), w.err
 }
 
