@@ -192,3 +192,20 @@ func TestAlertSaysIfAStopWouldLoseMessages(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyASidecarMayJoinForAMomentWithoutAnAlert(t *testing.T) {
+	for _, c := range []struct {
+		sidecar bool
+		ms      int64
+		alerts  int
+	}{{true, 500, 0}, {true, 60_000, 1}, {false, 500, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			f := newFakeFleet(1, encodeTopics())
+			f.addressless = []api.Member{{ID: "id-new", Name: "new", Status: "alive", Sidecar: c.sidecar, StatusForMs: c.ms}}
+			got := laterState(t, f.admin()).Alerts()
+			if len(got) != c.alerts || (c.alerts > 0 && !strings.HasPrefix(got[0].Next, "Wait")) {
+				t.Errorf("%+v: got %#v", c, got)
+			}
+		})
+	}
+}

@@ -33,6 +33,7 @@ const byteOrderMark = "\ufeff"
 type auditLine struct {
 	Format int `json:"format,omitempty"`
 	AuditEntry
+	Crash *api.Crash `json:"crash,omitempty"`
 }
 
 // auditLog holds the actions performed through this node, or its events, oldest first. It keeps them in memory and in a file with
@@ -120,6 +121,7 @@ func decodeLines(in io.Reader) (d decodedLines, _ error) {
 		case line.Format > auditFormat:
 			d.newerFormat = line.Format
 		default:
+			line.crash = line.Crash
 			d.entries = append(d.entries, line.bounded())
 		}
 		if errors.Is(err, io.EOF) {
@@ -136,7 +138,7 @@ func decodeLines(in io.Reader) (d decodedLines, _ error) {
 func encodeLines(entries ...AuditEntry) []byte {
 	var text bytes.Buffer
 	for _, e := range entries {
-		_ = json.NewEncoder(&text).Encode(auditLine{auditFormat, e}) // plain data cannot fail
+		_ = json.NewEncoder(&text).Encode(auditLine{auditFormat, e, e.crash}) // plain data cannot fail
 	}
 	return text.Bytes()
 }

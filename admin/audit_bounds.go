@@ -108,7 +108,7 @@ func shortResults(all []NodeResult) []NodeResult {
 // request, of which a short substring would keep all alive.
 func (e AuditEntry) clone() (c AuditEntry) {
 	_ = json.Unmarshal(encodeLines(e), &c) // bounded has encoded it before
-	c.When, c.Result.Key = e.When, e.Result.Key
+	c.When, c.Result.Key, c.crash = e.When, e.Result.Key, e.crash
 	return c
 }
 

@@ -110,7 +110,7 @@ func (w *watcher) chooseNeighbours(view *api.Mesh) {
 	known := make(map[string]memberState, len(all))
 	for _, m := range all {
 		state, has := w.known[m.ID]
-		if m.reachable() { // a failed member keeps its flag, which crashText needs when the member returns
+		if m.reachable() { // a failed member keeps its flag, which recordEvents needs when the member returns
 			state.followed = slices.Contains(followed, m)
 		}
 		if !state.followed {
@@ -152,9 +152,10 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 		case !known && !m.Self:
 			w.record(Joined, name, "joined the mesh")
 		case restarted && !stoppedCleanly:
-			w.record(Crashed, name, w.crashText(m.ID, before))
+			// The counters of a member that this node does not poll may be hours old.
+			w.recordCrash(m, keepIf(before.followed, w.a.lastKnown.lostInCrash(m.ID)))
 		case first && w.a.events.lacksCleanStop(m.Name): // m is this node, which has just started
-			w.record(Crashed, name, crashSummary)
+			w.recordCrash(m, api.Crash{})
 		case cameBack && !restarted && before.status == "dead": // it has hung, or was cut off
 			w.record(Started, name, "answers again")
 		case cameBack, first:
@@ -222,18 +223,25 @@ func (w *watcher) checkReleases(ctx context.Context) {
 
 const crashSummary = "crashed and started again"
 
-// crashText returns the text of a Crashed event. It says how many messages were lost from memory only if this node
-// polls the crashed one, because otherwise its counters may be hours old.
-func (w *watcher) crashText(id string, m memberState) string {
-	text := crashSummary
-	if n := w.a.lastKnown.lostInCrash(id); n > 0 && m.followed {
-		text += "; it has lost about " + Plural(n, "message") + " that it had only in memory"
+// recordCrash logs a Crashed event, with its loss if that was counted. Status gets only the crashes
+// that this node knows best: its own, and those that it has counted.
+func (w *watcher) recordCrash(m *api.Member, loss api.Crash) {
+	loss.Node = cmp.Or(m.Name, m.ID)
+	e := w.event(Crashed, loss.Node, crashSummary)
+	if loss.Messages > 0 {
+		e.Result.Summary += "; it has lost about " + Plural(loss.Messages, "message") + " that it had only in memory"
 	}
-	return text
+	if loss.Messages > 0 || m.Self {
+		e.crash = &loss
+	}
+	w.a.crashes.add(e)
+	w.a.events.add(e)
 }
 
-func (w *watcher) record(k Kind, node, text string) {
-	w.a.events.add(AuditEntry{When: time.Now(), Via: w.a.Name, Action: Action{Kind: k, Nodes: []string{node}}, Result: Result{OK: true, Summary: text}})
+func (w *watcher) record(k Kind, node, text string) { w.a.events.add(w.event(k, node, text)) }
+
+func (w *watcher) event(k Kind, node, text string) AuditEntry {
+	return AuditEntry{When: time.Now(), Via: w.a.Name, Action: Action{Kind: k, Nodes: []string{node}}, Result: Result{OK: true, Summary: text}}
 }
 
 // removalInterval is the time for which removals are added up, so that a disk that stays full does not push out all other events.

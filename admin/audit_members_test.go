@@ -113,7 +113,7 @@ func TestCrashIsCountedByTheCountersBeforeIt(t *testing.T) {
 		a := newFakeFleet(1, nil).admin()
 		a.lastKnown.store(&member{NodeRow: NodeRow{ID: "n2"}}, &statsAnswer{Stats: api.Stats{StartTime: 1, Topics: []api.Topic{{Depth: 7, Volatile: 7}}}})
 		a.lastKnown.store(&member{NodeRow: NodeRow{ID: "n2"}}, &statsAnswer{Stats: api.Stats{StartTime: 2}}) // before the event is recorded
-		if got := a.lastKnown.lostInCrash("n2"); got != 7 {
+		if got := a.lastKnown.lostInCrash("n2").Messages; got != 7 {
 			t.Errorf("got %d lost messages, want 7", got)
 		}
 	})

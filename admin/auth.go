@@ -138,6 +138,9 @@ func pageOf(req *http.Request) string {
 // authenticate identifies the sender by token, proxy header or session, and removes the rights that the port does not grant.
 func (a *Admin) authenticate(w http.ResponseWriter, req *http.Request) visitor {
 	v := visitor{user: User{From: a.Proxy.client(req)}}
+	if a.ClaimedUser != nil {
+		v.user.claimed = clip(a.ClaimedUser(req), longestName)
+	}
 	csrfScope := ""
 	if onAPIPort(req.Context()) {
 		v.user.Principal, v.account, v.refused = a.Gate.Caller(req)

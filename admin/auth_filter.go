@@ -91,12 +91,28 @@ func (m member) only(sees topicFilter) *member {
 	if m.Vitals != nil {
 		m.Vitals = new(*m.Vitals)
 		m.Vitals.Drain = nil
+		m.Vitals.Incidents = visibleIncidents(sees, m.incidents())
 		m.Vitals.Refusing = &api.Refusing{
 			Topics: visible(sees, m.Vitals.Refused().Topics, func(r api.TopicRefusal) string { return r.Topic }),
 			ByDisk: visible(sees, m.Vitals.Refused().ByDisk, func(topic string) string { return topic }),
 		}
 	}
 	return &m
+}
+
+// visibleIncidents returns a copy of a node's incidents with only the losses and consumers of visible topics.
+func visibleIncidents(sees topicFilter, in api.Incidents) *api.Incidents {
+	in.Lockouts = visible(sees, in.Lockouts, func(l api.Lockout) string { return l.Topic })
+	in.Crashes = slices.Clone(in.Crashes)
+	for i := range in.Crashes {
+		c := &in.Crashes[i]
+		c.Queues = visible(sees, c.Queues, func(q api.Drop) string { return q.Topic })
+		c.Messages = 0
+		for _, q := range c.Queues {
+			c.Messages += keepIf(q.Channel == "", q.Messages)
+		}
+	}
+	return &in
 }
 
 // only returns a copy of a node's counters with just the topics that pass the filter. s may be nil.

@@ -27,6 +27,9 @@ type User struct {
 
 	// From is the sender's IP address, also behind a trusted proxy.
 	From string
+
+	// claimed is the result of Options.ClaimedUser. It goes into the log, and gives no rights.
+	claimed string
 }
 
 // Need says which rights a request for a page or to the API requires.

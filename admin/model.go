@@ -126,7 +126,8 @@ type Overview struct {
 
 	NodeRows []NodeRow `json:"node_rows"`
 
-	// Notes describes risks that raise no alert, such as a home without a replica.
+	// Notes describes risks and incidents that raise no alert, such as a home without a replica, a
+	// recent crash or a consumer that is locked out.
 	Notes []string `json:"notes,omitempty"`
 }
 

@@ -282,6 +282,10 @@ type AuditEntry struct {
 
 	// Rollout is an id that all steps of one `nsqmesh apply` share.
 	Rollout string `json:"rollout,omitempty"`
+
+	// crash has the details of a Crashed event, or is nil. They are saved, but not served with the event,
+	// because every user sees that, and they name topics.
+	crash *api.Crash
 }
 
 // Kinds that describe an event on Nodes[0] rather than a user's action.

@@ -56,14 +56,6 @@ func (s *statsAnswer) exposureOf(m *member, t *api.Topic) Stakes {
 	return Stakes{Replicated: all - unreplicated, OnDisk: unreplicated - memory, InMemory: memory}
 }
 
-// inMemory returns the number of messages that a member had only in memory. s may be nil.
-func (s *statsAnswer) inMemory() (n int64) {
-	for i := 0; s != nil && i < len(s.Topics); i++ {
-		n += s.exposureOf(new(member), &s.Topics[i]).InMemory // with a blank member, no clean stop is assumed
-	}
-	return n
-}
-
 // withoutReplicated returns a copy of a member's counters minus its replicated messages. After a failover the new
 // leader reports those, so they would count twice.
 func withoutReplicated(whole *statsAnswer) *statsAnswer {

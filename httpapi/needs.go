@@ -80,7 +80,7 @@ func (r *router) guarded(needsOf need, next answerer) answerer {
 		if err == nil {
 			return next(w, req)
 		}
-		r.onDenied(req)
+		r.onDenied(req, err)
 		if access.Redirect(w, req, err) {
 			return http.StatusTemporaryRedirect
 		}

@@ -120,6 +120,10 @@ type NsqdOptions struct {
 	// It may be nil.
 	Refused func(topic string, reason api.Reason, err error)
 
+	// TurnedAway is called for each worker that is not let in, and for each publisher that fails to log
+	// in. Its topic and channel are as the client has sent them. It may be nil.
+	TurnedAway func(api.Lockout)
+
 	// Refusals returns the topics that refuse publishes. It may be nil.
 	Refusals func(context.Context) []api.TopicRefusal
 
@@ -199,6 +203,9 @@ type Nsqd struct {
 	// warnBinary limits the warning about a deprecated value of the parameter "binary" to one.
 	warnBinary sync.Once
 
+	// ignoredDelays limits the warnings about delays that have no effect.
+	ignoredDelays loglimit.Limiter
+
 	// changes lets /stats?since= list only the topics that have changed.
 	changes *changeTracker
 
@@ -213,7 +220,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	a := &Nsqd{NsqdOptions: o, changes: newChangeTracker(), polls: newPollLimits(&o)}
 	a.batches.New = func() any { return new(batch) }
 	r := newRouter(o.Gate, o.Log)
-	r.onDenied = a.countDenied
+	r.onDenied = func(req *http.Request, err error) { a.countDenied(req, access.LockoutOf(req.RemoteAddr, err)) }
 	r.events, r.nodeID = o.Events, o.ID
 	a.routes = r
 	r.plain(openapi.Ping, nothing, a.ping)
@@ -320,7 +327,7 @@ func (a *Nsqd) vitals(req *http.Request, q *params) (any, error) {
 		answer.Refusing.Topics = a.visibleRefusals(req)
 	}
 	if a.routes.hiddenTopics(req) != nil {
-		answer.Refusing.ByDisk = nil
+		answer.Refusing.ByDisk, answer.Incidents = nil, nil
 	}
 	answer.HeapBytes, answer.SystemBytes, answer.Goroutines = samples[0].Value.Uint64(), samples[1].Value.Uint64(), samples[2].Value.Uint64()
 	if a.Draining.Draining() && a.routes.hiddenTopics(req) == nil { // Status visits all queues, and its errors may name any topic

@@ -54,10 +54,10 @@ var publishes = map[string]struct {
 	"pub with a sign":                 {"/pub?topic=t&defer=%2B5", "x", 200, "OK", "t()", nil},
 	"pub with a longer delay":         {"/pub?topic=t&defer=3600001", "x", 400, delayTooLong, "t()", nil},
 	"pub with a huge delay":           {"/pub?topic=t&defer=9223372036854775807", "x", 400, delayTooLong, "t()", nil},
-	"pub with an overflowing delay":   {"/pub?topic=t&defer=9223372036854775808", "x", 400, "INVALID_DEFER", "t()", nil},
-	"pub with a delay in the past":    {"/pub?topic=t&defer=-1", "x", 400, "INVALID_DEFER", "t()", nil},
-	"pub with a word for a delay":     {"/pub?topic=t&defer=soon", "x", 400, "INVALID_DEFER", "t()", nil},
-	"pub with an empty delay":         {"/pub?topic=t&defer=", "x", 400, "INVALID_DEFER", "t()", nil},
+	"pub with an overflowing delay":   {"/pub?topic=t&defer=9223372036854775808", "x", 400, delayMalformed, "t()", nil},
+	"pub with a delay in the past":    {"/pub?topic=t&defer=-1", "x", 400, delayMalformed, "t()", nil},
+	"pub with a word for a delay":     {"/pub?topic=t&defer=soon", "x", 400, delayMalformed, "t()", nil},
+	"pub with an empty delay":         {"/pub?topic=t&defer=", "x", 400, delayMalformed, "t()", nil},
 
 	"mpub":                             {"/mpub?topic=t", "one\ntwo\nthree", 200, "OK", "t()", []string{"one", "two", "three"}},
 	"mpub of odd lines":                {"/mpub?topic=t", "\na\n\n\nb\r\nc\n", 200, "OK", "t()", []string{"a", "b\r", "c"}},
@@ -282,3 +282,5 @@ func FuzzMpubLines(f *testing.F) {
 		}
 	})
 }
+
+const delayMalformed = `INVALID_DEFER","reason":"give whole milliseconds without a unit, such as defer=30000 for 30s`

@@ -1,6 +1,7 @@
 package httpapi
 
 import (
+	"errors"
 	"io"
 	"net/http"
 	"strconv"
@@ -23,6 +24,8 @@ var (
 	errBodyTooBig   = &apiError{http.StatusRequestEntityTooLarge, "BODY_TOO_BIG"}
 	errBadBody      = &apiError{http.StatusRequestEntityTooLarge, "BAD_BODY"}
 	errBadMessage   = &apiError{http.StatusRequestEntityTooLarge, "BAD_MESSAGE"}
+
+	errDeferForm = errors.New("give whole milliseconds without a unit, such as defer=30000 for 30s")
 )
 
 // published is the answer to every publish that was accepted.
@@ -46,6 +49,7 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.warnOfIgnoredDelay(req, q, "delay")
 	m := message.Message{Body: body}
 	if text, ok := q.lookup("defer"); ok {
 		if err := a.setDelay(topic, &m, text); err != nil {
@@ -66,7 +70,7 @@ func (a *Nsqd) setDelay(topic *queue.Topic, m *message.Message, text string) err
 		limit = max(limit, p.DeferLimit(limit)) // a lower max-defer is enforced by the publish itself
 	}
 	if err != nil || ms < 0 {
-		return errInvalidDefer
+		return withReason{errInvalidDefer, errDeferForm}
 	}
 	if ms > limit.Milliseconds() {
 		return withReason{errInvalidDefer, queue.DelayTooLong(limit)}
@@ -79,6 +83,21 @@ func (a *Nsqd) setDelay(topic *queue.Topic, m *message.Message, text string) err
 		m.Due = m.Timestamp + ms*int64(time.Millisecond)
 	}
 	return nil
+}
+
+// warnOfIgnoredDelay logs, once a minute for each topic, that a publish asks for a delay by an argument
+// that its route does not have. A refusal would stop publishers that a stock nsqd tolerates.
+func (a *Nsqd) warnOfIgnoredDelay(req *http.Request, q *params, arguments ...string) {
+	for _, name := range arguments {
+		if value := q.Get(name); value == "" || value == "0" {
+			continue
+		}
+		topic := q.Get("topic")
+		if suppressed, ok := a.ignoredDelays.Allow(req.URL.Path + " " + name + " " + topic); ok {
+			a.Log.Warn("ignored the delay of a publish; only /pub takes one, as defer=MILLISECONDS",
+				"path", req.URL.Path, "argument", name, "topic", topic, "from", req.RemoteAddr, "suppressed", suppressed)
+		}
+	}
 }
 
 // checkTTL refuses a delay after which no channel could deliver the message.
@@ -98,6 +117,7 @@ func (a *Nsqd) mpub(req *http.Request, q *params) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	a.warnOfIgnoredDelay(req, q, "defer", "delay")
 	body, readErr := readBody(req, a.Limits.MaxBodySize)
 	b := a.batches.Get().(*batch)
 	defer a.releaseBatch(b)

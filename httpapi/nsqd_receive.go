@@ -148,6 +148,7 @@ func (a *Nsqd) refusePoll(w http.ResponseWriter, req *http.Request, err error) i
 	case errors.Is(err, errHungUp), errors.Is(err, context.Canceled):
 		panic(http.ErrAbortHandler) // a client that has only closed its sending half must not read an empty 200
 	case lacksRight:
+		a.routes.onDenied(req, err)
 		return refuse(w, req, err)
 	}
 	return writeError(w, a.routes.clientError(req, pollErrors.translate(err)))

@@ -25,20 +25,36 @@ func (a *Nsqd) countingRefusals(publish handler) handler {
 // countRefusal reports a failed publish to a.Refused. A protocol error counts as invalid; for any other the reason
 // stays empty, and Refused goes by the underlying error.
 func (a *Nsqd) countRefusal(topic string, err error) {
-	if hidden, ok := errors.AsType[withReason](err); ok {
-		err = hidden.reason
-	}
 	var reason api.Reason
 	if _, ofProtocol := errors.AsType[*apiError](err); ofProtocol {
 		reason = api.RefusedInvalid
 	}
+	if hidden, ok := errors.AsType[withReason](err); ok {
+		err = hidden.reason
+	}
 	a.Refused(topic, reason, err)
 }
 
-// countDenied reports a request that was not let in, if it is a publish.
-func (a *Nsqd) countDenied(req *http.Request) {
-	if a.Refused != nil && isPublish(req) {
-		a.Refused(req.URL.Query().Get("topic"), api.RefusedDenied, nil)
+// countDenied reports a publisher or worker that was not let in, with the cause that it would get over TCP.
+func (a *Nsqd) countDenied(req *http.Request, l api.Lockout) {
+	q := paramsOf(req)
+	switch {
+	case IsForWorkers(req.URL.Path):
+		l.Topic, l.Channel = q.Get("topic"), q.Get("channel")
+	case !isPublish(req):
+		return
+	case l.Cause == api.LockoutConnections, l.Cause == api.LockoutUnchecked:
+		// The advice for a denied publish would blame the publisher's token.
+	default:
+		if a.Refused != nil {
+			a.Refused(q.Get("topic"), api.RefusedDenied, nil)
+		}
+		if l.Cause != api.LockoutLogin { // a failed login is reported for any client
+			return
+		}
+	}
+	if a.TurnedAway != nil {
+		a.TurnedAway(l)
 	}
 }
 

@@ -17,6 +17,7 @@ var (
 	opPublish = openapi.Operation{
 		ID: "publish", Route: "POST /pub", Tag: openapi.Publishing, Stock: true,
 		Summary: "Publish the body as one message",
+		Details: "Only `defer` delays it, and takes no unit. As in NSQ, `delay` has no effect here; the node logs a warning.",
 		Args: []openapi.Arg{
 			topicArg,
 			openapi.Number("defer", "milliseconds until it is delivered, at most --max-req-timeout or the policy's max-defer, and less than its message-ttl"),
@@ -31,7 +32,7 @@ var (
 		Errors: openapi.Errors{
 			400: "INVALID_TOPIC, MSG_EMPTY, INVALID_DEFER, MISSING_FIELD",
 			404: "TOPIC_NOT_FOUND, by auto-create=false",
-			413: "MSG_TOO_BIG, BODY_TOO_BIG; for a binary batch BAD_BODY, BAD_MESSAGE",
+			413: "MSG_TOO_BIG, BODY_TOO_BIG",
 			429: "QUEUE_FULL by a policy, LIMIT_REACHED by a limit",
 			503: "DRAINING, RESTORING, NO_QUORUM; EXITING, as in NSQ also if the disk refuses, and `reason` then says why",
 		},
@@ -39,7 +40,8 @@ var (
 	opPublishBatch = openapi.Operation{
 		ID: "publishBatch", Route: "POST /mpub", Tag: openapi.Publishing, Stock: true,
 		Summary: "Publish each line of the body as a message",
-		Details: "An invalid batch stores nothing. After a 503, a part of it may be stored.",
+		Details: "An invalid batch stores nothing. After a 503, a part of it may be stored. " +
+			"A batch cannot be delayed: as in NSQ, `defer` and `delay` have no effect here, and the node logs a warning.",
 		Args: []openapi.Arg{
 			topicArg,
 			openapi.Switch("binary", "the body is a count and that many messages, each behind its size: 32-bit numbers, big endian"),
@@ -47,7 +49,13 @@ var (
 		Body:    openapi.Bytes,
 		Answer:  openapi.PlainText,
 		Headers: opPublish.Headers,
-		Errors:  opPublish.Errors,
+		Errors: openapi.Errors{
+			400: "INVALID_TOPIC, MISSING_FIELD",
+			404: opPublish.Errors[404],
+			413: "MSG_TOO_BIG, BODY_TOO_BIG; for a binary batch BAD_BODY, BAD_MESSAGE",
+			429: opPublish.Errors[429],
+			503: opPublish.Errors[503],
+		},
 	}
 	opCancelJob = openapi.Operation{
 		ID: "cancelJob", Route: "POST /cancel", Tag: openapi.Publishing,

@@ -71,7 +71,7 @@ type router struct {
 	nodeID string
 
 	// onDenied is called when the gate refuses a request. It is never nil.
-	onDenied func(*http.Request)
+	onDenied func(*http.Request, error)
 }
 
 // newRouter returns a router without routes. A nil gate lets everybody in.
@@ -79,7 +79,7 @@ func newRouter(gate *access.Gate, log *slog.Logger) *router {
 	if gate == nil {
 		gate = access.NewGate(access.Options{})
 	}
-	r := &router{mux: httprouter.New(), gate: gate, log: log, needs: map[string]need{}, onDenied: func(*http.Request) {}}
+	r := &router{mux: httprouter.New(), gate: gate, log: log, needs: map[string]need{}, onDenied: func(*http.Request, error) {}}
 	r.mux.NotFound = r.noRoute(errNotFound)
 	r.mux.MethodNotAllowed = r.noRoute(errMethodNotAllowed)
 	r.mux.PanicHandler = r.panicked

@@ -69,7 +69,7 @@ func (a *Nsqd) TLSRequired(httpsPort int) http.Handler {
 		case "GET/health/ready":
 			a.readiness(false)(w, req)
 		default:
-			a.countDenied(req)
+			a.countDenied(req, access.LockoutWithoutTLS(req.RemoteAddr))
 			if isPublish(req) || IsForWorkers(req.URL.Path) { // commands and nsqadmin send the others, and go on to HTTPS
 				a.routes.gate.RecordUntried(access.HTTP, req.RemoteAddr, admin.ErrTLSRequired)
 			}

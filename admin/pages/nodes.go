@@ -35,6 +35,8 @@ func (p *Pages) nodeTags(n *admin.NodeRow) (tags []tag) {
 		tags = append(tags, tag{"left", "", "it was stopped " + formatMs(n.StatusFor) + " ago"})
 	case n.Standing() == standing.Lost:
 		tags = append(tags, tag{n.Status, "bad", n.Why})
+	case n.IsJoining():
+		tags = append(tags, tag{"joining", "warn", n.Why})
 	case !n.Answers:
 		tags = append(tags, tag{"no answer", "bad", n.Why})
 	case n.Stopping:

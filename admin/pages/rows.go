@@ -296,13 +296,13 @@ func minorTiles(v *visit, c admin.Counts) []tile {
 	var lost []tile
 	if v.HasNode { // a stock nsqd reports neither
 		consumers.Note = "ready for " + formatCount(c.Ready)
-		lost = lostTiles(c)
+		lost = lostTiles(c, v.mesh.CrashNote(v.req.PathValue("topic"), v.req.PathValue("channel")))
 	}
 	return append([]tile{countTile("In flight", c.InFlight), consumers, countTile("Messages", c.Messages)}, lost...)
 }
 
 // lostTiles say how many messages left without being finished, and why. Dead letters and filtered messages get tiles of their own.
-func lostTiles(c admin.Counts) []tile {
+func lostTiles(c admin.Counts, crashNote string) []tile {
 	l := c.Lost
 	var why []string
 	for _, one := range []struct {
@@ -313,7 +313,8 @@ func lostTiles(c admin.Counts) []tile {
 			why = append(why, formatCount(one.n)+" "+one.word)
 		}
 	}
-	tiles := []tile{{Name: "Lost", Value: formatCount(c.LostForGood()), Note: joinNames(why), Bad: c.LostForGood() > 0}}
+	note := strings.Trim(joinNames(why)+"; "+crashNote, "; ")
+	tiles := []tile{{Name: "Lost", Value: formatCount(c.LostForGood()), Note: note, Bad: c.LostForGood() > 0}}
 	if l.DeadLettered > 0 {
 		tiles = append(tiles, countTile("Dead-lettered", l.DeadLettered))
 	}

@@ -145,6 +145,9 @@ func TestNsqadminGuards(t *testing.T) {
 	pages.answers("PUT /nsq/config/log_level debug", 403, "")
 	pages.answers("DELETE /nsq/api/topics/orders", 200, `"message":""`)
 	nsqd.answers("POST /topic/pause?topic=orders", 404, "")
+	if log := pages.log.String(); !strings.Contains(log, "who=anna") || strings.Contains(log, `who=""`) {
+		t.Errorf("the log does not name the user of each action: %s", log)
+	}
 }
 
 func TestNsqadminUsesItsTLSOptions(t *testing.T) {

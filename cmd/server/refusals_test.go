@@ -142,3 +142,39 @@ func TestATeamSeesOnlyTheRefusalsOfItsTopics(t *testing.T) {
 		t.Errorf("the overview does not say that it is limited (%v)", err)
 	}
 }
+
+func TestBothProtocolsExplainARefusedDelayAlike(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, nil)
+	at := n.Addresses().HTTP
+	mustPost(t, "", at+"/policy/set?pattern=*", `{"message-ttl":"1m"}`)
+	for _, delay := range []string{"86400000", "120000", "30s", "-1"} {
+		web, wire := "web"+delay, "wire"+delay
+		mustPost(t, "", at+"/topic/create?topic="+wire, "")
+		call(t, "", "POST", at+"/pub?topic="+web+"&defer="+delay, "x")
+		n.lastAnswer(t, withBody("DPUB "+wire+" "+delay, "x"))
+		got := map[string]string{}
+		for _, r := range n.node.Intake.Refusals(t.Context()) {
+			got[r.Topic] = string(r.Reason) + ": " + r.Text
+		}
+		if got[web] != got[wire] || !strings.HasPrefix(got[web], "invalid") {
+			t.Errorf("a delay of %s is %q over HTTP, and %q over TCP", delay, got[web], got[wire])
+		}
+	}
+}
+
+func TestIgnoredDelayIsLoggedOnce(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, nil)
+	for target, want := range map[string]int{
+		"/pub?delay=30s": 1, "/mpub?defer=30000": 1, "/mpub?delay=30s": 1, "/pub?defer=30000": 0, "/mpub?defer=0": 0,
+	} {
+		before := len(n.log.String())
+		for range 3 {
+			mustPost(t, "", n.Addresses().HTTP+target+"&topic=t", "x")
+		}
+		if got := strings.Count(n.log.String()[before:], "ignored the delay"); got != want {
+			t.Errorf("%s: got %d warnings, want %d", target, got, want)
+		}
+	}
+}

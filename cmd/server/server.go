@@ -188,6 +188,11 @@ type Server struct {
 	nsqdAPI, lookupdAPI http.Handler
 
 	policyReloads *policyReloader
+
+	lockouts lockouts
+
+	// sendLastReport is set during the stop of a node that reports to statsd.
+	sendLastReport func(context.Context)
 }
 
 // New returns a node that does nothing before Run.

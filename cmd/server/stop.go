@@ -25,10 +25,11 @@ import (
 //  5. Let the last answers reach the nodes that store those jobs, and the last forwards get theirs.
 //  6. Only if step 1 has failed: move the messages that the disk still refuses to other nodes.
 //  7. Stop the node's parts in the reverse order of their start, which leaves the mesh.
+//  8. Send statsd a last report. It takes up to a second, so it follows the last save.
 //
 // Until step 7 the node is a full member: its replicas vote, its relay carries answers both ways,
 // and consumers' lookups list it, because some clients close their connections to unlisted nodes.
-// Steps 3 and 4 share the deadline of --stop-grace. Hurry ends the waits of steps 3 to 6.
+// Steps 3 and 4 share the deadline of --stop-grace. Hurry ends the waits of steps 3 to 6 and 8.
 
 const (
 	// jobPoll is the time between two looks at the running jobs, each of which visits all channels.
@@ -68,14 +69,21 @@ func (s *Server) stop() error {
 			s.log.Info("messages saved")
 		}
 	}
+	var rescue *queue.Rescue
 	if s.ready.started.Load() {
 		s.finishWork()
 		if saveFailed {
-			rescue := s.rescue()
-			defer s.logRescue(rescue) // after the last save, which is a part of step 7
+			rescue = s.rescue()
 		}
 	}
-	return s.life.stop()
+	err := s.life.stop()
+	if rescue != nil {
+		s.logRescue(rescue) // after the last save, which is a part of step 7
+	}
+	if s.sendLastReport != nil {
+		s.sendLastReport(s.graceCtx)
+	}
+	return err
 }
 
 // finishWork takes steps 2 to 5 of a stop.

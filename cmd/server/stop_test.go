@@ -1,10 +1,13 @@
 package server
 
 import (
+	"net"
 	"net/http"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestStopMovesOrReportsTheMessagesThatItsDiskRefuses(t *testing.T) {
@@ -72,5 +75,21 @@ func TestNodeKeepsAndReportsTheRoomForAStop(t *testing.T) {
 				t.Error("the metrics lack the refused topic")
 			}
 		})
+	}
+}
+
+func TestStopSendsStatsdALastReport(t *testing.T) {
+	t.Parallel()
+	server, err := net.ListenPacket("udp", "127.0.0.1:0")
+	noError(t, err)
+	defer server.Close()
+	n := startNode(t, func(o *Options) { o.StatsdAddress, o.StatsdInterval = server.LocalAddr().String(), time.Hour })
+	mustPost(t, "", n.Addresses().HTTP+"/pub?topic=t", "x")
+	n.stop()
+	server.SetReadDeadline(time.Now().Add(testkit.Patience))
+	packet := make([]byte, 1000)
+	size, _, err := server.ReadFrom(packet)
+	if !strings.Contains(string(packet[:size]), "topic.t.depth:1|g") {
+		t.Errorf("got %q, %v", packet[:size], err)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"net"
 	"net/http"
 
-	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
@@ -13,13 +12,12 @@ import (
 // guardWorkers protects the routes for consuming over HTTP as the TCP port is protected. It demands
 // TLS if the TCP port does. If a client cannot reach the TCP port's address, then without a login it
 // gets only what a stock nsqd's HTTP port offers. Other routes pass unchanged.
-func (s *Server) guardWorkers(api http.Handler) http.Handler {
+func (s *Server) guardWorkers(api *httpapi.Nsqd) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch tcp := s.listeners.tcp; {
 		case !httpapi.IsForWorkers(req.URL.Path):
 		case s.opts.TLSRequired != TLSNotRequired && req.TLS == nil:
-			s.gate.RecordUntried(access.HTTP, req.RemoteAddr, admin.ErrTLSRequired)
-			httpapi.DemandTLS(w, max(portOf(s.listeners.https), 0))
+			api.TLSRequired(max(portOf(s.listeners.https), 0)).ServeHTTP(w, req)
 			return
 		case tcp != nil && !reaches(localIP(req), tcp):
 			req = s.gate.WithLimit(req, max(access.LimitOf(req.Context()), access.LikeNsqd), "")

@@ -28,7 +28,8 @@ usage: nsqmesh status [options]
 
 It fails (exit status 1) if it finds a problem, such as a dead node or a topic
 that refuses publishes. A warning, such as a deep channel, fails it only with
---strict.
+--strict. A note, such as that of a recent crash or of a consumer that is locked
+out, never does.
 `
 
 // What fits on a screen.
@@ -129,6 +130,8 @@ func statusCell(n *admin.NodeRow, p cli.Paint) string {
 	switch {
 	case n.Standing().IsStopped():
 		return p.Warn(n.Status)
+	case n.IsJoining():
+		return p.Warn("joining")
 	case !n.Answers && n.Status == "alive":
 		return p.Bad("no answer")
 	case !n.Answers:

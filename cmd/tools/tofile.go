@@ -76,6 +76,8 @@ func ToFile() cli.Command {
 		f.Add(&t.layout.rotateInterval, "rotate-interval", "start another file after this `duration`; 0 means no limit", cli.NotNegative)
 		f.Add(&t.syncEvery, "sync-interval", "maximum `duration` between syncs to disk", cli.Positive)
 		f.Add(&t.skipEmpty, "skip-empty-files", "create no file for a period without messages")
+		f.Add(new(string), "log-level", "`level` of nsq_to_file, which has no effect here; see --verbose")
+		f.Add(new(string), "log-prefix", "`text` of nsq_to_file, which has no effect here")
 		return t.run
 	})
 }

@@ -62,3 +62,11 @@ func TestArchiveFinishesNothingThatIsNotOnDisk(t *testing.T) {
 		}
 	}
 }
+
+func TestToFileAcceptsTheLogFlagsOfStock(t *testing.T) {
+	node := startNsqd(t, nil, "a")
+	run := start(t, ToFile(), silent, "t", node.flag(), "--output-dir="+t.TempDir(), "--max-in-flight=1", "-log-level=warn", "-log-prefix", "[a] ")
+	node.await(t, "FIN a")
+	run.interrupt()
+	run.wantSuccess(t, true)
+}

@@ -517,6 +517,9 @@ type Vitals struct {
 
 	// MemoryBudget is absent if the node knows no limit of its memory.
 	MemoryBudget *MemoryBudget `json:"memory_budget,omitempty"`
+
+	// Incidents lists recent crashes and refused clients. /vitals has it only for a user who may view all topics.
+	Incidents *Incidents `json:"incidents,omitempty"`
 }
 
 // SlowDisk describes a disk that is slow or hangs, or lately did.

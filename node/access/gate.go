@@ -198,8 +198,7 @@ func (g *Gate) Admit(req *http.Request, needs ...Need) error {
 		}
 		if cause != nil {
 			g.RecordStranger(HTTP, req.RemoteAddr, cause)
-			isFinal := errors.Is(cause, errNoToken) || errors.Is(cause, ErrUnknown) || errors.Is(cause, errQueryRefused)
-			return &Refusal{Need: n, Stranger: true, Unchecked: !isFinal}
+			return &Refusal{Need: n, Stranger: true, Unchecked: !isBadLogin(cause)}
 		}
 		if err := g.Check(HTTP, req.RemoteAddr, p, n); err != nil {
 			return err

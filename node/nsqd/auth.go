@@ -5,7 +5,6 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
@@ -32,6 +31,10 @@ func (c *conn) authenticate(parameter []byte) error {
 	}
 	if c.auth != nil {
 		return fail(invalid, "AUTH already set")
+	}
+	if c.server.o.Auth == nil && c.server.IgnoresAuth {
+		c.work.answers = appendFrame(c.work.answers, frameResponse, `{"identity":"","identity_url":"","permission_count":0}`)
+		return nil
 	}
 	if c.server.o.Auth == nil {
 		return fail(authDisabled, "AUTH disabled")
@@ -75,10 +78,10 @@ func (c *conn) authorize() error {
 	}
 	p, err := c.server.o.Auth.Identify(access.WithSeat(c.server.tcp.Context(), &c.connSlot), *c.credentials)
 	if errors.Is(err, access.ErrTooManyConnections) {
-		return fail(authFailed, "AUTH failed: %v", err)
+		return fail(authFailed, "AUTH failed: %v", err).because(err)
 	}
 	if err != nil {
-		return fail(authFailed, "AUTH failed")
+		return fail(authFailed, "AUTH failed").because(err)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -106,21 +109,6 @@ func (c *conn) refuseAnonymous(f *failure) error {
 	return f
 }
 
-// reportLockout calls Server.LockedOut if the connection ends with err before the client has got
-// in. A library without a secret hangs up or falls silent, so none of its commands is ever refused.
-func (c *conn) reportLockout(err error) {
-	s := c.server
-	f, refused := errors.AsType[*failure](err)
-	switch {
-	case s.LockedOut == nil || !c.hasNegotiated:
-	case refused && f.isAccessDenial(): // the Authorizer has recorded it
-	case refused && s.o.TLSRequired && c.tls == nil:
-		s.LockedOut(access.TCP, c.raw.RemoteAddr().String(), err)
-	case s.o.Auth != nil && c.credentials == nil:
-		s.LockedOut(access.TCP, c.raw.RemoteAddr().String(), fmt.Errorf("it left without logging in: %w", err))
-	}
-}
-
 // check returns E_UNAUTHORIZED if p lacks the right that a command needs, and otherwise nil. For the
 // clients of an authorization server, the error's text is exactly that of a stock nsqd.
 func (c *conn) check(verb string, p *access.Principal, n access.Need) error {
@@ -128,7 +116,7 @@ func (c *conn) check(verb string, p *access.Principal, n access.Need) error {
 	if err == nil {
 		return nil
 	}
-	f := fail(unauthorized, "AUTH failed for %s on %q %q", verb, n.Topic, n.Channel)
+	f := fail(unauthorized, "AUTH failed for %s on %q %q", verb, n.Topic, n.Channel).because(err)
 	if p.BuiltIn() {
 		f.text += ": " + err.Error()
 	}

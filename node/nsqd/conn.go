@@ -216,7 +216,7 @@ func (c *conn) handleCommand(line []byte) error {
 	first, rest := cutWord(rest)
 	second, rest := cutWord(rest)
 	if c.server.o.TLSRequired && c.tls == nil && string(verb) != "IDENTIFY" {
-		return demandTLS(string(verb), string(first))
+		return demandTLS(verb, first, second)
 	}
 	k := other
 	switch string(verb) {

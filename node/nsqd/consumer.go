@@ -336,7 +336,7 @@ func (c *conn) subscribe(first, second []byte) error {
 	}
 	if c.server.o.Auth != nil {
 		if err := c.maySubscribe(topic, channel); err != nil {
-			return err
+			return ofConsumer(err, topic, channel)
 		}
 	}
 	if err := c.flush(); err != nil { // creating a topic may take long

@@ -3,6 +3,8 @@ package nsqd
 import (
 	"errors"
 	"fmt"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 // A code is the first word of an error frame, by which clients tell errors apart. After any code but E_FIN_FAILED, E_REQ_FAILED and
@@ -44,6 +46,9 @@ type failure struct {
 
 	// publish is what Server.Refused is told if the failure refuses a publish, and otherwise nil.
 	publish *refusedPublish
+
+	// wanted is the channel of a consumer that the failure locks out. It is zero for other failures.
+	wanted api.QueueName
 
 	// answered is set if the failure has been reported and its frame is among the queued answers, so
 	// that the end of the connection does neither again.

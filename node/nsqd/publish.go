@@ -89,7 +89,7 @@ func (c *conn) publish(k kind, topic, delay []byte) error {
 	if ms > 0 {
 		if err := CheckTTL(time.Duration(ms)*time.Millisecond, c.delayLimits().longestTTL); err != nil {
 			// Clients would send the message again after an E_DPUB_FAILED.
-			return fail(invalid, "%s %v", verb, err).because(err).ofPublish(c.to.name, api.RefusedInvalid)
+			return fail(invalid, "%s %v", verb, err).because(err).ofPublish(c.to.name, "")
 		}
 		m.Due = c.to.topic.Clock().Now() + ms*int64(time.Millisecond)
 	}

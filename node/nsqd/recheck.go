@@ -40,12 +40,12 @@ func (s *Server) RecheckConsumers(ctx context.Context) error {
 // recheck identifies a consumer again and returns its principal, or disconnects it and returns nil. While its
 // authorization server is down, a consumer keeps its old rights.
 func (c *conn) recheck(ctx context.Context, old *access.Principal) *access.Principal {
+	c.mu.Lock()
+	need := access.Need{Rights: access.Consume, Topic: c.info.Topic, Channel: c.info.Channel}
+	c.mu.Unlock()
 	p, err := c.server.o.Auth.Identify(ctx, *c.credentials)
 	switch {
 	case err == nil:
-		c.mu.Lock()
-		need := access.Need{Rights: access.Consume, Topic: c.info.Topic, Channel: c.info.Channel}
-		c.mu.Unlock()
 		if err = c.check("SUB", p, need); err == nil {
 			return p
 		}
@@ -56,6 +56,9 @@ func (c *conn) recheck(ctx context.Context, old *access.Principal) *access.Princ
 		return old
 	}
 	c.server.o.Log.Info("consumer disconnected, because it has lost its right", "client", c.raw.RemoteAddr(), "user", old.Name)
+	l := access.LockoutOf(c.raw.RemoteAddr().String(), errors.Unwrap(err))
+	l.User, l.Topic, l.Channel = old.Name, need.Topic, need.Channel
+	c.server.reportTurnedAway(l, nil)
 	c.closeWithError(err)
 	return nil
 }

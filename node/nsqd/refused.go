@@ -62,10 +62,13 @@ func (c *conn) refuseDelay(ms int64, limit time.Duration) error {
 }
 
 // demandTLS refuses a command on a connection without TLS.
-func demandTLS(verb, topic string) error {
-	f := fail(invalid, "cannot %s in current state (TLS required)", verb)
-	if verb == "PUB" || verb == "DPUB" || verb == "MPUB" {
-		return f.ofPublish(topic, api.RefusedDenied)
+func demandTLS(verb, topic, channel []byte) error {
+	f := fail(invalid, "cannot %s in current state (TLS required)", string(verb))
+	switch string(verb) {
+	case "PUB", "DPUB", "MPUB":
+		return f.ofPublish(string(topic), api.RefusedDenied)
+	case "SUB":
+		return ofConsumer(f, string(topic), string(channel))
 	}
 	return f
 }

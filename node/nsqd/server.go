@@ -133,6 +133,15 @@ type Server struct {
 	// of TLS. It may be set before Serve.
 	LockedOut func(entry access.Door, from string, why error)
 
+	// TurnedAway is called for each consumer that is not let in, and for each client that fails to log
+	// in. Its topic and channel are as the client has sent them. It may be nil.
+	TurnedAway func(api.Lockout)
+
+	// IgnoresAuth answers AUTH with success although Options.Auth is nil. nsqjs sends its token unasked,
+	// and must have it before logins are required. The token is not checked, because other libraries do
+	// not send theirs yet, so a check would vouch for only this one.
+	IgnoresAuth bool
+
 	// Find returns a topic if the node has it, and otherwise nil. Without Find, a connection stores
 	// its pending publishes before its first publish to each topic, in case creating that takes long.
 	// It may be set before Serve.

@@ -1,6 +1,7 @@
 package daemons
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -39,7 +40,7 @@ func (n *Nsqadmin) Run(ctx context.Context, o *server.Options) error {
 		return err
 	}
 	a := admin.New(admin.Options{
-		Outside: upstream.AsNsqadmin(), Timeout: n.API.RequestTimeout, Version: cli.ProductVersion(),
+		Outside: upstream.AsNsqadmin(), Timeout: n.API.RequestTimeout, Version: cli.ProductVersion(), ClaimedUser: n.userOf,
 		BasePath: strings.TrimSuffix(path.Clean("/"+o.AdminBasePath), "/"), Alerts: admin.DefaultThresholds, Log: o.Log,
 	})
 	defer a.Close()
@@ -48,6 +49,13 @@ func (n *Nsqadmin) Run(ctx context.Context, o *server.Options) error {
 		return err
 	}
 	return serveHTTP(ctx, o, l, proxyheader.AdminHTTP, n.guard(a.Gate, a.Handler(pages.New(a).Handler())))
+}
+
+// userOf returns the user whom the proxy has named: in the header that guard checks, or else by basic
+// authentication, from which NSQ's notifications take the name.
+func (n *Nsqadmin) userOf(req *http.Request) string {
+	basic, _, _ := req.BasicAuth()
+	return cmp.Or(req.Header.Get(n.ACLHeader), basic)
 }
 
 // guard gives admins only what NSQ's nsqadmin offers, because the nsqds behind it may be private. Others only view.

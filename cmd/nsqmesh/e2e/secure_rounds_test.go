@@ -72,6 +72,7 @@ func (m *securedMesh) awaitSecurityAdvice(pattern string) {
 
 func TestOpenMeshIsSecuredByTheRoundsOfThePage(t *testing.T) {
 	long(t)
+	programs := libraryPrograms(t)
 	ca := certtest.New(t)
 	m := newSecuredMesh(t, ca)
 	var seeds []string
@@ -83,7 +84,8 @@ func TestOpenMeshIsSecuredByTheRoundsOfThePage(t *testing.T) {
 	waitForNodes(t, len(m.nodes), m.nodes...)
 	post(t, m.nodes[0].nsqd("/policy/set?pattern=payments"), `{"replicas":3}`)
 	traffic := newTeamTraffic(t, m.nodes, &tls.Config{RootCAs: certtest.Pool(ca)}, "clicks", "payments")
-	app := traffic.join(owedChannel, m.editUsers("create", "--token", "app", "operator"))
+	token := m.editUsers("create", "--token", "app", "operator")
+	app := traffic.join(owedChannel, token)
 
 	advice := []string{"^.*restart a, b, c, sidecar .*=use.*$", "^.*restart a, b, c, sidecar .*without.*$", "^$", "^$", "^$"}
 	for round, config := range m.roundsOfThePage() {
@@ -94,6 +96,11 @@ func TestOpenMeshIsSecuredByTheRoundsOfThePage(t *testing.T) {
 		}
 		m.awaitSecurityAdvice(advice[round])
 		app.awaitMessages()
+		for _, p := range programs { // during a round, one setting meets nodes of that round and of the one before
+			p.mustWorkAt(t, m.nodes[0], m.nodes[3])
+			p.reconfigure(round+1, m.file("ca"), token)
+			p.mustWorkAt(t, m.nodes[0], m.nodes[3])
+		}
 	}
 	traffic.finish()
 
