@@ -75,6 +75,7 @@ func TestOpenMeshIsSecuredByTheRoundsOfThePage(t *testing.T) {
 	programs := libraryPrograms(t)
 	ca := certtest.New(t)
 	m := newSecuredMesh(t, ca)
+	ca.Renew(m.file("cert"), m.file("key"), "localhost") // the name that nsqjs expects of a node that it dials by IP address
 	var seeds []string
 	for _, name := range []string{"a", "b", "c", "sidecar"} {
 		own := []string{"--node-name=" + name, fmt.Sprint("--sidecar=", name == "sidecar"), "--https-address=" + freeAddress(t), "--msg-timeout=2s"}
