@@ -74,7 +74,7 @@ func TestEveryRouteAgainstEveryKindOfUser(t *testing.T) {
 		meshViewers: "GET /v1/mesh, GET /v1/policies, GET /v1/definition, GET /topics, GET /topics/orders, GET /topics/orders/billing, GET /nodes, GET /nodes/n, " +
 			"GET /counter",
 		"consumer outsider " + topicOperators: "GET /v1/messages", // Find decides about each topic
-		"consumer " + topicOperators:          "GET /v1/topics/orders/messages, GET /v1/topics/orders/channels/billing/messages",
+		"consumer " + topicOperators:          "GET /v1/topics/orders/messages, GET /v1/topics/orders/channels/billing/messages, GET /v1/topics/orders/channels/billing/traces",
 		topicOperators:                        "POST /topics/orders, POST /topics/orders/billing",
 		topicAdmins:                           "DELETE /topics/orders, DELETE /topics/orders/billing",
 		"outsider " + topicAdmins:             "POST /topics, DELETE /nodes/n", // the topic is in the body, so Do decides

@@ -103,10 +103,20 @@ func DescribeOtherWorkers(f api.Failure) string {
 	if f.MoreWorkers {
 		text = fmt.Sprintf(" and at least %d more", others)
 	}
-	if f.TopWorkerCount >= outstandingCount && f.TopWorkerCount*others >= outstandingFactor*(f.Count-f.TopWorkerCount) {
-		text += ", but " + Plural(f.TopWorkerCount, "time") + " at " + f.TopWorker
+	if !HasOutstandingWorker(f) {
+		return text
 	}
-	return text
+	top := f.TopWorker
+	if top == plaintext.WithoutPort(f.Worker) {
+		top = "this one"
+	}
+	return text + ", but " + Plural(f.TopWorkerCount, "time") + " at " + top
+}
+
+// HasOutstandingWorker reports whether one of several workers has had a failure far more often than the others.
+func HasOutstandingWorker(f api.Failure) bool {
+	others, atOthers := int64(f.Workers-1), f.Count-f.TopWorkerCount
+	return others > 0 && f.TopWorkerCount >= outstandingCount && f.TopWorkerCount*others >= outstandingFactor*atOthers
 }
 
 // addErrors adds the latest errors of the channels that are worst off: the stuck ones, and then those with most unfinished messages.

@@ -52,6 +52,7 @@ func TestOnlyLargeBodiesWaitAndBeyondTheirTimeout(t *testing.T) {
 	withOneUploadAtATime(t, func(t *testing.T, start func(string, int, int) net.Conn) {
 		first, second := start("/slow", 200_000, 0), start("/", 200_000, 0)
 		wantOKAfter(t, start("/", node.SmallBody-1, 0), 0, 0)
+		wantOKAfter(t, start("/fail?body=trace", 200_000, 0), 0, 0)
 		wantOKAfter(t, second, time.Hour, time.Hour)
 		wantOKAfter(t, first, 0, 0)
 	})

@@ -199,7 +199,7 @@ func (p *Pages) planOf(ctx context.Context, a admin.Action) (api.Plan, error) {
 	}
 	plan := r.Plan
 	if i := slices.IndexFunc(plan.Notes, admin.IsOverflowWarning); i >= 0 {
-		plan.Doubts = append(plan.Doubts, plan.Notes[i])
+		plan.Doubts = slices.Insert(plan.Doubts, 0, plan.Notes[i])
 		plan.Notes = slices.Delete(plan.Notes, i, i+1)
 	}
 	return plan, nil

@@ -110,6 +110,7 @@ type letterErrors struct {
 
 type letterGroup struct {
 	letters.Group
+	Cell errorCell
 
 	// Path leads to the letters themselves.
 	Path string
@@ -141,8 +142,10 @@ func (p *Pages) letterErrors(v *visit) error {
 	body.Counts = tally.Largest(groupsShown)
 	for _, g := range body.Groups {
 		view := link{Label: "View", Path: p.lettersLink(s, g.Key), Of: describeGroup(&g)}
-		body.Rows = append(body.Rows, letterGroup{g, view.Path, append([]link{view}, p.groupActions(v, s, &g, channels[g.In])...)})
+		actions := append([]link{view}, p.groupActions(v, s, &g, channels[g.In])...)
+		body.Rows = append(body.Rows, letterGroup{Group: g, Path: view.Path, Actions: actions})
 	}
+	p.addTraces(v, s, body.Rows)
 	return nil
 }
 

@@ -144,6 +144,14 @@ func (m foundMessage) State() tag {
 	return tag{Label: "waiting"}
 }
 
+// DescribePlace says where the message is. A dead letter waits for no worker, so it is "kept".
+func (m foundMessage) DescribePlace(where api.Location) string {
+	if m.Letter != nil && where.State == api.Waiting {
+		where.State = "kept"
+	}
+	return admin.DescribePlace(where)
+}
+
 // Queue says in a few words where a message is or, of a dead letter, where it comes from.
 func (m foundMessage) Queue() string {
 	if m.Letter != nil {

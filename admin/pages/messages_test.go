@@ -85,7 +85,7 @@ func TestStatesAreCountedForTheQueuesOfTheFilter(t *testing.T) {
 		"GET /messages/find": api.Found{},
 	}), admin.AdminRole)
 	for query, want := range map[string]string{
-		"":                             "Waiting 148 In flight 2 Deferred 3 Dead letters 7 Retained 9",
+		"":                             "Waiting 141 In flight 2 Deferred 3 Dead letters 7 Retained 9",
 		"topic=orders*":                "Waiting 141 In flight 2 Deferred 3 Dead letters 7 Retained 9",
 		"topic=orders.eu":              "Waiting 1 In flight 0 Deferred 0 Dead letters up to 7 Retained 0",
 		"topic=orders&channel=billing": "Waiting 40 In flight 2 Deferred 3 Dead letters up to 7",

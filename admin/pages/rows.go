@@ -155,6 +155,9 @@ func (p *Pages) topicRow(t *admin.TopicRow) row {
 
 func topicTags(t *admin.TopicRow) (tags []tag) {
 	tags = append(refusalTag(t), pausedTag(t.Paused, len(t.Nodes))...)
+	if t.Stuck == admin.DeadLetters {
+		tags = append(tags, tag{admin.AlertLabel(t.Stuck), "note", "its messages were given up by other channels"})
+	}
 	if t.Schedule != nil {
 		tags = append(tags, tag{"schedule", "note", "its policy publishes a message at each tick"})
 	}

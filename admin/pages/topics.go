@@ -94,6 +94,9 @@ type detail struct {
 func (p *Pages) detail(v *visit, of admin.Of, c admin.Counts, more ...tile) detail {
 	g, s := p.graphs(v, of)
 	t := trafficTiles(c, s)
+	if letters := v.mesh.DeadLetterDepth(); letters > 0 && of == (admin.Of{}) {
+		t.depth.Note = "including " + plural(letters, "dead letter")
+	}
 	return detail{Graphs: g, Tiles: append([]tile{t.in, t.out, t.depth, t.inFlight}, more...)}
 }
 
@@ -122,6 +125,9 @@ func (p *Pages) topic(v *visit) error {
 	if t.TopicDepth > 0 {
 		tiles.depth.Note = formatCount(t.TopicDepth) + " in the topic itself"
 	}
+	if v.mesh.IsDeadLetterTopic(name) {
+		tiles.depth.Note = "dead letters"
+	}
 	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(minorTiles(v, t.Counts), duplicateTiles(t)...)}}
 	body.Tiles = append(body.Tiles, tickTiles(v, t.Schedule)...)
 	body.Tags = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...)
@@ -149,8 +155,11 @@ func (p *Pages) channelsOf(v *visit, t *admin.TopicDetail) table {
 		r.Name = c.Name
 		return r
 	})
-	return table{list: l, Caption: "Channels of " + t.Name, Noun: "channel", Rows: p.addSparklines(v, rows),
-		Empty: "No channels yet: messages wait in the topic until a consumer subscribes."}
+	empty := "No channels yet: messages wait in the topic until a consumer subscribes."
+	if v.mesh.IsDeadLetterTopic(t.Name) {
+		empty = "No channels: the topic itself keeps the dead letters."
+	}
+	return table{list: l, Caption: "Channels of " + t.Name, Noun: "channel", Rows: p.addSparklines(v, rows), Empty: empty}
 }
 
 // nodeTable returns the table of the nodes that have a topic or channel, with a row of totals.
@@ -168,7 +177,8 @@ func (p *Pages) nodeTable(v *visit, of admin.Of, nodes []admin.OnNode, total row
 type channel struct {
 	*admin.ChannelDetail
 	detail
-	KeyRows []keyRow
+	KeyRows   []keyRow
+	ErrorRows []errorRow
 }
 
 // Relays reports whether the channel's messages were relayed to consumers on other nodes.
@@ -190,10 +200,13 @@ func (p *Pages) channel(v *visit) error {
 	of := admin.Of{Topic: topic, Channel: name}
 	g, series := p.graphs(v, of)
 	tiles := trafficTiles(c.Counts, series)
+	if v.mesh.IsDeadLetterTopic(topic) {
+		tiles.depth.Note = "dead letters"
+	}
 	if c.ClearsInMs > 0 {
 		tiles.depth.Note = strings.TrimPrefix(tiles.depth.Note+", clears in about "+formatMs(c.ClearsInMs), ", ")
 	}
-	body := channel{c, detail{Graphs: g, Tiles: tiles.ofQueue(&c.Queue)}, p.keyRows(v, c)}
+	body := channel{c, detail{Graphs: g, Tiles: tiles.ofQueue(&c.Queue)}, p.keyRows(v, c), p.errorRows(v, c)}
 	body.Minor = append(minorTiles(v, c.Counts), countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts))
 	if c.OldestJobMs > 0 {
 		body.Minor = append(body.Minor, tile{Name: "Oldest job", Value: formatMs(c.OldestJobMs), Note: "in flight"})

@@ -46,8 +46,16 @@ func TestARelayedFailureSaysWhoAndWhy(t *testing.T) {
 			id := <-seen
 			o.await(0, id, "dead-letter", "list", topic)
 			o.await(0, fmt.Sprintf(`billing .* 7 +%s +%s +requeued +%s`, workerPattern, id, text), "channel", "lag", topic)
-			trace := id + `, attempt 7, requeued by ` + workerPattern + ` at .*\n.*\n    no such\n    account \\x1b\[2Jü+\n.* left out .*\n    ü+\n$`
+			trace := id + `, attempt 7, requeued by ` + workerPattern + ` at .*\n    no such\n    account \\x1b\[2Jü+\n.* left out .*\n    ü+\n$`
 			o.await(0, trace, "channel", "info", topic+"/billing", "--traces")
+			o.await(0, trace, "dead-letter", "errors", topic, "--traces")
+			o.await(0, `"traces": ?\[\s*{\s*"fingerprint"`, "dead-letter", "errors", topic, "--traces", "-o", "json")
+			o.await(0, "1 letter whose error matches only in another case", "dead-letter", "list", topic, "--error=No such")
+			o.await(0, "^no dead letters\n$", "dead-letter", "list", topic, "--error=Other")
+			o.await(2, "only for errors", "dead-letter", "drop", topic, "--all", "--traces")
+			o.shows("/messages?state=waiting&topic="+topic+"*", `(?s)Waiting <b>0<.*Dead letters <b>1<`)
+			o.shows("/messages?topic="+topic, "Kept in the topic")
+			o.shows("/", `including \d dead letter`)
 		})
 	}
 }

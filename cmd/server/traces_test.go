@@ -4,11 +4,14 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
+	"path/filepath"
 	"strings"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func tracesAt(t *testing.T, address string) []api.Trace {
@@ -75,5 +78,23 @@ func TestTracesSurviveARestartAndGoWithTheirChannel(t *testing.T) {
 		}
 		restart(0)
 		n.stop()
+	}
+}
+
+func TestTracesNeedTheRightToConsume(t *testing.T) {
+	t.Parallel()
+	users := filepath.Join(t.TempDir(), "users")
+	root, viewer := addUser(t, users, "root", access.Admin), addUser(t, users, "vera", access.Viewer)
+	n := startNode(t, func(o *Options) { o.AuthFile = users })
+	at := n.Addresses().HTTP
+	mustPost(t, root, at+"/pub?topic=jobs", "x")
+	mustPost(t, root, at+"/fail?body=trace&receipt="+receiveOne(t, root, at+pollJobs).Receipt, "secret")
+	channels := n.Addresses().AdminHTTP + "/api/v1/topics/jobs/channels"
+	for _, target := range []string{at + "/channel/traces?topic=jobs&channel=c", channels + "/c/traces"} {
+		testkit.Wait(t, target, func() bool { return strings.Contains(wantAnswer(t, root, "GET", target, http.StatusOK), "secret") })
+		wantAnswer(t, viewer, "GET", target, http.StatusForbidden)
+	}
+	if got := wantAnswer(t, root, "GET", channels+"/deleted/traces", http.StatusOK); got != `{"traces":[],"missing":[]}` {
+		t.Errorf("an unknown channel has %s", got)
 	}
 }

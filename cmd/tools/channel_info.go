@@ -72,7 +72,7 @@ func (t *channelInfoTool) run(ctx context.Context, c *cluster.Cluster, words []s
 	err = std.Show(channelInfo{&detail, traces.Traces, traces.Missing}, func(std cli.Stdio) {
 		printChannel(&detail, std)
 		if t.withTraces {
-			printTraces(traces.Traces, std)
+			printChannelTraces(traces.Traces, std)
 		}
 	})
 	noteMissingTraces(traces.Missing, std)

@@ -137,7 +137,7 @@ func TestCountOfErrorsSaysIfItIsIncomplete(t *testing.T) {
 		start(t, DeadLetters(), cli.Stdio{Out: &out}, "errors", "-n", "2", "-o", "json", m.flag()).wantSuccess(t, found.Missing == nil)
 		var got letterErrors
 		succeed(t, json.Unmarshal(out.Bytes(), &got))
-		if len(got.Groups) != 1 || got.Groups[0].Letters != 2 || got.Complete != (name == "complete") {
+		if len(got.Rows) != 1 || got.Rows[0].Letters != 2 || got.Complete != (name == "complete") {
 			t.Errorf("%s: got %s", name, &out)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // channelPath returns the path of a channel in the admin API.
@@ -27,12 +28,29 @@ func fetchTraces(ctx context.Context, c *cluster.Cluster, topic, channel string)
 	return list, err
 }
 
-// printTraces prints each trace below its job, worker and time. The indent keeps a worker's text apart from ours.
-func printTraces(all []api.Trace, std cli.Stdio) {
-	p := cli.NewPaint(std.Out, std.Environ)
+// printTraces prints the traces of one error, each below its job, worker and time. The indent keeps a
+// worker's text apart from ours.
+func printTraces(heading string, all []api.Trace, std cli.Stdio) {
+	fmt.Fprintf(std.Out, "\n%s\n", cli.NewPaint(std.Out, std.Environ).Title(admin.OneLine(heading)))
 	for _, t := range all {
-		about := fmt.Sprintf("message %s, attempt %d, %s by %s at %s", t.ID, t.Attempt, t.Reason, t.Worker, localTime(t.Time))
-		fmt.Fprintf(std.Out, "\n%s\n  error: %s\n    %s\n", p.Title(about), t.Error, strings.ReplaceAll(t.Text, "\n", "\n    "))
+		fmt.Fprintf(std.Out, "  message %s, attempt %d, %s by %s at %s\n", t.ID, t.Attempt, t.Reason, t.Worker, localTime(t.Time))
+		fmt.Fprintf(std.Out, "    %s\n", strings.ReplaceAll(t.Text, "\n", "\n    "))
+	}
+	if len(all) == 0 {
+		fmt.Fprintln(std.Out, "  no trace was found")
+	}
+}
+
+// printChannelTraces prints all traces of a channel by their error, also those that are older than its latest errors.
+func printChannelTraces(all []api.Trace, std cli.Stdio) {
+	var keys []string
+	byKey := map[string][]api.Trace{}
+	for _, t := range all {
+		key := plaintext.WithoutIDs(t.Error)
+		keys, byKey[key] = append(keys, key), append(byKey[key], t)
+	}
+	for _, key := range unique(keys) {
+		printTraces("error: "+byKey[key][0].Error, byKey[key], std)
 	}
 	if len(all) == 0 {
 		fmt.Fprintln(std.Out, "\nno trace was found")

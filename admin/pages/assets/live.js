@@ -39,8 +39,10 @@ function patch(old, now) {
   if (old.isEqualNode(now)) return;
   if (old.nodeType !== Node.ELEMENT_NODE) { old.nodeValue = now.nodeValue; return; }
   if (old.matches("form") && old.contains(document.activeElement)) return; // the user is filling it in
+  if (old.matches(".errors details[open]")) return; // the user is reading it
   for (const { name } of [...old.attributes]) if (name !== "open" && !now.hasAttribute(name)) old.removeAttribute(name);
   for (const { name, value } of now.attributes) if (old.getAttribute(name) !== value) old.setAttribute(name, value);
+  if (old.matches(".errors tbody:has(details[open])")) { patchInPlace(old, now); return; }
   const unused = Map.groupBy(old.childNodes, keyOf);
   const children = [...now.childNodes].map((child) => {
     const kept = unused.get(keyOf(child))?.shift();
@@ -49,6 +51,18 @@ function patch(old, now) {
   });
   for (const child of [...unused.values()].flat()) child.remove();
   arrange(old, children);
+}
+
+// Updates the rows of a table and adds new ones at its end, so that an opened row neither moves nor vanishes.
+function patchInPlace(old, now) {
+  const rows = new Map([...old.rows].map((row) => [keyOf(row), row]));
+  for (const row of [...now.rows]) {
+    const kept = rows.get(keyOf(row));
+    rows.delete(keyOf(row));
+    if (kept) patch(kept, row);
+    else old.append(row);
+  }
+  for (const row of rows.values()) if (!row.querySelector("details[open]")) row.remove();
 }
 
 // Puts children in order. An element that moves loses its focus and its scroll position, so text and the others move around it.

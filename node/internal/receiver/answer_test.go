@@ -199,6 +199,8 @@ func TestAnswersKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[string]string{"answer-receipts": answerCall.Name, text: receipt.text})
 	wiretest.Codec(t, passedAnswer{Answer{Fail, "e", "", new(time.Duration(6))}, []Receipt{receipt}}, encodeAnswer, decodeAnswer,
 		`'{"verb":"fail","error":"e","delay":6}' 0a '`+text+`'`)
+	wiretest.Codec(t, passedAnswer{Answer{Verb: Reject, Trace: "t"}, []Receipt{receipt}}, encodeAnswer, decodeAnswer,
+		`'{"verb":"reject","trace":"t"}' 0a '`+text+`'`)
 	wiretest.Codec(t, []Cause{Accepted, TimedOut, Ended, NodeRestarted}, encodeCauses, decodeCauses, `',timed_out,ended,node_restarted,'`)
 	if _, err := decodeAnswer([]byte(`{"verb":"burn"}` + "\n" + text)); err == nil {
 		t.Error("an unknown verb is taken")

@@ -1,0 +1,27 @@
+package letters
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
+)
+
+func TestAGroupFindsItsTracesWhereverItsErrorWasCut(t *testing.T) {
+	long := func(id, cause string) string {
+		return plaintext.BriefError("order " + id + strings.Repeat(" in", 20) + cause + strings.Repeat(" step7", 50))
+	}
+	traces := NewTraces([]api.Trace{
+		{Error: long("12345", " refused"), Text: "refused"}, {Error: long("1", " invalid"), Text: "invalid"}, {Error: "order 1", Text: "short"},
+	})
+	want := map[string]string{"order 22": "short"}
+	for digits := range 20 {
+		want[long(strings.Repeat("7", digits+1), " refused")] = "refused"
+	}
+	for text, trace := range want {
+		if got := traces.Of(&Group{Error: text}); len(got) != 1 || got[0].Text != trace {
+			t.Errorf("got %+v for %q", got, text)
+		}
+	}
+}
