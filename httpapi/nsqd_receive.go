@@ -45,6 +45,10 @@ var (
 	errHungUp = errors.New("the client has hung up")
 )
 
+// clientPortHeader tells a worker from which port its poll came. If that is its own, no proxy is in
+// between, and it can end a poll by closing its sending half. A proxy may then drop a response with jobs.
+const clientPortHeader = "X-Nsqmesh-Client-Port"
+
 var pollErrors = errorTable{
 	{node.ErrDisconnected, http.StatusConflict, "DISCONNECTED: "},
 	{node.ErrDeleted, http.StatusNotFound, "TOPIC_NOT_FOUND: "},
@@ -179,6 +183,9 @@ func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch
 	header[versionHeader] = versionValue
 	header["Content-Type"] = jsonType
 	header["Content-Length"] = []string{strconv.Itoa(len(body))}
+	if _, port, err := net.SplitHostPort(req.RemoteAddr); err == nil { // a Unix socket has none
+		header[clientPortHeader] = []string{port}
+	}
 	if _, err := w.Write(body); err != nil {
 		return errHungUp
 	}

@@ -27,6 +27,9 @@ var (
 			openapi.Text("client_id", "names the worker or one of its handlers, in up to 128 bytes. Only a worker with a name is slowed while it keeps failing"),
 		},
 		Answer: api.Received{},
+		Headers: []openapi.Arg{
+			openapi.Header(clientPortHeader, "the port from which the poll came; if it is not the worker's own, a proxy is in between"),
+		},
 		Errors: openapi.Errors{
 			400: "INVALID_MAX, INVALID_WAIT, INVALID_TIMEOUT, INVALID_CLIENT_ID, INVALID_BODY",
 			404: "TOPIC_NOT_FOUND, by auto-create=false or just after a delete",

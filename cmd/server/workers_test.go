@@ -59,6 +59,14 @@ func wantPollToEnd(t *testing.T, poll net.Conn, status int, code string) {
 	}
 }
 
+func TestAPollLearnsFromWhichPortItCame(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, func(*Options) {})
+	poll := startPoll(t, n, "")
+	mustPost(t, "", n.Addresses().HTTP+"/pub?topic=jobs", "job")
+	wantPollToEnd(t, poll, http.StatusOK, fmt.Sprintf("X-Nsqmesh-Client-Port: %d\r\n", poll.LocalAddr().(*net.TCPAddr).Port))
+}
+
 func TestReceiptsWorkAtAnotherNodeAlsoWhileTheirsStops(t *testing.T) {
 	t.Parallel()
 	a, b := startWith(t, nil, func(o *Options) { o.StopGrace = time.Hour })
