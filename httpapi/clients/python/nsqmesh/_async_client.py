@@ -1,0 +1,105 @@
+"""The client for asyncio."""
+
+import asyncio
+from collections.abc import Coroutine, Iterable
+from time import monotonic
+from typing import Any, Self
+
+from . import _publishing
+from ._connection import Cancellation
+from ._handlers import Handler
+from ._publishing import CancelResult, Published
+from ._request import Request, Response
+from ._session import BaseClient
+from ._signals import WAKE_INTERVAL, stop_signals
+from ._values import Duration
+from ._worker import Consumer, Worker
+
+
+class AsyncClient(BaseClient):
+    """Like Client, but its methods are awaited, and its handlers may be coroutine functions.
+
+    Requests run on threads, so jobs are touched even while a handler blocks the event loop.
+    A publish or cancel whose task is cancelled may still take effect.
+    """
+
+    async def publish(self, topic: str, body: object, *, delay: Duration | None = None) -> Published:
+        """Publish a job as `Client.publish` does. Raises RequestError, TypeError or ValueError."""
+        request = _publishing.publish_request(topic, body, delay)
+        return _publishing.publish_result(await self._send(request))
+
+    async def publish_many(self, topic: str, bodies: Iterable[object]) -> Published:
+        """Publish several jobs in one request, which is never split. Raises what `publish` does."""
+        request = _publishing.batch_request(topic, bodies)
+        return _publishing.publish_result(await self._send(request)) if request else Published()
+
+    async def cancel(self, topic: str, id: str | int) -> CancelResult:
+        """Cancel a job as `Client.cancel` does. Raises RequestError."""
+        request = _publishing.cancel_request(topic, id)
+        return _publishing.cancel_result(await self._send(request))
+
+    async def work(
+        self,
+        topic: str,
+        channel: str,
+        handler: Handler,
+        *,
+        concurrency: int = 1,
+        msg_timeout: Duration = 60,
+        stop_timeout: Duration = 25,
+        name: str | None = None,
+    ) -> Worker[Coroutine[Any, Any, None]]:
+        """Start a worker as `Client.work` does. Raises RequestError, TypeError or ValueError.
+
+        A coroutine function runs in tasks of the current event loop, which a stop cancels after
+        `stop_timeout`. A plain function runs on threads.
+        """
+        consumer = Consumer(
+            self._session.transport,
+            topic,
+            channel,
+            handler,
+            concurrency=concurrency,
+            msg_timeout=msg_timeout,
+            stop_timeout=stop_timeout,
+            name=name,
+            loop=asyncio.get_running_loop(),
+        )
+        with self._session.starting(consumer):
+            await asyncio.wrap_future(consumer.started)
+        return Worker(consumer.stop_async)
+
+    async def run(self) -> None:
+        """Wait for SIGTERM, SIGINT or `close`, and then close. Raises what `close` does.
+
+        A second signal ends the process at once. Inside a web server, use `async with` instead.
+        """
+        closing = asyncio.wrap_future(self._session.closing)
+        with stop_signals.calling(self._session.begin_close):
+            async with self:
+                while not closing.done():
+                    await asyncio.wait([closing], timeout=WAKE_INTERVAL)
+
+    async def close(self) -> None:
+        """Stop all workers, and disconnect. Raises TimeoutError if some jobs were abandoned."""
+        stops = self._session.begin_close()
+        await asyncio.gather(*map(asyncio.wrap_future, stops), return_exceptions=True)
+        self._session.disconnect()
+        for stop in stops:
+            stop.result()
+
+    async def __aenter__(self) -> Self:
+        return self
+
+    async def __aexit__(self, *_exception: object) -> None:
+        await self.close()
+
+    async def _send(self, request: Request) -> Response:
+        session = self._session
+        request.cancellation = Cancellation()
+        response = session.executor.submit(session.transport.send_queued, request, monotonic())
+        try:
+            return await asyncio.wrap_future(response)
+        except asyncio.CancelledError:
+            request.cancellation.set()
+            raise

@@ -1,0 +1,117 @@
+"""The client for programs without an event loop."""
+
+from collections.abc import Iterable
+from concurrent import futures
+from typing import Self
+
+from . import _publishing
+from ._handlers import Handler
+from ._publishing import CancelResult, Published
+from ._session import BaseClient
+from ._signals import WAKE_INTERVAL, stop_signals
+from ._values import Duration
+from ._worker import Consumer, Worker
+
+
+class Client(BaseClient):
+    """Publishes jobs and runs workers. Threads may share it, and it keeps working after a fork.
+
+    Durations are seconds or a timedelta.
+    """
+
+    def publish(self, topic: str, body: object, *, delay: Duration | None = None) -> Published:
+        """Publish a job, which is due after `delay`. Bytes and text go as they are, and all else as JSON.
+
+        Raises:
+            RequestError: The mesh has not accepted the job. If `unconfirmed` is set, it may be stored.
+            TypeError, ValueError: The body cannot be encoded, or the delay is invalid.
+        """
+        request = _publishing.publish_request(topic, body, delay)
+        return _publishing.publish_result(self._session.transport.send(request))
+
+    def publish_many(self, topic: str, bodies: Iterable[object]) -> Published:
+        """Publish several jobs in one request, which is never split. Raises what `publish` does."""
+        request = _publishing.batch_request(topic, bodies)
+        return _publishing.publish_result(self._session.transport.send(request)) if request else Published()
+
+    def cancel(self, topic: str, id: str | int) -> CancelResult:
+        """Cancel the job that has `id` in the field which the topic's `replace` policy names.
+
+        Returns:
+            "cancelled", "running" if a worker has it, or "unknown" if no unfinished job has the id.
+
+        Raises:
+            RequestError: The mesh has not confirmed the cancel, or the topic has no such policy.
+        """
+        request = _publishing.cancel_request(topic, id)
+        return _publishing.cancel_result(self._session.transport.send(request))
+
+    def work(
+        self,
+        topic: str,
+        channel: str,
+        handler: Handler,
+        *,
+        concurrency: int = 1,
+        msg_timeout: Duration = 60,
+        stop_timeout: Duration = 25,
+        name: str | None = None,
+    ) -> Worker[None]:
+        """Start a worker in the background, and return once a node has accepted it.
+
+        Args:
+            handler: Gets each Job. Returning finishes the job, and an exception retries it; see also
+                Retry, Reject and Postpone.
+            concurrency: How many jobs run at a time, each on a thread.
+            msg_timeout: How long after a crash of this process its jobs run again. Jobs may take
+                longer, because the worker touches them.
+            stop_timeout: How long a stop lets jobs run before it interrupts them.
+            name: The worker's name in statistics and errors, which no other worker should have.
+                The default has the host, the process id and a counter.
+
+        Raises:
+            RequestError: No node has accepted the worker. After its start it only logs such errors.
+            TypeError, ValueError: An option is invalid, or the handler is a coroutine function.
+        """
+        consumer = Consumer(
+            self._session.transport,
+            topic,
+            channel,
+            handler,
+            concurrency=concurrency,
+            msg_timeout=msg_timeout,
+            stop_timeout=stop_timeout,
+            name=name,
+        )
+        with self._session.starting(consumer):
+            consumer.started.result()
+        return Worker(consumer.stop)
+
+    def run(self) -> None:
+        """Wait for SIGTERM, SIGINT or `close`, and then close. Raises what `close` does.
+
+        A second signal ends the process at once. No other method handles signals.
+        """
+        closing = self._session.closing
+        with stop_signals.calling(self._session.begin_close), self:
+            while not closing.done():
+                futures.wait([closing], WAKE_INTERVAL)
+
+    def close(self) -> None:
+        """Stop all workers as `Worker.stop` does, and disconnect. A later call connects again.
+
+        Raises:
+            TimeoutError: Some jobs were abandoned, and will run again.
+        """
+        stops = self._session.begin_close()
+        while futures.wait(stops, WAKE_INTERVAL).not_done:
+            pass
+        self._session.disconnect()
+        for stop in stops:
+            stop.result()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_exception: object) -> None:
+        self.close()

@@ -1,0 +1,186 @@
+"""Keeps a worker's jobs alive from their arrival until the mesh has their answers."""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from functools import partial
+from queue import SimpleQueue
+from threading import Condition, Event
+from time import monotonic
+from typing import Any, Final, TypeAlias
+
+from ._answer import FINISH, MAX_BATCH, TOUCH, Answer
+from ._errors import RequestError
+from ._job import Job, job_of
+from ._request import Response
+from ._transport import Transport, backoff, log
+
+# After these statuses, repeating the same answer is of no use.
+_REFUSALS: Final = (400, 401, 403, 413, 414)
+
+_CAUSES: Final = {
+    "ended": "an operator or a failover has taken it back",
+    "node_restarted": "its node has restarted",
+    "node_gone": "its node is gone",
+}
+
+
+@dataclass(eq=False, slots=True)
+class Delivery:
+    """A job with its receipt. The times are on the monotonic clock."""
+
+    job: Job
+    receipt: str
+    received_at: float
+    touched_at: float
+    is_answered: bool = False
+    is_lost: bool = False
+
+
+# None ends the thread that reads an outbox.
+_Outbox: TypeAlias = SimpleQueue[tuple[Delivery, Answer] | None]
+
+
+class InFlight:
+    """Holds the unanswered jobs of one worker, touches them, and sends their answers."""
+
+    def __init__(self, transport: Transport, label: str, msg_timeout: float) -> None:
+        self._transport = transport
+        self._label = label
+        self._msg_timeout = msg_timeout
+        self._touch_interval = msg_timeout / 4
+        self._closed = Event()
+        # Each failure takes a request of its own, so finishes do not wait in the same line.
+        self._finishes: _Outbox = SimpleQueue()
+        self._other_answers: _Outbox = SimpleQueue()
+        # `changed` guards `_deliveries`, and is notified when some leave.
+        self.changed = Condition()
+        self._deliveries: set[Delivery] = set()
+
+    def __len__(self) -> int:
+        return len(self._deliveries)
+
+    def loops(self) -> dict[str, Callable[[], None]]:
+        """Return the loops that each need a thread until `close`, by name."""
+        return {
+            "touch": self._keep_touching,
+            "finish": partial(self._keep_answering, self._finishes),
+            "answer": partial(self._keep_answering, self._other_answers),
+        }
+
+    def add(self, messages: list[dict[str, Any]]) -> list[Delivery]:
+        """Take the messages of a poll."""
+        now = monotonic()
+        deliveries = [Delivery(job_of(message), message["receipt"], now, now) for message in messages]
+        with self.changed:
+            self._deliveries.update(deliveries)
+        return deliveries
+
+    def deliveries(self) -> list[Delivery]:
+        with self.changed:
+            return list(self._deliveries)
+
+    def answer(self, delivery: Delivery, answer: Answer) -> None:
+        """Queue a job's answer. It never blocks."""
+        delivery.is_answered = True
+        (self._finishes if answer is FINISH else self._other_answers).put((delivery, answer))
+
+    def await_empty(self, timeout: float) -> bool:
+        with self.changed:
+            return self.changed.wait_for(lambda: not self._deliveries, timeout)
+
+    def close(self) -> None:
+        """End the loops. The remaining jobs time out at their nodes."""
+        self._closed.set()
+        self._finishes.put(None)
+        self._other_answers.put(None)
+
+    def _keep_touching(self) -> None:
+        began = monotonic()
+        while not self._closed.wait(began + self._touch_interval - monotonic()):
+            began = monotonic()
+            for batch in _batches(self.deliveries()):
+                self._touch(batch)
+
+    def _touch(self, batch: list[Delivery]) -> None:
+        request = TOUCH.request([delivery.receipt for delivery in batch])
+        request.timeout = min(self._transport.timeout, self._touch_interval)  # Leave time for another node.
+        began = monotonic()
+        try:
+            stale = _stale_receipts(self._transport.send(request))
+        except RequestError as error:
+            log.warning("failed to touch the jobs of %s: %s", self._label, error)
+            return
+        for delivery in batch:
+            if delivery.receipt not in stale:
+                delivery.touched_at = began
+            elif not delivery.is_answered:  # Its own answer may have overtaken the touch.
+                self._report_loss(delivery, stale[delivery.receipt])
+
+    def _keep_answering(self, outbox: _Outbox) -> None:
+        """Send together the answers that have gathered during the previous request."""
+        while not self._closed.is_set():
+            gathered = [outbox.get(), *(outbox.get() for _ in range(outbox.qsize()))]
+            groups: dict[Answer, list[Delivery]] = {}
+            for delivery, answer in filter(None, gathered):
+                groups.setdefault(answer, []).append(delivery)
+            for answer, deliveries in groups.items():
+                for batch in _batches(deliveries):
+                    self._send_answer(answer, batch)
+                    with self.changed:
+                        self._deliveries.difference_update(batch)
+                        self.changed.notify_all()
+
+    def _send_answer(self, answer: Answer, batch: list[Delivery]) -> None:
+        try:
+            response = self._send_while_alive(answer, batch)
+        except RequestError as error:
+            for delivery in batch:
+                self._report_loss(delivery, str(error))
+            return
+        stale = _stale_receipts(response)
+        for delivery in batch:
+            cause = stale.get(delivery.receipt)
+            if cause and not (cause == "ended" and response.resent):  # An earlier try has ended it.
+                self._report_loss(delivery, cause)
+
+    def _send_while_alive(self, answer: Answer, batch: list[Delivery]) -> Response:
+        """Repeat an answer for as long as its jobs may not have timed out."""
+        receipts = [delivery.receipt for delivery in batch]
+        pauses, unconfirmed = backoff(), False
+        while True:
+            try:
+                response = self._transport.send(answer.request(receipts))
+            except RequestError as error:
+                unconfirmed |= error.unconfirmed
+                if answer.trace:  # Nodes of 0.14.0 refuse a trace, and so may a proxy.
+                    answer = replace(answer, trace=b"")
+                    continue
+                expired = monotonic() > max(delivery.touched_at for delivery in batch) + self._msg_timeout
+                if error.status in _REFUSALS or expired or self._closed.wait(next(pauses)):
+                    raise
+            else:
+                response.resent |= unconfirmed
+                return response
+
+    def _report_loss(self, delivery: Delivery, cause: str) -> None:
+        if delivery.is_lost:
+            return
+        delivery.is_lost = True
+        reason = self._explain_timeout(delivery) if cause == "timed_out" else _CAUSES.get(cause, cause)
+        log.warning("lost job %s of %s, so it may run again: %s", delivery.job.id, self._label, reason)
+
+    def _explain_timeout(self, delivery: Delivery) -> str:
+        if delivery.received_at < monotonic() - self._msg_timeout < delivery.touched_at:
+            return "it has run for longer than the node's --max-msg-timeout"
+        return (
+            "its touches were late, because this process was blocked or reached no node; "
+            f"raise msg_timeout, which is {self._msg_timeout:g} s"
+        )
+
+
+def _batches(deliveries: list[Delivery]) -> Iterator[list[Delivery]]:
+    return (deliveries[start : start + MAX_BATCH] for start in range(0, len(deliveries), MAX_BATCH))
+
+
+def _stale_receipts(response: Response) -> dict[str, str]:
+    return {stale["receipt"]: stale["cause"] for stale in response.result}

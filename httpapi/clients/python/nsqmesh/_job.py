@@ -1,0 +1,52 @@
+"""The job that a handler gets."""
+
+import json
+from base64 import b64decode
+from datetime import UTC, datetime
+from threading import Event
+from typing import Any
+
+from ._values import encode
+
+
+class Job:
+    """One delivery of a message. To test a handler, call it with `Job({"total": 17})`.
+
+    The constructor encodes `body` as `publish` does, and raises TypeError or ValueError if it cannot.
+
+    Attributes:
+        body: The bytes that were published.
+        id: The message's id, which stays the same when the job is retried.
+        attempts: The number of this attempt, from 1.
+        timestamp: When the message was published.
+        interrupted: Set when a stop has waited `stop_timeout` for the job. The handler should then
+            raise an exception, which gives the job back. Returning would finish it.
+    """
+
+    def __init__(self, body: object, attempts: int = 1) -> None:
+        self.body: bytes = encode(body)
+        self.id: str = "0" * 16
+        self.attempts: int = attempts
+        self.timestamp: datetime = datetime.now(UTC)
+        self.interrupted: Event = Event()
+
+    @property
+    def text(self) -> str:
+        """The body as text. Raises UnicodeDecodeError unless it is UTF-8."""
+        return self.body.decode()
+
+    def json(self) -> Any:
+        """Parse the body. Raises ValueError unless it is JSON."""
+        return json.loads(self.body)
+
+    def __repr__(self) -> str:
+        return f"<Job {self.id}, attempt {self.attempts}>"
+
+
+def job_of(message: dict[str, Any]) -> Job:
+    """Return the job for a message in the response to a poll."""
+    body = message["body"] if "body" in message else b64decode(message["body_base64"])
+    job = Job(body, message["attempts"])
+    job.id = message["id"]
+    job.timestamp = datetime.fromisoformat(message["timestamp"])
+    return job

@@ -1,0 +1,78 @@
+"""One try of a request at one node, over a pool of connections."""
+
+from collections import deque
+from contextlib import AbstractContextManager, nullcontext, suppress
+from http.client import HTTPException
+from time import monotonic
+from urllib.parse import SplitResult, urlencode
+
+from ._connection import Connection
+from ._request import Request, Response, failure_of, result_of
+from ._settings import Settings
+from ._version import VERSION
+
+
+class Node:
+    """An address of the mesh. Threads share it without a lock, so a forked child can still close it."""
+
+    def __init__(self, url: SplitResult, settings: Settings) -> None:
+        self._url = url
+        self._tls = settings.tls if url.scheme == "https" else None
+        self._headers = (
+            f"Host: {url.netloc}\r\nUser-Agent: nsqmesh-python/{VERSION}\r\n"
+            "Content-Type: application/octet-stream\r\nAccept-Encoding: identity\r\n"
+        )
+        if settings.token:
+            self._headers += f"Authorization: Bearer {settings.token}\r\n"
+        self._idle: deque[Connection] = deque()
+        # Whether the node saw the last poll come from our own port, so that no proxy is in between.
+        self._is_direct = False
+
+    def __str__(self) -> str:
+        return self._url.geturl()
+
+    def send(self, request: Request, timeout: float) -> Response:
+        """Try a request once. Raises FailedTry."""
+        head = (
+            f"POST {self._url.path}/{request.route}?{urlencode(request.query)} HTTP/1.1\r\n"
+            f"{self._headers}Content-Length: {len(request.body)}\r\n\r\n"
+        )
+        connection, sent = self._take_idle(), False
+        try:
+            connection = connection or Connection(self._url, self._tls, timeout)
+            deadline = monotonic() + timeout + request.wait
+            sent = connection.send(head.encode() + request.body, deadline)
+            with self._watch(request, connection):
+                response, body = connection.receive(deadline)
+            if request.route == "receive":
+                self._is_direct = response.headers["X-Nsqmesh-Client-Port"] == connection.local_port
+            if sent and not response.will_close:
+                self._idle.append(connection)
+                connection = None
+        except (OSError, HTTPException) as error:
+            self.disconnect()  # The other connections are probably broken too.
+            raise failure_of(error, sent=sent) from error
+        finally:
+            if connection:
+                connection.close()
+        return Response(result_of(request, response.status, body), response.headers)
+
+    def disconnect(self) -> None:
+        """Close the idle connections."""
+        with suppress(IndexError):
+            while True:
+                self._idle.pop().close()
+
+    def _take_idle(self) -> Connection | None:
+        with suppress(IndexError):
+            while not (connection := self._idle.pop()).is_reusable():
+                connection.close()
+            return connection
+        return None
+
+    def _watch(self, request: Request, connection: Connection) -> AbstractContextManager[None]:
+        # A proxy may take a half-closed connection for a lost client, and drop a response with jobs.
+        # So a poll through a proxy runs to its end.
+        if request.wait and request.cancellation and self._is_direct:
+            return request.cancellation.watching(connection)
+        return nullcontext()

@@ -1,0 +1,60 @@
+"""The requests that publish and cancel, and their results."""
+
+from collections.abc import Iterable, Mapping
+from dataclasses import dataclass
+from typing import Literal, TypeAlias, cast
+
+from ._request import Request, Response
+from ._values import Duration, encode, milliseconds, seconds
+
+CancelResult: TypeAlias = Literal["cancelled", "running", "unknown"]
+
+
+@dataclass(frozen=True)
+class Published:
+    """The result of a publish that the mesh has accepted.
+
+    Attributes:
+        resent: Whether an earlier try may be stored too, so that the job could run twice.
+        duplicates: How many messages the topic's `dedupe` policy has left out.
+    """
+
+    resent: bool = False
+    duplicates: int = 0
+
+
+def check_name(kind: str, name: str) -> str:
+    """Return a topic's or channel's name. A node checks its spelling, but would accept "None"."""
+    if not isinstance(name, str):
+        raise TypeError(f"{kind} must be a string, not {name!r}")
+    return str.__str__(name)  # For a member of an Enum, str() would give its name instead of its value.
+
+
+def publish_request(topic: str, body: object, delay: Duration | None) -> Request:
+    request = Request("pub", {"topic": check_name("topic", topic)}, encode(body))
+    if delay is not None:
+        request.query["defer"] = milliseconds(seconds("delay", delay))
+    return request
+
+
+def batch_request(topic: str, bodies: Iterable[object]) -> Request | None:
+    """Return None if there is nothing to publish."""
+    if isinstance(bodies, str | bytes | bytearray | memoryview | Mapping):
+        raise TypeError("bodies must be a list of bodies; use publish for a single one")
+    frames = [len(body).to_bytes(4) + body for body in map(encode, bodies)]
+    if not frames:
+        return None
+    batch = b"".join([len(frames).to_bytes(4), *frames])
+    return Request("mpub", {"topic": check_name("topic", topic), "binary": "true"}, batch)
+
+
+def cancel_request(topic: str, job_id: str | int) -> Request:
+    return Request("cancel", {"topic": check_name("topic", topic), "id": job_id}, result_field="result")
+
+
+def publish_result(response: Response) -> Published:
+    return Published(response.resent, int(response.headers.get("X-Nsqmesh-Duplicates", 0)))
+
+
+def cancel_result(response: Response) -> CancelResult:
+    return cast(CancelResult, response.result)

@@ -1,0 +1,127 @@
+"""Requests, and what their responses and errors mean."""
+
+import json
+import ssl
+from dataclasses import dataclass
+from email.message import Message
+from http.client import BadStatusLine
+from typing import Any, Final
+
+from ._connection import Cancellation
+
+
+@dataclass
+class Request:
+    """A POST that any node can serve.
+
+    Attributes:
+        result_field: The JSON field by which a node's response is recognized. Without it, that is "OK".
+        wait: For a poll, the seconds for which the node may hold it.
+        timeout: The seconds for one try, if not the client's.
+        retry_for: The seconds in which further tries begin, if not the client's.
+        idempotent: Whether repeating it is harmless, so that it may try each node even after `retry_for`.
+    """
+
+    route: str
+    query: dict[str, str | int]
+    body: bytes = b""
+    result_field: str | None = None
+    wait: float = 0
+    timeout: float | None = None
+    retry_for: float | None = None
+    idempotent: bool = False
+    cancellation: Cancellation | None = None
+
+
+@dataclass
+class Response:
+    """A node's result. `resent` says that an earlier try may have taken effect too."""
+
+    result: Any
+    headers: Message
+    resent: bool = False
+
+
+@dataclass
+class FailedTry(Exception):
+    """One try of a request has failed. Unless it is one of the subclasses, a later try may work."""
+
+    reason: str
+    code: str | None = None
+    status: int | None = None
+    unconfirmed: bool = False
+
+
+class Refused(FailedTry):
+    """The request is wrong, so every node would refuse it."""
+
+
+class Misconfigured(FailedTry):
+    """This node's address or certificate is wrong. Waiting does not help, but another node may."""
+
+
+_PORTS: Final = "use a node's HTTP port (4151 by default), or its HTTPS port (4152) with https://"
+_NAMES: Final = "a name has 1 to 64 letters, digits, dots, hyphens or underscores"
+
+# For the sake of NSQ's clients, nodes send most of these codes without an explanation.
+_ADVICE: Final = {
+    "UNAUTHORIZED": "check the option token, or NSQMESH_TOKEN",
+    "INVALID_TOPIC": _NAMES,
+    "INVALID_ARG_TOPIC": _NAMES,
+    "INVALID_ARG_CHANNEL": _NAMES,
+    "INVALID_TIMEOUT": "check the option msg_timeout",
+    "INVALID_MAX": "the option concurrency exceeds the node's --max-rdy-count",
+    "MSG_TOO_BIG": "the body exceeds the node's --max-msg-size",
+    "BAD_MESSAGE": "a body is empty, or exceeds the node's --max-msg-size",
+    "BODY_TOO_BIG": "publish fewer bodies at once",
+}
+
+
+def result_of(request: Request, status: int, body: bytes) -> Any:
+    """Return the result in a response, or raise FailedTry."""
+    if status == 200 and request.result_field is None and body == b"OK":
+        return None
+    document = _parse(body)
+    if status in (200, 410) and request.result_field in document:  # 410 lists stale receipts.
+        return document[request.result_field]
+
+    message = str(document.get("message", ""))
+    code = message.partition(":")[0] or None
+    if code == "TLS_REQUIRED":
+        raise Misconfigured(f"{code}: use https:// and port {document.get('https_port')}", code, status)
+    if status == 400 and code is None and b"HTTPS" in body:
+        raise Misconfigured("this port needs an address with https://", code, status)
+    if status < 400 or (status in (404, 405) and code != "TOPIC_NOT_FOUND"):
+        raise Misconfigured(f"this port does not serve /{request.route} ({status}); {_PORTS}", code, status)
+
+    details = [document.get("reason"), *(document.get("reasons") or ()), _ADVICE.get(code or "")]
+    reason = "; ".join(str(part) for part in [message or f"HTTP status {status}", *details] if part)
+    if status >= 500:
+        raise FailedTry(reason, code, status, unconfirmed=True)
+    raise Refused(reason, code, status)
+
+
+def failure_of(error: Exception, *, sent: bool) -> FailedTry:
+    """Classify an error of the network. `sent` says whether the whole request had left."""
+    if isinstance(error, ssl.SSLCertVerificationError):
+        return Misconfigured(
+            f"its certificate is not trusted ({error.verify_message}); check ca_file and the node's name"
+        )
+    tls_reason = (isinstance(error, ssl.SSLError) and getattr(error, "reason", None)) or ""
+    if not sent and tls_reason in ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE"):
+        return Misconfigured(f"this port does not speak TLS; {_PORTS}")
+    if "CERTIFICATE" in tls_reason or "UNKNOWN_CA" in tls_reason:
+        return Misconfigured(
+            f"it needs a client certificate that it trusts, in the option tls ({tls_reason})"
+        )
+    if isinstance(error, BadStatusLine) and "E_BAD_PROTOCOL" in str(error):
+        return Misconfigured(f"this port speaks NSQ's TCP protocol; {_PORTS}")
+    return FailedTry(str(error) or type(error).__name__, unconfirmed=sent)
+
+
+def _parse(body: bytes) -> dict[str, Any]:
+    try:
+        document = json.loads(body)
+    except ValueError:
+        return {}
+    return document if isinstance(document, dict) else {}

@@ -1,0 +1,106 @@
+"""The state of a client in one process, which the plain and the async client share."""
+
+import os
+import ssl
+from collections.abc import Iterable, Iterator
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import contextmanager
+from threading import Lock
+from typing import Final
+
+from ._settings import Path, Settings, settings_of
+from ._transport import Transport
+from ._values import Duration
+from ._worker import Consumer, uncancellable_future
+
+_MAX_ASYNC_REQUESTS: Final = 32
+
+
+class Session:
+    """Holds the connections, threads and workers of a client.
+
+    Attributes:
+        executor: Sends the requests of an AsyncClient. The loop's default executor would not do,
+            because handlers can fill it.
+        closing: Is done from the beginning of a close until the next worker starts.
+    """
+
+    def __init__(self, settings: Settings) -> None:
+        self.pid = os.getpid()
+        self.transport = Transport(settings)
+        self.executor = _new_executor()
+        self._lock = Lock()  # It guards the two fields below.
+        self.closing = uncancellable_future()
+        self._consumers: list[Consumer] = []
+
+    @contextmanager
+    def starting(self, consumer: Consumer) -> Iterator[None]:
+        """Start a worker, and stop it again if the wait for its first poll fails or is interrupted."""
+        with self._lock:
+            if self.closing.done():
+                self.closing = uncancellable_future()
+            self._consumers = [other for other in self._consumers if not other.stopped.done()]
+            self._consumers.append(consumer)
+        try:
+            consumer.start()
+            yield
+        except BaseException:
+            consumer.begin_stop()
+            raise
+
+    def begin_close(self) -> list[Future[None]]:
+        """Begin to stop all workers, and return the stops that the caller can wait for."""
+        with self._lock:
+            running = [consumer for consumer in self._consumers if not consumer.stopped.done()]
+            if not self.closing.done():
+                self.closing.set_result(None)
+            return [consumer.stopped for consumer in running if consumer.begin_stop()]
+
+    def disconnect(self) -> None:
+        executor, self.executor = self.executor, _new_executor()
+        executor.shutdown(wait=False)
+        self.transport.disconnect()
+
+
+def _new_executor() -> ThreadPoolExecutor:
+    return ThreadPoolExecutor(_MAX_ASYNC_REQUESTS, "nsqmesh request")  # It starts threads only on demand.
+
+
+class BaseClient:
+    """Takes the options of both clients, and gives each process a session of its own."""
+
+    def __init__(
+        self,
+        nodes: str | Iterable[str] | None = None,
+        *,
+        token: str | None = None,
+        ca_file: Path | None = None,
+        tls: ssl.SSLContext | None = None,
+        timeout: Duration = 5,
+        retry_for: Duration = 15,
+    ) -> None:
+        """Check the options. The client connects when it is first used.
+
+        Args:
+            nodes: The HTTP or HTTPS addresses to try in order, as a list or with commas. The default
+                is $NSQMESH_ADDRESS, and then 127.0.0.1:4151. With `ca_file` or `tls`, an address
+                without a scheme means HTTPS.
+            token: A user's token. The default is $NSQMESH_TOKEN.
+            ca_file: A PEM file with the CA of the nodes, instead of the system's CAs.
+            tls: All TLS settings, such as a client certificate, instead of `ca_file`.
+            timeout: How long a node may take to accept a connection, and to respond.
+            retry_for: How long a request is repeated while nodes fail.
+
+        Raises:
+            TypeError, ValueError: An option is invalid.
+        """
+        self._settings = settings_of(nodes, token, ca_file, tls, timeout, retry_for)
+        self._last_session = Session(self._settings)
+
+    @property
+    def _session(self) -> Session:
+        # A server such as uWSGI forks without running Python's hooks, so only the process id shows a fork.
+        if self._last_session.pid != os.getpid():
+            self._last_session.transport.disconnect()
+            self._last_session = Session(self._settings)
+        return self._last_session

@@ -1,0 +1,58 @@
+"""Handles SIGTERM and SIGINT while a client's `run` waits."""
+
+import os
+import signal
+import threading
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from typing import Any, Final
+
+# Python handles signals only in the main thread, and not every signal wakes that thread.
+# So a client sleeps for at most this number of seconds at a time.
+WAKE_INTERVAL: Final = 1
+
+
+class _StopSignals:
+    """Passes the first signal to all clients that run, and ends the process at the second."""
+
+    def __init__(self) -> None:
+        self._callbacks: list[Callable[[], object]] = []
+        self._previous_handlers: dict[int, Any] = {}
+        self._received = False
+        if hasattr(os, "register_at_fork"):  # A job's child process must still end on SIGTERM.
+            os.register_at_fork(after_in_child=self._restore)
+
+    @contextmanager
+    def calling(self, callback: Callable[[], object]) -> Iterator[None]:
+        """Call `callback` at the first signal. Outside the main thread this does nothing."""
+        if threading.current_thread() is not threading.main_thread():
+            yield
+            return
+        self._callbacks.append(callback)
+        if not self._previous_handlers:
+            self._received = False
+            for number in signal.SIGTERM, signal.SIGINT:
+                self._previous_handlers[number] = signal.signal(number, self._handle)
+        elif self._received:
+            callback()
+        try:
+            yield
+        finally:
+            self._callbacks.remove(callback)
+            if not self._callbacks:
+                self._restore()
+
+    def _restore(self) -> None:
+        while self._previous_handlers:
+            number, handler = self._previous_handlers.popitem()
+            signal.signal(number, handler or signal.SIG_DFL)
+
+    def _handle(self, number: int, _frame: object) -> None:
+        if self._received:
+            os._exit(128 + number)
+        self._received = True
+        for callback in self._callbacks:
+            threading.Thread(target=callback).start()  # The interrupted code may hold a lock that it needs.
+
+
+stop_signals: Final = _StopSignals()

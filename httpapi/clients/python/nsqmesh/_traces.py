@@ -1,0 +1,73 @@
+"""Describes a handler's exception for the mesh: as a short error, and as a whole trace."""
+
+import os
+import traceback
+from typing import Final
+
+from ._errors import Reject, Retry
+
+# The short error travels in the URL, where it can triple. nginx takes URLs of up to 8 KiB.
+_MAX_ERROR_BYTES: Final = 2000
+_MAX_CAUSE_LENGTH: Final = 600
+
+# A node keeps less than this, from the beginning and the end.
+_MAX_TRACE_LENGTH: Final = 32_000
+
+_OWN_FOLDER: Final = os.path.dirname(__file__)
+
+
+def short_error(error: BaseException) -> str:
+    """Return one line with all causes, and then their frames.
+
+    Both begin with the innermost, because lists of errors show only the first 256 bytes.
+    """
+    causes = _causes(error)
+    lines = ["; then ".join(map(_summary, causes))]
+    for cause in causes:
+        if not isinstance(cause, Retry | Reject):  # Their reason says all.
+            lines += reversed(_frames(cause))
+    return _to_utf8("\n".join(lines))[:_MAX_ERROR_BYTES].decode(errors="ignore")
+
+
+def whole_trace(error: BaseException) -> bytes:
+    """Return the traceback as Python prints it."""
+    text = "".join(traceback.format_exception(error)).rstrip()
+    if len(text) > _MAX_TRACE_LENGTH:
+        half = _MAX_TRACE_LENGTH // 2
+        text = f"{text[:half]}\n...\n{text[-half:]}"
+    return _to_utf8(text)
+
+
+def _causes(error: BaseException | None) -> list[BaseException]:
+    """Return an exception and those that led to it, the innermost first."""
+    chain: dict[int, BaseException] = {}
+    while error is not None and id(error) not in chain:
+        chain[id(error)] = error
+        if isinstance(error, BaseExceptionGroup):
+            error = error.exceptions[0]
+        else:
+            error = error.__cause__ if error.__suppress_context__ else error.__context__
+    return list(reversed(chain.values()))
+
+
+def _summary(error: BaseException) -> str:
+    name = type(error).__name__
+    try:
+        text = " ".join(str(error)[:_MAX_CAUSE_LENGTH].split())
+    except Exception:  # A broken __str__ must not leave the job unanswered.
+        return name
+    if isinstance(error, Retry | Reject):
+        return text or name
+    return f"{name}: {text}" if text else name
+
+
+def _frames(error: BaseException) -> list[str]:
+    return [
+        f'  File "{frame.f_code.co_filename}", line {line}, in {frame.f_code.co_name}'
+        for frame, line in traceback.walk_tb(error.__traceback__)
+        if os.path.dirname(frame.f_code.co_filename) != _OWN_FOLDER
+    ]
+
+
+def _to_utf8(text: str) -> bytes:
+    return text.encode(errors="backslashreplace")

@@ -1,0 +1,125 @@
+"""Repeats a request at one node after another, until one carries it out."""
+
+import logging
+import random
+from collections.abc import Iterator
+from threading import Event
+from time import monotonic
+from typing import Final
+
+from ._errors import RequestError
+from ._node import Node
+from ._request import FailedTry, Misconfigured, Refused, Request, Response
+from ._settings import Settings
+
+log: Final = logging.getLogger("nsqmesh")
+
+
+def backoff() -> Iterator[float]:
+    """Yield growing pauses in seconds. They vary, so that clients do not all return at once."""
+    pause = 0.1
+    while True:
+        yield random.uniform(pause / 2, pause)
+        pause = min(2 * pause, 2)
+
+
+class Transport:
+    """Sends requests to the node that last worked, and fails over. Threads may share it."""
+
+    def __init__(self, settings: Settings) -> None:
+        self.timeout = settings.timeout
+        self._retry_for = settings.retry_for
+        self._nodes = [Node(url, settings) for url in settings.nodes]
+        self._preferred = self._nodes[0]
+        # When a request last ran out of tries, or 0 if one has succeeded since.
+        self._unreachable_at = 0.0
+
+    def send_queued(self, request: Request, made_at: float) -> Response:
+        """Send a request that has waited for a thread.
+
+        That time counts towards `retry_for`, so that requests do not pile up during an outage.
+        """
+        request.retry_for = made_at + self._retry_for - monotonic()
+        if request.retry_for <= 0 and self._unreachable_at > made_at:
+            raise RequestError(
+                f"/{request.route} was not sent, because the requests ahead of it have found no working node"
+            )
+        return self.send(request)
+
+    def send(self, request: Request) -> Response:
+        """Return the first result that a node gives. Raises RequestError."""
+        retry_for = self._retry_for if request.retry_for is None else request.retry_for
+        tries = _Tries(request, len(self._nodes), monotonic() + retry_for)
+        first = node = self._preferred
+        try:
+            while True:
+                try:
+                    response = node.send(request, request.timeout or self.timeout)
+                except FailedTry as failure:
+                    tries.record(node, failure)
+                    if isinstance(failure, Refused) or tries.is_cancelled():
+                        raise tries.error() from None
+                else:
+                    if node is not first and self._preferred is first:
+                        log.warning(
+                            "failed over from %s to %s: %s", first, node, tries.failures[first].reason
+                        )
+                    self._unreachable_at = 0
+                    response.resent = tries.unconfirmed
+                    return response
+                node = self._nodes[(self._nodes.index(node) + 1) % len(self._nodes)]
+                if not tries.await_next():
+                    self._unreachable_at = monotonic()
+                    raise tries.error()
+        finally:
+            if self._preferred is first:  # Otherwise another request has failed over meanwhile.
+                self._preferred = node
+
+    def disconnect(self) -> None:
+        """Close the idle connections. A later request connects again."""
+        for node in self._nodes:
+            node.disconnect()
+
+
+class _Tries:
+    """Collects the failures of one request, and decides whether it gets another try."""
+
+    def __init__(self, request: Request, nodes: int, deadline: float) -> None:
+        self._request = request
+        self._nodes = nodes
+        self._deadline = deadline
+        self._pauses = backoff()
+        self._count = 0
+        self.failures: dict[Node, FailedTry] = {}  # The last of each node, and the latest last.
+        self.unconfirmed = False
+
+    def record(self, node: Node, failure: FailedTry) -> None:
+        self._count += 1
+        self.failures.pop(node, None)
+        self.failures[node] = failure
+        self.unconfirmed |= failure.unconfirmed
+
+    def is_cancelled(self) -> bool:
+        return self._request.cancellation is not None and self._request.cancellation.is_set()
+
+    def await_next(self) -> bool:
+        """Report whether to try again, after a pause if all nodes have just failed."""
+        left = self._deadline - monotonic()
+        if self._count < self._nodes:  # Each node gets a try, unless that could store a late duplicate.
+            return left > 0 or self._request.idempotent or not self.unconfirmed
+        if left <= 0 or all(isinstance(failure, Misconfigured) for failure in self.failures.values()):
+            return False
+        if self._count % self._nodes == 0:
+            (self._request.cancellation or Event()).wait(min(next(self._pauses), left))
+        return not self.is_cancelled()
+
+    def error(self) -> RequestError:
+        names = [str(self._request.query[key]) for key in ("topic", "channel") if key in self._request.query]
+        subject = f" for {'/'.join(names)!r}" if names else ""
+        causes = "; and ".join(f"at {node}: {failure.reason}" for node, failure in self.failures.items())
+        message = f"/{self._request.route}{subject} failed {causes}"
+        if self.unconfirmed and not self._request.idempotent:
+            message += "; it may have taken effect all the same"
+        answered = [failure for failure in self.failures.values() if failure.status]
+        code, status = (answered[-1].code, answered[-1].status) if answered else (None, None)
+        return RequestError(message, code=code, status=status, unconfirmed=self.unconfirmed)

@@ -1,0 +1,95 @@
+"""The names here are promised for good. A release may add to them, and must not change one."""
+
+import importlib.metadata
+import inspect
+import subprocess
+import sys
+
+import pytest
+
+import nsqmesh
+from nsqmesh import Job, Postpone, Published, Reject, RequestError, Retry, Worker
+
+
+def public(thing):
+    return {name for name in dir(thing) if not name.startswith("_")} - set(dir(Exception))
+
+
+def signature(function):
+    parameters = inspect.signature(function).parameters.values()
+    return str(inspect.Signature([parameter.replace(annotation=parameter.empty) for parameter in parameters]))
+
+
+def test_exports():
+    names = {
+        "AsyncClient",
+        "Client",
+        "Job",
+        "Postpone",
+        "Published",
+        "Reject",
+        "RequestError",
+        "Retry",
+        "Worker",
+    }
+    assert public(nsqmesh) == set(nsqmesh.__all__) == names
+
+
+@pytest.mark.parametrize("kind", [nsqmesh.Client, nsqmesh.AsyncClient])
+def test_methods_of_clients(kind):
+    client = kind()
+    assert signature(kind) == "(nodes=None, *, token=None, ca_file=None, tls=None, timeout=5, retry_for=15)"
+    assert {name: signature(getattr(client, name)) for name in public(client)} == {
+        "publish": "(topic, body, *, delay=None)",
+        "publish_many": "(topic, bodies)",
+        "cancel": "(topic, id)",
+        "work": "(topic, channel, handler, *, concurrency=1, msg_timeout=60, stop_timeout=25, name=None)",
+        "run": "()",
+        "close": "()",
+    }
+
+
+def test_members_of_other_classes():
+    assert public(Job(body="x", attempts=2)) == {
+        "body",
+        "text",
+        "json",
+        "id",
+        "attempts",
+        "timestamp",
+        "interrupted",
+    }
+    assert public(Worker) == {"stop"}
+    assert public(Published()) == {"resent", "duplicates"}
+    assert public(RequestError("")) == {"code", "status", "unconfirmed"}
+    assert public(Retry(reason="", delay=1)) == {"reason", "delay"}
+    assert public(Reject(reason="")) == {"reason"}
+    assert public(Postpone(delay=1)) == {"delay"}
+
+
+def test_a_job_for_a_test_needs_no_node():
+    job = Job({"total": 17}, attempts=3)
+    assert (job.json(), job.text, job.attempts, job.interrupted.is_set()) == (
+        {"total": 17},
+        '{"total":17}',
+        3,
+        False,
+    )
+
+
+def test_the_installed_package_has_a_licence_and_no_dependencies():
+    assert "LICENSE" in [file.name for file in importlib.metadata.files("nsqmesh")]
+    assert not importlib.metadata.requires("nsqmesh")
+
+
+def test_users_get_types(tmp_path):
+    program = """
+from nsqmesh import AsyncClient, Client, Job, Worker
+async def bill(job: Job) -> None: ...
+async def main() -> None:
+    worker: Worker = await AsyncClient().work("t", "c", bill)
+    await worker.stop()
+Client().work("t", "c", print).stop()
+Client().publish("t", {}, delay="5")  # type: ignore[arg-type]
+"""
+    subprocess.run([sys.executable, "-m", "mypy", "--strict", "-c", program], cwd=tmp_path, check=True)

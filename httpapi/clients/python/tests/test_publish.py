@@ -1,0 +1,141 @@
+import asyncio
+import socket
+import threading
+import time
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from harness import Exchange, wait
+
+from nsqmesh import AsyncClient, Client, Published, RequestError
+
+
+def test_bodies_arrive_unchanged(mesh, queue):
+    bodies = [b"\xff\x00\n", "Müller\n", {"id": 2**63 + 1}, '{ "n": 1.10 }']
+    before, jobs = datetime.now(UTC), []
+    assert [mesh.publish(queue.topic, body) for body in bodies] == [Published(False, 0)] * 4
+    assert mesh.publish_many(queue.topic, iter(bodies)) == mesh.publish_many(queue.topic, []) == Published()
+    mesh.work(queue.topic, "c", jobs.append)
+    queue.await_count("finish", 8)
+    sent = [b"\xff\x00\n", "Müller\n".encode(), b'{"id":9223372036854775809}', b'{ "n": 1.10 }']
+    assert sorted(job.body for job in jobs) == sorted(sent * 2)
+    assert len({job.id for job in jobs}) == 8
+    assert all(job.attempts == 1 and abs(job.timestamp - before) < timedelta(hours=1) for job in jobs)
+
+
+def test_a_delayed_job_can_be_cancelled(proxied, proxy, queue):
+    queue.set_policy({"replace": "/id"})
+    proxied.publish(queue.topic, {"id": "a&b"}, delay=timedelta(minutes=30))
+    assert proxy.seen[-1].query["defer"] == "1800000"
+    assert [proxied.cancel(queue.topic, "a&b") for _ in range(2)] == ["cancelled", "unknown"]
+
+
+def test_duplicates_are_counted(mesh, queue):
+    queue.set_policy({"dedupe": "/id"})
+    assert mesh.publish_many(queue.topic, [{"id": 1}, {"id": 2}, {"id": 1}]).duplicates == 1
+
+
+def test_mistakes_are_refused_before_a_request(proxied, proxy):
+    for mistake in (
+        lambda: proxied.publish(None, "x"),
+        lambda: proxied.publish("t", object()),
+        lambda: proxied.publish("t", float("nan")),
+        lambda: proxied.publish("t", "x", delay="30s"),
+        lambda: proxied.publish("t", "x", delay=-1),
+        lambda: proxied.publish_many("t", "text"),
+        lambda: proxied.publish_many("t", {"a": 1}),
+    ):
+        with pytest.raises((TypeError, ValueError)):
+            mistake()
+    assert not proxy.seen
+
+
+@pytest.mark.parametrize("size", [2**20 + 1, 30 * 2**20])
+def test_a_body_that_is_too_large_is_refused_for_certain(mesh, queue, size):
+    with pytest.raises(RequestError) as raised:
+        mesh.publish(queue.topic, bytes(size))
+    error = raised.value
+    assert (error.code, error.status, error.unconfirmed) == ("MSG_TOO_BIG", 413, False)
+
+
+def test_a_refused_connection_leaves_no_doubt(node, queue, refusing, caplog):
+    with Client([refusing, node.address], retry_for=0, timeout=600) as mesh:
+        assert [mesh.publish(queue.topic, "x").resent for _ in range(3)] == [False] * 3
+    assert caplog.text.count("failed over") == 1
+
+
+def test_an_idle_connection_that_was_closed_leaves_no_doubt(proxied, proxy, queue):
+    proxied.publish(queue.topic, "x")
+    proxy.seen[0].connection.shutdown(socket.SHUT_RDWR)
+    wait(lambda: proxy.seen[0].connection.fileno() < 0)
+    assert not proxied.publish(queue.topic, "x").resent
+
+
+@pytest.mark.parametrize("fault", [Exchange.lose_response, lambda exchange: exchange.respond(502, b"<html>")])
+def test_a_publish_that_may_be_stored_twice_says_so(proxied, proxy, queue, fault):
+    proxy.faults["/pub"] = fault
+    assert proxied.publish(queue.topic, "x").resent
+
+    proxy.faults["/pub"] = fault
+    with pytest.raises(RequestError) as raised:
+        proxied.publish("no spaces", "x")
+    error = raised.value
+    assert (error.code, error.unconfirmed) == ("INVALID_TOPIC", True)
+
+
+def trickle(exchange):
+    exchange.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: 1000000\r\n\r\n")
+    while exchange.wfile.write(b"x"):
+        time.sleep(0.02)
+
+
+@pytest.mark.parametrize("fault", [Exchange.await_hangup, trickle])
+def test_each_request_has_a_deadline(node, proxy, queue, fault):
+    proxy.faults["/pub"] = fault
+    mesh = Client([proxy.address, node.address], timeout=0.5, retry_for=0)
+    with pytest.raises(RequestError, match=r"timed out.*may have taken effect") as raised:
+        mesh.publish(queue.topic, "x")
+    assert raised.value.unconfirmed
+    assert queue.count("message") == 0
+
+
+def test_publishes_do_not_pile_up_during_an_outage():
+    async def main(address):
+        async with AsyncClient(address, timeout=0.5, retry_for=0) as mesh:
+            return await asyncio.gather(*(mesh.publish("t", "x") for _ in range(500)), return_exceptions=True)
+
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        errors = asyncio.run(main(f"127.0.0.1:{silent.getsockname()[1]}"))
+    assert any("was not sent" in str(error) and not error.unconfirmed for error in errors)
+
+
+def test_threads_share_a_client(mesh, queue):
+    def publish():
+        for number in range(50):
+            mesh.publish(queue.topic, number)
+
+    threads = [threading.Thread(target=publish) for _ in range(8)]
+    for thread in threads:
+        thread.start()
+    for thread in threads:
+        thread.join()
+    queue.await_count("message", 400)
+
+
+def test_a_forked_child_shares_no_connection_and_stops_no_worker(proxy, queue):
+    with queue.run_program(f"""
+        mesh, publisher = Client(), AsyncClient({proxy.address!r}, timeout=600)
+        worker = mesh.work(TOPIC, "c", id)
+        asyncio.run(publisher.publish(TOPIC, "parent"))
+        if os.fork() == 0:
+            asyncio.run(publisher.publish(TOPIC, "child"))
+            worker.stop()
+            mesh.close()
+            os._exit(0)
+        os.wait()
+        asyncio.run(publisher.publish(TOPIC, "parent"))
+        mesh.run()
+    """):
+        queue.await_count("finish", 3)
+    before, child, after = (exchange.client_address for exchange in proxy.seen)
+    assert before == after != child
