@@ -1,0 +1,182 @@
+'use strict'
+
+const {Consumer} = require('./consumer.js')
+const {settingsOf} = require('./settings.js')
+const {listenForStop} = require('./signals.js')
+const {Transport} = require('./transport.js')
+const {checkOptions, checkString, encode, encodeBatch, milliseconds} = require('./values.js')
+const {Worker} = require('./worker.js')
+
+/**
+ * @typedef {object} ClientOptions
+ * @property {string} [token] A user's token. The default is $NSQMESH_TOKEN.
+ * @property {string | URL} [caFile] A PEM file with the CA of the nodes, instead of the usual CAs.
+ * @property {import('node:tls').ConnectionOptions} [tls] Further TLS options, such as a client certificate.
+ * @property {number} [timeoutMs] How long a node may take to accept a connection, and to respond; 5000.
+ * @property {number} [retryForMs] How long a request is repeated while nodes fail; 15000.
+ * @property {{warn(message: string): unknown, error(message: string): unknown}} [logger] Gets failures,
+ *   lost jobs and failovers. The default is `console`.
+ */
+
+/**
+ * @typedef {object} WorkOptions
+ * @property {number} [concurrency] How many jobs run at a time; 1.
+ * @property {number} [msgTimeoutMs] How long after a crash of this process its jobs run again; 60000. Jobs
+ *   may take longer, because the worker touches them while the event loop is not blocked.
+ * @property {number} [stopTimeoutMs] How long a stop lets jobs run before it interrupts them; 25000.
+ * @property {string} [name] The worker's name in statistics and errors, which no other worker should have.
+ *   The default has the host, the process id and a counter.
+ */
+
+/**
+ * The result of a publish that the mesh has accepted.
+ * @typedef {object} Published
+ * @property {boolean} resent Whether an earlier try may be stored too, so that the job could run twice.
+ * @property {number} duplicates How many messages the topic's `dedupe` policy has left out.
+ */
+
+/** Publishes jobs and runs workers. It connects when it is first used. */
+class Client {
+  #transport
+  /** @type {Set<Promise<unknown>>} */
+  #requests = new Set()
+  /** @type {Set<Consumer>} */
+  #consumers = new Set()
+  /** Is aborted from the beginning of a close until the next worker starts. */
+  #closing = new AbortController()
+
+  /**
+   * @param {string | readonly string[]} [nodes] The HTTP or HTTPS addresses to try in order, as a list or
+   *   with commas. The default is $NSQMESH_ADDRESS, and then 127.0.0.1:4151. With `caFile` or `tls`, an
+   *   address without a scheme means HTTPS.
+   * @param {ClientOptions} [options]
+   * @throws {TypeError | RangeError} An option is invalid.
+   */
+  constructor(nodes, options = {}) {
+    this.#transport = new Transport(settingsOf(nodes, options))
+  }
+
+  /**
+   * Publishes a job, which is due after `delayMs`. Bytes and text go as they are, and all else as JSON.
+   * @param {string} topic
+   * @param {unknown} body
+   * @param {{delayMs?: number}} [options]
+   * @returns {Promise<Published>}
+   * @throws {RequestError} The mesh has not accepted the job. If `unconfirmed` is set, it may be stored.
+   * @throws {TypeError | RangeError} The body cannot be encoded, or an option is invalid.
+   */
+  async publish(topic, body, options = {}) {
+    checkOptions(options, ['delayMs'])
+    const query = {
+      topic: checkString('topic', topic),
+      ...(options.delayMs !== undefined && {defer: `${milliseconds('delayMs', options.delayMs)}`}),
+    }
+    const copy = Buffer.from(encode(body)) // The caller may reuse its buffer before this one is sent.
+    return publishResult(await this.#send({route: 'pub', query, body: copy}))
+  }
+
+  /**
+   * Publishes several jobs in one request, which is never split. It throws what `publish` does.
+   * @param {string} topic
+   * @param {Iterable<unknown>} bodies
+   * @param {never} [options] A batch has no delay.
+   * @returns {Promise<Published>}
+   */
+  async publishMany(topic, bodies, options) {
+    if (options) throw new TypeError('publishMany takes no options; use publish for a delay')
+    if (typeof bodies === 'string' || ArrayBuffer.isView(bodies) || !bodies?.[Symbol.iterator]) {
+      throw new TypeError('bodies must be a list of bodies; use publish for a single one')
+    }
+    const query = {topic: checkString('topic', topic), binary: 'true'}
+    const encoded = Array.from(bodies, encode)
+    if (encoded.length === 0) return {resent: false, duplicates: 0}
+    return publishResult(await this.#send({route: 'mpub', query, body: encodeBatch(encoded)}))
+  }
+
+  /**
+   * Cancels the job that has `id` in the field which the topic's `replace` policy names.
+   * @param {string} topic
+   * @param {string | number | bigint} id
+   * @returns {Promise<'cancelled' | 'running' | 'unknown'>} `running` means that a worker has the job, and
+   *   `unknown` that no unfinished job has the id.
+   * @throws {RequestError} The mesh has not confirmed the cancel, or the topic has no such policy.
+   */
+  async cancel(topic, id) {
+    const isNumber = typeof id === 'number' || typeof id === 'bigint'
+    const query = {topic: checkString('topic', topic), id: isNumber ? `${id}` : checkString('id', id)}
+    return (await this.#send({route: 'cancel', query, resultField: 'result'})).result
+  }
+
+  /**
+   * Starts a worker in the background, and returns once a node has accepted it.
+   * @param {string} topic
+   * @param {string} channel
+   * @param {(job: import('./job.js').Job) => unknown} handler Returning finishes the job, and throwing
+   *   retries it; see also Retry, Reject and Postpone. A promise is awaited.
+   * @param {WorkOptions} [options]
+   * @returns {Promise<Worker>}
+   * @throws {RequestError} No node has accepted the worker. After its start it only logs such errors.
+   * @throws {TypeError | RangeError} An option is invalid.
+   */
+  async work(topic, channel, handler, options = {}) {
+    const consumer = new Consumer(this.#transport, topic, channel, handler, options)
+    if (this.#closing.signal.aborted) this.#closing = new AbortController()
+    this.#consumers.add(consumer)
+    try {
+      await consumer.start()
+    } catch (error) {
+      await this.#stop(consumer)
+      throw error
+    }
+    return new Worker(() => this.#stop(consumer))
+  }
+
+  /**
+   * Waits for SIGTERM, SIGINT or `close`, and then closes. It throws what `close` does.
+   * A second signal ends the process at once. No other method handles signals.
+   */
+  async run() {
+    const closing = this.#closing
+    const stopListening = listenForStop(() => closing.abort())
+    try {
+      if (!closing.signal.aborted)
+        await new Promise(resolve => closing.signal.addEventListener('abort', resolve))
+      await this.close()
+    } finally {
+      stopListening()
+    }
+  }
+
+  /**
+   * Stops all workers as their `stop` does, waits for the publishes under way, and disconnects.
+   * A later call connects again.
+   * @throws {Error} Some jobs were abandoned, and will run again.
+   */
+  async close() {
+    this.#closing.abort()
+    const stops = [...this.#consumers].map(consumer => this.#stop(consumer))
+    await Promise.allSettled(stops)
+    await Promise.allSettled(this.#requests)
+    this.#transport.disconnect()
+    await Promise.all(stops)
+  }
+
+  /** @param {Consumer} consumer */
+  #stop(consumer) {
+    return consumer.stop().finally(() => this.#consumers.delete(consumer))
+  }
+
+  /** @param {import('./request.js').Request} request */
+  #send(request) {
+    const response = this.#transport.enqueue(request)
+    this.#requests.add(response)
+    return response.finally(() => this.#requests.delete(response))
+  }
+}
+
+/** @param {import('./request.js').Response} response */
+function publishResult({resent, headers}) {
+  return {resent, duplicates: Number(headers['x-nsqmesh-duplicates'] ?? 0)}
+}
+
+module.exports = {Client}

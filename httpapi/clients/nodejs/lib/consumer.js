@@ -1,0 +1,197 @@
+'use strict'
+
+const {hostname} = require('node:os')
+const {setImmediate: nextTurn} = require('node:timers/promises')
+const {inspect, types} = require('node:util')
+const {threadId} = require('node:worker_threads')
+const {FINISH, GIVE_BACK, MAX_BATCH, answerTo} = require('./answer.js')
+const {Postpone} = require('./errors.js')
+const {InFlight} = require('./in-flight.js')
+const {Backoff, endsWithin} = require('./timers.js')
+const {isDeliberate} = require('./traces.js')
+const {checkOptions, checkString, timerMilliseconds} = require('./values.js')
+
+/** @import {Delivery} from './delivery.js' */
+
+const POLL_WAIT_MS = 5000
+
+// An interrupted job may still run for this long.
+const INTERRUPT_GRACE_MS = 5000
+
+// Handlers start one after another for this long, before touches and the rest of the program get a turn.
+const TIME_SLICE_MS = 5
+
+const YIELDS = 'a handler must not be a generator, because calling it would not run its code'
+
+let lastNumber = 0
+
+/** The loop behind a Worker. It asks for one job for each free handler, and prefetches none. */
+class Consumer {
+  #stopping = new AbortController()
+  /** @type {Promise<void> | undefined} */
+  #stopped
+  /** @type {Promise<Delivery[]> | undefined} */
+  #lastPoll
+  #transport
+  #logger
+  #handler
+  #label
+  #query
+  #concurrency
+  #stopTimeoutMs
+  #inFlight
+
+  /**
+   * @param {import('./transport.js').Transport} transport
+   * @param {string} topic
+   * @param {string} channel
+   * @param {(job: import('./job.js').Job) => unknown} handler
+   * @param {import('./client.js').WorkOptions} options
+   */
+  constructor(transport, topic, channel, handler, options) {
+    checkOptions(options, ['concurrency', 'msgTimeoutMs', 'stopTimeoutMs', 'name'])
+    const {concurrency = 1, msgTimeoutMs = 60_000, stopTimeoutMs = 25_000, name} = options
+    this.#label = `${checkString('topic', topic)}/${checkString('channel', channel)}`
+    if (typeof handler !== 'function')
+      throw new TypeError(`handler must be a function, not ${inspect(handler)}`)
+    if (types.isGeneratorFunction(handler)) throw new TypeError(YIELDS)
+    if (!Number.isInteger(concurrency) || concurrency < 1) {
+      throw new RangeError(`concurrency must be a whole number of at least 1, not ${inspect(concurrency)}`)
+    }
+    const timeoutMs = timerMilliseconds('msgTimeoutMs', msgTimeoutMs, 1000)
+    this.#transport = transport
+    this.#logger = transport.settings.logger
+    this.#handler = handler
+    this.#query = {topic, channel, timeout: `${timeoutMs}ms`, client_id: name || newName()}
+    this.#concurrency = concurrency
+    this.#stopTimeoutMs = timerMilliseconds('stopTimeoutMs', stopTimeoutMs)
+    this.#inFlight = new InFlight(transport, this.#label, timeoutMs)
+  }
+
+  /** Returns after the first poll. If that fails, the caller must call `stop`. */
+  async start() {
+    this.#lastPoll = this.#poll(0, this.#transport.settings.retryForMs)
+    const deliveries = await this.#lastPoll
+    // The caller goes on first, so that its `run` handles signals before any job begins.
+    setImmediate(() => this.#startHandlers(deliveries).then(() => this.#keepPolling()))
+  }
+
+  stop() {
+    this.#stopped ??= this.#stop()
+    return this.#stopped
+  }
+
+  async #keepPolling() {
+    const {signal} = this.#stopping
+    let backoff = new Backoff()
+    let loggedError = ''
+    for (;;) {
+      await this.#inFlight.awaitFewerThan(this.#concurrency)
+      if (signal.aborted) return
+      try {
+        this.#lastPoll = this.#poll(loggedError ? 0 : POLL_WAIT_MS, 0)
+        await this.#startHandlers(await this.#lastPoll)
+        if (loggedError) {
+          this.#logger.warn(`nsqmesh: the worker of ${this.#label} receives jobs again`)
+          backoff = new Backoff()
+          loggedError = ''
+        }
+      } catch (error) {
+        // A worker that has started never gives up.
+        if (`${error}` !== loggedError && !signal.aborted) {
+          loggedError = `${error}`
+          this.#logger.warn(`nsqmesh: ${error}; the worker keeps trying`)
+        }
+        await backoff.pause(signal)
+      }
+    }
+  }
+
+  /**
+   * @param {number} waitMs
+   * @param {number} retryForMs
+   */
+  async #poll(waitMs, retryForMs) {
+    const free = Math.min(this.#concurrency - this.#inFlight.deliveries.size, MAX_BATCH)
+    const {result} = await this.#transport.send({
+      route: 'receive',
+      query: {...this.#query, max: `${free}`, wait: `${waitMs / 1000}s`},
+      resultField: 'messages',
+      waitMs: Math.max(waitMs, 1000), // A node takes up to a second to look at the other nodes.
+      retryForMs,
+      idempotent: true,
+      signal: this.#stopping.signal,
+    })
+    return this.#inFlight.add(result)
+  }
+
+  /** @param {Delivery[]} deliveries */
+  async #startHandlers(deliveries) {
+    let sliceBegan = performance.now()
+    for (const delivery of deliveries) {
+      if (this.#stopping.signal.aborted) this.#inFlight.answer(delivery, GIVE_BACK)
+      else void this.#handle(delivery)
+      if (performance.now() - sliceBegan > TIME_SLICE_MS) {
+        await nextTurn()
+        await this.#inFlight.catchUp()
+        sliceBegan = performance.now()
+      }
+    }
+  }
+
+  /** @param {Delivery} delivery */
+  async #handle(delivery) {
+    try {
+      const result = await this.#handler.call(undefined, delivery.job)
+      if (result && types.isGeneratorObject(result)) throw new TypeError(YIELDS)
+      this.#inFlight.answer(delivery, FINISH)
+    } catch (thrown) {
+      this.#fail(delivery, thrown)
+    }
+  }
+
+  /**
+   * @param {Delivery} delivery
+   * @param {unknown} thrown
+   */
+  #fail(delivery, thrown) {
+    const {id, attempts, signal} = delivery.job
+    const answer = answerTo(thrown)
+    const subject = `nsqmesh: job ${id} of ${this.#label}`
+    if (thrown instanceof Postpone) {
+      this.#inFlight.answer(delivery, answer)
+    } else if (signal.aborted) {
+      this.#inFlight.answer(delivery, GIVE_BACK)
+      this.#logger.warn(`${subject} outlasted stopTimeoutMs, and goes back: ${answer.trace}`)
+    } else {
+      this.#inFlight.answer(delivery, answer)
+      const level = isDeliberate(thrown) ? 'warn' : 'error'
+      this.#logger[level](`${subject} failed in attempt ${attempts}: ${answer.trace}`)
+    }
+  }
+
+  async #stop() {
+    const inFlight = this.#inFlight
+    this.#stopping.abort()
+    if (!(await endsWithin(inFlight.awaitFewerThan(1), this.#stopTimeoutMs))) {
+      for (const delivery of inFlight.deliveries) delivery.interruption.abort()
+    }
+    await Promise.allSettled([this.#lastPoll]) // It may still bring jobs, which go back.
+    await endsWithin(inFlight.awaitFewerThan(1), INTERRUPT_GRACE_MS)
+
+    inFlight.close()
+    const abandoned = [...inFlight.deliveries].map(delivery => delivery.job.id).join(', ')
+    if (abandoned) {
+      throw new Error(
+        `abandoned jobs of ${this.#label} after stopTimeoutMs, so they will run again: ${abandoned}`,
+      )
+    }
+  }
+}
+
+/** Returns a name that no other worker has. Each thread has a counter of its own. */
+function newName() {
+  return [hostname().slice(0, 64), process.pid, threadId, ++lastNumber].filter(Boolean).join('-')
+}
+
+module.exports = {Consumer}

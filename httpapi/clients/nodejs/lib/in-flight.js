@@ -1,0 +1,220 @@
+'use strict'
+
+const {MAX_BATCH, TOUCH, requestFor} = require('./answer.js')
+const {Delivery} = require('./delivery.js')
+const {Limiter} = require('./limiter.js')
+const {Backoff} = require('./timers.js')
+
+/** @import {Answer} from './answer.js' */
+/** @import {RequestError} from './errors.js' */
+
+// After these statuses, repeating the same answer is of no use.
+const REFUSALS = [400, 401, 403, 413, 414]
+
+// Each failure takes a request of its own, and a thousand jobs may fail together.
+const MAX_ANSWER_REQUESTS = 8
+
+const CAUSES = new Map([
+  ['ended', 'an operator or a failover has taken it back'],
+  ['node_restarted', 'its node has restarted'],
+  ['node_gone', 'its node is gone'],
+])
+
+/** Holds the unanswered jobs of one worker, touches them, and sends their answers. */
+class InFlight {
+  /** @type {Set<Delivery>} */
+  deliveries = new Set()
+  /**
+   * For each answer that is being sent, the jobs that wait for its next request.
+   * @type {Map<Answer, Delivery[]>}
+   */
+  #outboxes = new Map()
+  #answerRequests = new Limiter(MAX_ANSWER_REQUESTS)
+  /** @type {(() => void)[]} */
+  #waiters = []
+  /** @type {Promise<void> | undefined} */
+  #touching
+  #nextTouchAt = 0
+  #isClosed = false
+  #touchTimer
+  #touchIntervalMs
+  #transport
+  #label
+  #msgTimeoutMs
+
+  /**
+   * @param {import('./transport.js').Transport} transport
+   * @param {string} label
+   * @param {number} msgTimeoutMs
+   */
+  constructor(transport, label, msgTimeoutMs) {
+    this.#transport = transport
+    this.#label = label
+    this.#msgTimeoutMs = msgTimeoutMs
+    this.#touchIntervalMs = msgTimeoutMs / 4
+    this.#touchTimer = setInterval(() => this.#touchAll(), this.#touchIntervalMs)
+  }
+
+  /** @param {import('./delivery.js').Message[]} messages */
+  add(messages) {
+    const now = performance.now()
+    const added = messages.map(message => new Delivery(message, now))
+    for (const delivery of added) this.deliveries.add(delivery)
+    return added
+  }
+
+  /**
+   * Queues a job's answer.
+   * @param {Delivery} delivery
+   * @param {Answer} answer
+   */
+  answer(delivery, answer) {
+    delivery.isAnswered = true
+    const outbox = this.#outboxes.get(answer) ?? []
+    outbox.push(delivery)
+    if (this.#outboxes.has(answer)) return
+    this.#outboxes.set(answer, outbox)
+    setImmediate(() => this.#empty(outbox, answer))
+  }
+
+  /** Touches the jobs if that is due, and waits for it. The caller is about to block the event loop. */
+  catchUp() {
+    return performance.now() >= this.#nextTouchAt ? this.#touchAll() : this.#touching
+  }
+
+  /**
+   * Waits until fewer than `limit` jobs are unanswered, or until `close`.
+   * @param {number} limit
+   */
+  async awaitFewerThan(limit) {
+    while (this.deliveries.size >= limit && !this.#isClosed) {
+      await new Promise(resolve => this.#waiters.push(() => resolve(undefined)))
+    }
+  }
+
+  /** Ends the touches and repeats. The remaining jobs time out at their nodes. */
+  close() {
+    this.#isClosed = true
+    clearInterval(this.#touchTimer)
+    for (const wake of this.#waiters.splice(0)) wake()
+  }
+
+  #touchAll() {
+    this.#touching ??= this.#touch([...this.deliveries]).finally(() => {
+      this.#touching = undefined
+    })
+    return this.#touching
+  }
+
+  /** @param {Delivery[]} deliveries */
+  async #touch(deliveries) {
+    const {logger, timeoutMs} = this.#transport.settings
+    const began = performance.now()
+    this.#nextTouchAt = began + this.#touchIntervalMs
+    while (deliveries.length > 0) {
+      const batch = deliveries.splice(0, MAX_BATCH)
+      const request = requestFor(TOUCH, batch)
+      request.timeoutMs = Math.min(timeoutMs, this.#touchIntervalMs) // Leave time for another node.
+      try {
+        const stale = staleReceipts(await this.#transport.send(request))
+        for (const delivery of batch) {
+          const cause = stale.get(delivery.receipt)
+          if (!cause) delivery.touchedAt = began
+          else if (!delivery.isAnswered) this.#reportLoss(delivery, cause) // An answer may overtake a touch.
+        }
+      } catch (error) {
+        logger.warn(`nsqmesh: failed to touch the jobs of ${this.#label}: ${error}`)
+      }
+    }
+  }
+
+  /**
+   * Sends together the answers that have gathered during the previous request.
+   * @param {Delivery[]} outbox
+   * @param {Answer} answer
+   */
+  async #empty(outbox, answer) {
+    while (outbox.length > 0) {
+      const batch = outbox.splice(0, MAX_BATCH)
+      await this.#sendAnswer(answer, batch)
+      for (const delivery of batch) this.deliveries.delete(delivery)
+      for (const wake of this.#waiters.splice(0)) wake()
+    }
+    this.#outboxes.delete(answer)
+  }
+
+  /**
+   * @param {Answer} answer
+   * @param {Delivery[]} batch
+   */
+  async #sendAnswer(answer, batch) {
+    try {
+      const response = await this.#sendWhileAlive(answer, batch)
+      const stale = staleReceipts(response)
+      for (const delivery of batch) {
+        const cause = stale.get(delivery.receipt)
+        const endedByEarlierTry = cause === 'ended' && response.resent
+        if (cause && !endedByEarlierTry) this.#reportLoss(delivery, cause)
+      }
+    } catch (error) {
+      for (const delivery of batch) this.#reportLoss(delivery, `${error}`)
+    }
+  }
+
+  /**
+   * Repeats an answer for as long as its jobs may not have timed out.
+   * @param {Answer} answer
+   * @param {Delivery[]} batch
+   */
+  async #sendWhileAlive(answer, batch) {
+    const backoff = new Backoff()
+    let {trace} = answer
+    let resent = false
+    for (;;) {
+      const request = requestFor({...answer, trace}, batch)
+      try {
+        const response = await this.#answerRequests.run(() => this.#transport.send(request))
+        return {...response, resent: resent || response.resent}
+      } catch (error) {
+        const {status = 0, unconfirmed} = /** @type {RequestError} */ (error)
+        resent ||= unconfirmed
+        if (trace) {
+          trace = undefined // Nodes of 0.14.0 refuse a trace, and so may a proxy.
+          continue
+        }
+        const expired = batch.every(({touchedAt}) => performance.now() > touchedAt + this.#msgTimeoutMs)
+        if (REFUSALS.includes(status) || expired || this.#isClosed) throw error
+        await backoff.pause()
+      }
+    }
+  }
+
+  /**
+   * @param {Delivery} delivery
+   * @param {string} cause
+   */
+  #reportLoss(delivery, cause) {
+    if (delivery.isLost) return
+    delivery.isLost = true
+    const reason = cause === 'timed_out' ? this.#explainTimeout(delivery) : (CAUSES.get(cause) ?? cause)
+    const {logger} = this.#transport.settings
+    logger.warn(`nsqmesh: lost job ${delivery.job.id} of ${this.#label}, so it may run again: ${reason}`)
+  }
+
+  /** @param {Delivery} delivery */
+  #explainTimeout({receivedAt, touchedAt}) {
+    const oneTimeoutAgo = performance.now() - this.#msgTimeoutMs
+    if (receivedAt < oneTimeoutAgo && oneTimeoutAgo < touchedAt) {
+      return "it has run for longer than the node's --max-msg-timeout"
+    }
+    const advice = `raise msgTimeoutMs, which is ${this.#msgTimeoutMs}`
+    return `its touches were late, because the event loop was blocked or reached no node; ${advice}`
+  }
+}
+
+/** @param {{result: {receipt: string, cause: string}[]}} response */
+function staleReceipts({result}) {
+  return new Map(result.map(({receipt, cause}) => [receipt, cause]))
+}
+
+module.exports = {InFlight}

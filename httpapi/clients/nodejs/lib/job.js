@@ -1,0 +1,55 @@
+'use strict'
+
+const {encode} = require('./values.js')
+
+const utf8 = new TextDecoder('utf-8', {fatal: true, ignoreBOM: true})
+
+/** One delivery of a message. To test a handler, call it with `new Job({total: 17})`. */
+class Job {
+  /**
+   * @param {unknown} body It is encoded as for `publish`.
+   * @param {number | {attempts?: number}} [attempts]
+   * @throws {TypeError} The body cannot be encoded.
+   */
+  constructor(body, attempts = 1) {
+    /**
+     * The bytes that were published.
+     * @type {Buffer}
+     */
+    this.body = encode(body)
+    /** The message's id, which stays the same when the job is retried. */
+    this.id = '0000000000000000'
+    /** The number of this attempt, from 1. */
+    this.attempts = typeof attempts === 'number' ? attempts : (attempts.attempts ?? 1)
+    /** When the message was published. */
+    this.timestamp = new Date()
+  }
+
+  /**
+   * The body as text.
+   * @throws {TypeError} It is not UTF-8.
+   */
+  get text() {
+    return utf8.decode(this.body)
+  }
+
+  /**
+   * Parses the body. JavaScript rounds whole numbers beyond 2 ** 53, whereas `text` has all their digits.
+   * @returns {any}
+   * @throws {SyntaxError | TypeError} It is not JSON.
+   */
+  json() {
+    return JSON.parse(this.text.replace(/^\uFEFF/, ''))
+  }
+
+  /**
+   * Is aborted when a stop has waited `stopTimeoutMs` for the job. The handler should then throw, which
+   * gives the job back. Returning would finish it.
+   * @returns {AbortSignal}
+   */
+  get signal() {
+    return new AbortController().signal
+  }
+}
+
+module.exports = {Job}

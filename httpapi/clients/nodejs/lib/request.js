@@ -1,0 +1,122 @@
+// Requests, and what their responses and errors mean.
+'use strict'
+
+/**
+ * A POST that any node can serve.
+ * @typedef {object} Request
+ * @property {string} route
+ * @property {Record<string, string>} query
+ * @property {Buffer | string} [body]
+ * @property {string} [resultField] The JSON field by which a node's response is recognized. Without it,
+ *   that is "OK".
+ * @property {number} [waitMs] For a poll, the time for which the node may hold it.
+ * @property {number} [timeoutMs] The time for one try, if not the client's.
+ * @property {number} [retryForMs] The time in which further tries begin, if not the client's.
+ * @property {boolean} [idempotent] Whether repeating it is harmless, so that it may try each node even
+ *   after `retryForMs`.
+ * @property {AbortSignal} [signal] For a poll. It prevents further tries, and ends the poll if that is safe.
+ */
+
+/**
+ * @typedef {object} Response
+ * @property {any} result
+ * @property {import('node:http').IncomingHttpHeaders} headers
+ * @property {boolean} resent Whether an earlier try may have taken effect too.
+ */
+
+const {RequestError} = require('./errors.js')
+
+/** One try of a request has failed. Unless it is one of the subclasses, a later try may work. */
+class FailedTry extends RequestError {}
+
+/** The request is wrong, so every node would refuse it. */
+class Refused extends FailedTry {}
+
+/** This node's address or certificate is wrong. Waiting does not help, but another node may. */
+class Misconfigured extends FailedTry {}
+
+const PORTS = "use a node's HTTP port (4151 by default), or its HTTPS port (4152) with https://"
+const NAMES = 'a name has 1 to 64 letters, digits, dots, hyphens or underscores'
+
+// For the sake of NSQ's clients, nodes send most of these codes without an explanation.
+const ADVICE = new Map([
+  ['UNAUTHORIZED', 'check the option token, or NSQMESH_TOKEN'],
+  ['INVALID_TOPIC', NAMES],
+  ['INVALID_ARG_TOPIC', NAMES],
+  ['INVALID_ARG_CHANNEL', NAMES],
+  ['INVALID_TIMEOUT', 'check the option msgTimeoutMs'],
+  ['INVALID_MAX', "the option concurrency exceeds the node's --max-rdy-count"],
+  ['MSG_TOO_BIG', "the body exceeds the node's --max-msg-size"],
+  ['BAD_MESSAGE', "a body is empty, or exceeds the node's --max-msg-size"],
+  ['BODY_TOO_BIG', 'publish fewer bodies at once'],
+])
+
+/**
+ * Returns the result in a response.
+ * @param {Request} request
+ * @param {number} status
+ * @param {string} body
+ * @throws {FailedTry}
+ */
+function resultOf({route, resultField}, status, body) {
+  if (status === 200 && !resultField && body === 'OK') return undefined
+  const document = parse(body)
+  const mayHaveResult = status === 200 || status === 410 // 410 lists stale receipts.
+  if (mayHaveResult && resultField && resultField in document) return document[resultField]
+
+  const message = String(document.message ?? '')
+  const code = message.split(':')[0] || undefined
+  if (code === 'TLS_REQUIRED') {
+    throw new Misconfigured(`${code}: use https:// and port ${document.https_port}`, {code, status})
+  }
+  if (status === 400 && !code && body.includes('HTTPS')) {
+    throw new Misconfigured('this port needs an address with https://', {status})
+  }
+  if (status < 400 || ([404, 405].includes(status) && code !== 'TOPIC_NOT_FOUND')) {
+    throw new Misconfigured(`this port does not serve /${route} (${status}); ${PORTS}`, {code, status})
+  }
+
+  const parts = [
+    message || `HTTP status ${status}`,
+    document.reason,
+    document.reasons,
+    ADVICE.get(code ?? ''),
+  ]
+  const reason = parts.flat().filter(Boolean).join('; ')
+  if (status >= 500) throw new FailedTry(reason, {code, status, unconfirmed: true})
+  throw new Refused(reason, {code, status})
+}
+
+/**
+ * Classifies an error of the network.
+ * @param {NodeJS.ErrnoException & {rawPacket?: Buffer}} error
+ * @param {boolean} connected Whether the request may have left.
+ */
+function failureOf({code = '', message, rawPacket}, connected) {
+  if (/alert (\w+ certificate|certificate \w+|unknown ca)/.test(message)) {
+    return new Misconfigured(`it needs a client certificate that it trusts, in the option tls (${code})`)
+  }
+  if (!connected && /CERT|UNABLE_TO_VERIFY|INVALID_CA|INVALID_PURPOSE/.test(code)) {
+    return new Misconfigured(`its certificate is not trusted (${message}); check caFile and the node's name`)
+  }
+  if (!connected && /wrong version number|packet length too long/.test(message)) {
+    return new Misconfigured(`this port does not speak TLS; ${PORTS}`)
+  }
+  // The protocol's frames begin with their size.
+  if (rawPacket?.[0] === 0) return new Misconfigured(`this port speaks NSQ's TCP protocol; ${PORTS}`)
+  return new FailedTry(message.trim() || code, {unconfirmed: connected})
+}
+
+/**
+ * @param {string} body
+ * @returns {Record<string, unknown>}
+ */
+function parse(body) {
+  try {
+    return Object(JSON.parse(body))
+  } catch {
+    return {}
+  }
+}
+
+module.exports = {FailedTry, Misconfigured, Refused, failureOf, resultOf}

@@ -1,0 +1,147 @@
+'use strict'
+
+const {RequestError} = require('./errors.js')
+const {Limiter} = require('./limiter.js')
+const {Node} = require('./node.js')
+const {FailedTry, Misconfigured, Refused} = require('./request.js')
+const {Backoff} = require('./timers.js')
+
+/** @import {Request, Response} from './request.js' */
+
+// Without a limit, Promise.all of many publishes would open a connection for each.
+const MAX_REQUESTS = 64
+
+/** Sends requests to the node that last worked, and fails over. */
+class Transport {
+  #nodes
+  #preferred
+  /** When a request last ran out of tries, or 0 if one has succeeded since. */
+  #unreachableAt = 0
+  #limiter = new Limiter(MAX_REQUESTS)
+
+  /** @param {import('./settings.js').Settings} settings */
+  constructor(settings) {
+    this.settings = settings
+    this.#nodes = settings.nodes.map(url => new Node(url, settings))
+    this.#preferred = this.#nodes[0]
+  }
+
+  /**
+   * Is like `send`, but waits for its turn. That time counts towards `retryForMs`, so that requests do not
+   * pile up during an outage.
+   * @param {Request} request
+   */
+  enqueue(request) {
+    const madeAt = performance.now()
+    return this.#limiter.run(() => {
+      const retryForMs = madeAt + this.settings.retryForMs - performance.now()
+      if (retryForMs <= 0 && this.#unreachableAt > madeAt) {
+        throw new RequestError(
+          `/${request.route} was not sent, because the requests ahead of it have found no working node`,
+        )
+      }
+      return this.send({...request, retryForMs})
+    })
+  }
+
+  /**
+   * Returns the first result that a node gives, or rejects with a RequestError.
+   * @param {Request} request
+   * @returns {Promise<Response>}
+   */
+  async send(request) {
+    const {timeoutMs = this.settings.timeoutMs, retryForMs = this.settings.retryForMs} = request
+    const tries = new Tries(request, this.#nodes.length, performance.now() + retryForMs)
+    const first = this.#preferred
+    let node = first
+    try {
+      do {
+        try {
+          const response = await node.send(request, timeoutMs)
+          if (node !== first && this.#preferred === first) {
+            const reason = tries.failures.get(first)?.message
+            this.settings.logger.warn(`nsqmesh: failed over from ${first.name} to ${node.name}: ${reason}`)
+          }
+          this.#unreachableAt = 0
+          return {...response, resent: tries.unconfirmed}
+        } catch (failure) {
+          if (!(failure instanceof FailedTry)) throw failure
+          tries.record(node, failure)
+          if (failure instanceof Refused || request.signal?.aborted) throw tries.error()
+        }
+        node = this.#nodes[(this.#nodes.indexOf(node) + 1) % this.#nodes.length]
+      } while (await tries.awaitNext())
+      this.#unreachableAt = performance.now()
+      throw tries.error()
+    } finally {
+      if (this.#preferred === first) this.#preferred = node // Otherwise another request has failed over.
+    }
+  }
+
+  /** Closes the idle connections. A later request connects again. */
+  disconnect() {
+    for (const node of this.#nodes) node.disconnect()
+  }
+}
+
+/** Collects the failures of one request, and decides whether it gets another try. */
+class Tries {
+  /**
+   * The last failure of each node, and the latest last.
+   * @type {Map<Node, FailedTry>}
+   */
+  failures = new Map()
+  unconfirmed = false
+  #count = 0
+  #backoff = new Backoff()
+  #request
+  #nodes
+  #deadline
+
+  /**
+   * @param {Request} request
+   * @param {number} nodes
+   * @param {number} deadline
+   */
+  constructor(request, nodes, deadline) {
+    this.#request = request
+    this.#nodes = nodes
+    this.#deadline = deadline
+  }
+
+  /**
+   * @param {Node} node
+   * @param {FailedTry} failure
+   */
+  record(node, failure) {
+    this.#count++
+    this.failures.delete(node)
+    this.failures.set(node, failure)
+    this.unconfirmed ||= failure.unconfirmed
+  }
+
+  /** Reports whether to try again, after a pause if all nodes have just failed. */
+  async awaitNext() {
+    const {idempotent, signal} = this.#request
+    const leftMs = this.#deadline - performance.now()
+    // Each node gets a try, unless that could store a late duplicate.
+    if (this.#count < this.#nodes) return leftMs > 0 || idempotent || !this.unconfirmed
+    const isHopeless = [...this.failures.values()].every(failure => failure instanceof Misconfigured)
+    if (leftMs <= 0 || isHopeless) return false
+    if (this.#count % this.#nodes === 0) await this.#backoff.pause(signal, leftMs)
+    return !signal?.aborted
+  }
+
+  error() {
+    const {route, query, idempotent} = this.#request
+    const names = [query.topic, query.channel].filter(name => name !== undefined)
+    const subject = names.length > 0 ? ` for '${names.join('/')}'` : ''
+    const causes = [...this.failures].map(([node, failure]) => `at ${node.name}: ${failure.message}`)
+    const doubt = this.unconfirmed && !idempotent ? '; it may have taken effect all the same' : ''
+    const {code, status} = [...this.failures.values()].findLast(failure => failure.status) ?? {}
+    const message = `/${route}${subject} failed ${causes.join('; and ')}${doubt}`
+    return new RequestError(message, {code, status, unconfirmed: this.unconfirmed})
+  }
+}
+
+module.exports = {Transport}

@@ -1,0 +1,153 @@
+export type ClientOptions = {
+    /**
+     * A user's token. The default is $NSQMESH_TOKEN.
+     */
+    token?: string | undefined;
+    /**
+     * A PEM file with the CA of the nodes, instead of the usual CAs.
+     */
+    caFile?: string | URL | undefined;
+    /**
+     * Further TLS options, such as a client certificate.
+     */
+    tls?: import("tls").ConnectionOptions | undefined;
+    /**
+     * How long a node may take to accept a connection, and to respond; 5000.
+     */
+    timeoutMs?: number | undefined;
+    /**
+     * How long a request is repeated while nodes fail; 15000.
+     */
+    retryForMs?: number | undefined;
+    /**
+     * Gets failures,
+     * lost jobs and failovers. The default is `console`.
+     */
+    logger?: {
+        warn(message: string): unknown;
+        error(message: string): unknown;
+    } | undefined;
+};
+export type WorkOptions = {
+    /**
+     * How many jobs run at a time; 1.
+     */
+    concurrency?: number | undefined;
+    /**
+     * How long after a crash of this process its jobs run again; 60000. Jobs
+     * may take longer, because the worker touches them while the event loop is not blocked.
+     */
+    msgTimeoutMs?: number | undefined;
+    /**
+     * How long a stop lets jobs run before it interrupts them; 25000.
+     */
+    stopTimeoutMs?: number | undefined;
+    /**
+     * The worker's name in statistics and errors, which no other worker should have.
+     * The default has the host, the process id and a counter.
+     */
+    name?: string | undefined;
+};
+/**
+ * The result of a publish that the mesh has accepted.
+ */
+export type Published = {
+    /**
+     * Whether an earlier try may be stored too, so that the job could run twice.
+     */
+    resent: boolean;
+    /**
+     * How many messages the topic's `dedupe` policy has left out.
+     */
+    duplicates: number;
+};
+/**
+ * @typedef {object} ClientOptions
+ * @property {string} [token] A user's token. The default is $NSQMESH_TOKEN.
+ * @property {string | URL} [caFile] A PEM file with the CA of the nodes, instead of the usual CAs.
+ * @property {import('node:tls').ConnectionOptions} [tls] Further TLS options, such as a client certificate.
+ * @property {number} [timeoutMs] How long a node may take to accept a connection, and to respond; 5000.
+ * @property {number} [retryForMs] How long a request is repeated while nodes fail; 15000.
+ * @property {{warn(message: string): unknown, error(message: string): unknown}} [logger] Gets failures,
+ *   lost jobs and failovers. The default is `console`.
+ */
+/**
+ * @typedef {object} WorkOptions
+ * @property {number} [concurrency] How many jobs run at a time; 1.
+ * @property {number} [msgTimeoutMs] How long after a crash of this process its jobs run again; 60000. Jobs
+ *   may take longer, because the worker touches them while the event loop is not blocked.
+ * @property {number} [stopTimeoutMs] How long a stop lets jobs run before it interrupts them; 25000.
+ * @property {string} [name] The worker's name in statistics and errors, which no other worker should have.
+ *   The default has the host, the process id and a counter.
+ */
+/**
+ * The result of a publish that the mesh has accepted.
+ * @typedef {object} Published
+ * @property {boolean} resent Whether an earlier try may be stored too, so that the job could run twice.
+ * @property {number} duplicates How many messages the topic's `dedupe` policy has left out.
+ */
+/** Publishes jobs and runs workers. It connects when it is first used. */
+export class Client {
+    /**
+     * @param {string | readonly string[]} [nodes] The HTTP or HTTPS addresses to try in order, as a list or
+     *   with commas. The default is $NSQMESH_ADDRESS, and then 127.0.0.1:4151. With `caFile` or `tls`, an
+     *   address without a scheme means HTTPS.
+     * @param {ClientOptions} [options]
+     * @throws {TypeError | RangeError} An option is invalid.
+     */
+    constructor(nodes?: string | readonly string[], options?: ClientOptions);
+    /**
+     * Publishes a job, which is due after `delayMs`. Bytes and text go as they are, and all else as JSON.
+     * @param {string} topic
+     * @param {unknown} body
+     * @param {{delayMs?: number}} [options]
+     * @returns {Promise<Published>}
+     * @throws {RequestError} The mesh has not accepted the job. If `unconfirmed` is set, it may be stored.
+     * @throws {TypeError | RangeError} The body cannot be encoded, or an option is invalid.
+     */
+    publish(topic: string, body: unknown, options?: {
+        delayMs?: number;
+    }): Promise<Published>;
+    /**
+     * Publishes several jobs in one request, which is never split. It throws what `publish` does.
+     * @param {string} topic
+     * @param {Iterable<unknown>} bodies
+     * @param {never} [options] A batch has no delay.
+     * @returns {Promise<Published>}
+     */
+    publishMany(topic: string, bodies: Iterable<unknown>, options?: never): Promise<Published>;
+    /**
+     * Cancels the job that has `id` in the field which the topic's `replace` policy names.
+     * @param {string} topic
+     * @param {string | number | bigint} id
+     * @returns {Promise<'cancelled' | 'running' | 'unknown'>} `running` means that a worker has the job, and
+     *   `unknown` that no unfinished job has the id.
+     * @throws {RequestError} The mesh has not confirmed the cancel, or the topic has no such policy.
+     */
+    cancel(topic: string, id: string | number | bigint): Promise<"cancelled" | "running" | "unknown">;
+    /**
+     * Starts a worker in the background, and returns once a node has accepted it.
+     * @param {string} topic
+     * @param {string} channel
+     * @param {(job: import('./job.js').Job) => unknown} handler Returning finishes the job, and throwing
+     *   retries it; see also Retry, Reject and Postpone. A promise is awaited.
+     * @param {WorkOptions} [options]
+     * @returns {Promise<Worker>}
+     * @throws {RequestError} No node has accepted the worker. After its start it only logs such errors.
+     * @throws {TypeError | RangeError} An option is invalid.
+     */
+    work(topic: string, channel: string, handler: (job: import("./job.js").Job) => unknown, options?: WorkOptions): Promise<Worker>;
+    /**
+     * Waits for SIGTERM, SIGINT or `close`, and then closes. It throws what `close` does.
+     * A second signal ends the process at once. No other method handles signals.
+     */
+    run(): Promise<void>;
+    /**
+     * Stops all workers as their `stop` does, waits for the publishes under way, and disconnects.
+     * A later call connects again.
+     * @throws {Error} Some jobs were abandoned, and will run again.
+     */
+    close(): Promise<void>;
+    #private;
+}
+import { Worker } from "./worker.js";

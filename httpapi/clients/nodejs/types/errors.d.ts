@@ -1,0 +1,49 @@
+/** Throw this in a handler to run the job again later, without using up an attempt. */
+export class Postpone extends Error {
+    /**
+     * @param {number | {delayMs: number}} delayMs
+     * @throws {TypeError | RangeError} The delay is invalid.
+     */
+    constructor(delayMs: number | {
+        delayMs: number;
+    });
+    delayMs: number;
+}
+/**
+ * Throw `new Reject(reason)` in a handler to give the job up without a retry. It becomes a dead letter, or
+ * is dropped if the policy has no dead-letter-topic.
+ */
+export class Reject extends Error {
+}
+/** A node has refused a request, or no node has carried it out in time. */
+export class RequestError extends Error {
+    /**
+     * @param {string} message
+     * @param {{code?: string, status?: number, unconfirmed?: boolean}} [details]
+     */
+    constructor(message: string, { code, status, unconfirmed }?: {
+        code?: string;
+        status?: number;
+        unconfirmed?: boolean;
+    });
+    /** The node's error code, such as "INVALID_TOPIC", if a node gave one. */
+    code: string | undefined;
+    /** The HTTP status, if there was a response. */
+    status: number | undefined;
+    /** Whether some try may have taken effect all the same. */
+    unconfirmed: boolean;
+}
+/** Throw this in a handler to fail the job, and to choose when it runs again. */
+export class Retry extends Error {
+    /**
+     * @param {string} [reason]
+     * @param {number | {delayMs?: number, cause?: unknown}} [delayMs] The job waits for this or the policy's
+     *   retry-delay, whichever is longer.
+     * @throws {TypeError | RangeError} The delay is invalid.
+     */
+    constructor(reason?: string, delayMs?: number | {
+        delayMs?: number;
+        cause?: unknown;
+    });
+    delayMs: number | undefined;
+}

@@ -1,0 +1,39 @@
+/** One delivery of a message. To test a handler, call it with `new Job({total: 17})`. */
+export class Job {
+    /**
+     * @param {unknown} body It is encoded as for `publish`.
+     * @param {number | {attempts?: number}} [attempts]
+     * @throws {TypeError} The body cannot be encoded.
+     */
+    constructor(body: unknown, attempts?: number | {
+        attempts?: number;
+    });
+    /**
+     * The bytes that were published.
+     * @type {Buffer}
+     */
+    body: Buffer;
+    /** The message's id, which stays the same when the job is retried. */
+    id: string;
+    /** The number of this attempt, from 1. */
+    attempts: number;
+    /** When the message was published. */
+    timestamp: Date;
+    /**
+     * The body as text.
+     * @throws {TypeError} It is not UTF-8.
+     */
+    get text(): string;
+    /**
+     * Parses the body. JavaScript rounds whole numbers beyond 2 ** 53, whereas `text` has all their digits.
+     * @returns {any}
+     * @throws {SyntaxError | TypeError} It is not JSON.
+     */
+    json(): any;
+    /**
+     * Is aborted when a stop has waited `stopTimeoutMs` for the job. The handler should then throw, which
+     * gives the job back. Returning would finish it.
+     * @returns {AbortSignal}
+     */
+    get signal(): AbortSignal;
+}
