@@ -69,6 +69,7 @@ var workloads = []workload{
 	{"jobs", taskLoad{"jobs", clusterNodes}.measure},
 	{"jobs-one-publisher", taskLoad{"jobs-one-publisher", 1}.measure},
 	{"everyday", measureEveryday},
+	{"packages", measurePackages},
 }
 
 const (
@@ -236,7 +237,7 @@ func (t trial) limit() time.Duration { return 2*silence + 15*t.length }
 func selectShapes(names []string) (chosen []shape, loads []workload, err error) {
 	if len(names) == 0 {
 		chosen = slices.DeleteFunc(slices.Clone(shapes), func(s shape) bool { return s.shownAt == nil })
-		names = []string{"jobs", "everyday"}
+		names = []string{"jobs", "everyday", "packages"}
 	}
 	for _, name := range names {
 		switch i := slices.Index(shapeNames(), name); {

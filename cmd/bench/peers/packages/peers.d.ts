@@ -1,0 +1,3 @@
+// Only make peers installs these.
+declare module 'bullmq'
+declare module 'nsqjs'

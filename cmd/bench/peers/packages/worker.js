@@ -1,0 +1,61 @@
+// Fills a queue, works it off with empty handlers, and prints two readings of the process as JSON.
+// Usage: node worker.js LIBRARY TCP_ADDRESS HTTP_URL HANDLERS THOUSANDS_OF_JOBS
+
+const {Client} = require('nsqmesh')
+
+const [library, address, url] = process.argv.slice(2)
+const [concurrency, thousands] = process.argv.slice(5).map(Number)
+const batch = Array.from({length: 1000}, (_, order) => ({order, note: 'x'.repeat(80)}))
+
+/** @typedef {(handle: (order: unknown) => void) => Promise<() => unknown>} Start It returns the stop. */
+
+async function fillMesh() {
+  const mesh = new Client(url)
+  for (let i = 0; i < thousands; i++) await mesh.publishMany('bench', batch)
+  return mesh
+}
+
+/** @type {Record<string, Start>} */
+const libraries = {
+  async nsqmesh(handle) {
+    const mesh = await fillMesh()
+    await mesh.work('bench', 'c', async job => handle(job.json()), {concurrency})
+    return () => mesh.close()
+  },
+
+  async nsqjs(handle) {
+    const {Reader} = require('nsqjs')
+    await fillMesh()
+    const reader = new Reader('bench', 'c', {nsqdTCPAddresses: address, maxInFlight: concurrency})
+    reader.on('message', message => {
+      handle(message.json())
+      message.finish()
+    })
+    reader.connect()
+    return () => reader.close()
+  },
+
+  async bullmq(handle) {
+    const {Queue, Worker} = require('bullmq')
+    const [host, port] = address.split(':')
+    const connection = {host, port: Number(port)}
+    // Like a channel, the queue keeps no finished jobs.
+    const queue = new Queue('bench', {connection, defaultJobOptions: {removeOnComplete: true}})
+    for (let i = 0; i < thousands; i++) await queue.addBulk(batch.map(data => ({name: 'bill', data})))
+    await queue.close()
+    const worker = new Worker('bench', async job => handle(job.data), {connection, concurrency})
+    return () => worker.close()
+  },
+}
+
+let jobs = 0
+const started = libraries[library](() => {
+  jobs++
+  // The first fifth warms up.
+  if (jobs === thousands * 200 || jobs === thousands * 1000) {
+    const {user, system} = process.cpuUsage()
+    const memory = process.memoryUsage.rss()
+    console.log(JSON.stringify({jobs, seconds: process.uptime(), cpu: (user + system) / 1e6, memory}))
+  }
+  if (jobs === thousands * 1000) started.then(stop => setTimeout(stop, 100))
+})
