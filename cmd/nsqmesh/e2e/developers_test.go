@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -16,7 +17,7 @@ var (
 	// listing matches a code block whose first line is a comment with its file name.
 	listing = regexp.MustCompile("(?s)```\\w+\n((?://|#) (\\w+\\.\\w+)\n.*?)```")
 	// prompt matches a command and the lines that it prints.
-	prompt = regexp.MustCompile("(?m)^\\$ (.*)\n([^$`]+)")
+	prompt = regexp.MustCompile("(?m)^\\$ (.*)\n([^$`]*)")
 )
 
 func readManual(t *testing.T, name string) string {
@@ -48,14 +49,22 @@ func buildGoListing(t *testing.T, dir string) {
 	mustRun(t, exec.Command("go", "build", "-o", dir, filepath.Join(dir, "orders.go")))
 }
 
-// The programs of docs/developers.md print what the page shows, on the secured mesh of the tutorial.
+// The programs of docs/developers.md print what the page shows.
 func TestProgramsForDevelopersWork(t *testing.T) {
 	long(t)
-	needTools(t, "curl", "node", "openssl", "python3")
-	page, dir := readManual(t, "developers.md"), t.TempDir()
-	saveListings(t, page, dir)
-	buildGoListing(t, dir)
-	s := &pageShell{t: t, dir: dir, node: new(process), replacements: []string{"go run orders.go", "./orders"}}
+	s := &pageShell{t: t, dir: t.TempDir(), node: new(process)}
+	for i, node := range startMesh(t, 2) {
+		prefix := fmt.Sprint("127.0.0.1:4", i+1)
+		s.replacements = append(s.replacements, prefix+"50", node.addr.TCP, prefix+"51", node.addr.HTTP)
+	}
+	runPrograms(s, readManual(t, "developers.md"))
+}
+
+// So they do on the secured mesh of the tutorial, with the changes that the page gives for it.
+func TestProgramsForDevelopersWorkOnASecuredMesh(t *testing.T) {
+	long(t)
+	needTools(t, "curl", "openssl")
+	s := &pageShell{t: t, dir: t.TempDir(), node: new(process)}
 	_, setup, _ := strings.Cut(readManual(t, "tutorial.md"), "## Secure the mesh")
 	setup, _, _ = strings.Cut(setup, "## Clean up")
 	for _, command := range shellLines(setup) {
@@ -63,14 +72,39 @@ func TestProgramsForDevelopersWork(t *testing.T) {
 			return
 		}
 	}
-	commands := prompt.FindAllStringSubmatch(page, -1)
+	token := strings.TrimSpace(mustRun(t, inFolder(s.dir, "cat", "shop.token")))
+	page := strings.NewReplacer(":4151", ":4152", ":4251", ":4252").Replace(readManual(t, "developers.md"))
+	runPrograms(s, withDiffsApplied(page), "NSQMESH_TOKEN="+token)
+}
+
+func withDiffsApplied(page string) string {
+	added, removed := regexp.MustCompile(`(?m)^(\+.*\n|.)`), regexp.MustCompile(`(?m)^(-.*\n|.)`)
+	for _, m := range regexp.MustCompile("(?s)```diff\n(.*?)```").FindAllStringSubmatch(page, -1) {
+		page = strings.ReplaceAll(page, added.ReplaceAllString(m[1], ""), removed.ReplaceAllString(m[1], ""))
+	}
+	return page
+}
+
+// runPrograms runs the commands at a page's prompts. Those that print something are workers, which get Ctrl-C after that.
+func runPrograms(s *pageShell, page string, env ...string) {
+	t := s.t
+	needTools(t, "node", "python3")
+	saveListings(t, page, s.dir)
+	buildGoListing(t, s.dir)
+	commands := prompt.FindAllStringSubmatch(strings.ReplaceAll(page, "go run orders.go", "./orders"), -1)
 	if len(commands) < 3 {
-		t.Fatalf("found %d commands, want one for each language", len(commands))
+		t.Fatalf("found %d commands, want some for each language", len(commands))
 	}
 	for _, m := range commands {
-		cmd := inFolder(dir, strings.Fields("env "+s.substitute(m[1]))...)
-		cmd.Env = []string{"no_proxy=127.0.0.1"}
+		cmd := inFolder(s.dir, strings.Fields(s.substitute(m[1]))...)
+		cmd.Env = append(packagePaths(t), env...)
 		p := startCommand(t, s.node, cmd)
+		if m[2] == "" {
+			if status := p.wait(); status != 0 {
+				t.Fatalf("%s ended with %d", m[1], status)
+			}
+			continue
+		}
 		testkit.Wait(t, "the output of "+m[1], func() bool { // in any order, which the machine's load may change
 			return !slices.ContainsFunc(strings.Split(m[2], "\n"), func(want string) bool { return !strings.Contains(p.out.String(), want) })
 		})

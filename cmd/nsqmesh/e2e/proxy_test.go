@@ -18,7 +18,7 @@ func TestWorkersBehindHAProxyLoseNoJob(t *testing.T) {
 	long(t)
 	needTools(t, "haproxy")
 	dir := newShop(t)
-	mesh := startReplicas(t, "--msg-timeout=5s", "--stop-grace=2s") // a job whose answer is lost comes again soon
+	mesh := startReplicas(t, "--stop-grace=2s")
 	succeed(t, mesh.nodes[0], "channel", "create", "orders/billing")
 	proxy := startHAProxy(t, mesh.nodes)
 	database := startOrderDatabase(t)

@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"io"
 	"net/http"
@@ -32,7 +34,7 @@ var (
 	nodeWorker = httpWorker{"node", "developers.md", "orders.js", 10,
 		`if (!(await fetch(process.env.DATABASE, {method: 'POST', body: order})).ok) throw new Error('status 500')`}
 	pythonWorker = httpWorker{"python3", "developers.md", "orders.py", 10,
-		`urlopen(os.environ["DATABASE"], order, context=TLS)`}
+		`import os, urllib.request as web; web.urlopen(os.environ["DATABASE"], order)`}
 	shellWorker = httpWorker{"bash", "http-workers.md", "worker.sh", 1,
 		`curl -sSf --data-binary @- "$DATABASE" || return`}
 )
@@ -41,7 +43,9 @@ var (
 func (w httpWorker) save(t *testing.T, urls ...string) []string {
 	needTools(t, w.interpreter)
 	dir := t.TempDir()
-	saveListings(t, withWork(readManual(t, w.page), w.work), dir)
+	// A shorter timeout spares the tests long waits for a touch, and for a job whose answer was lost.
+	hurried := strings.NewReplacer("{concurrency: 10}", "{concurrency: 10, msgTimeoutMs: 12000}", "concurrency=10", "concurrency=10, msg_timeout=12")
+	saveListings(t, withWork(hurried.Replace(readManual(t, w.page)), w.work), dir)
 	return append([]string{w.interpreter, filepath.Join(dir, w.file)}, urls...)
 }
 
@@ -186,7 +190,7 @@ func (db *orderDatabase) timesBilled(order string) int {
 // startWorker runs a command in dir that bills orders at this database.
 func (db *orderDatabase) startWorker(dir string, command []string) *toolProcess {
 	cmd := inFolder(dir, command...)
-	cmd.Env = []string{"DATABASE=" + db.url, "no_proxy=127.0.0.1"}
+	cmd.Env = append(packagePaths(db.t), "DATABASE="+db.url, "no_proxy=127.0.0.1")
 	return startCommand(db.t, new(process), cmd)
 }
 
@@ -229,13 +233,20 @@ func (d *badDay) runOverTCP(command ...string) {
 	d.survive(d.database.startWorker(d.dir, command))
 }
 
-// runOverHTTP gives the worker a first address at which no node listens, and a proxy that counts its touches.
+// runOverHTTP gives the worker a first address at which no node listens, and a proxy that counts its polls and touched jobs.
 func (d *badDay) runOverHTTP(w httpWorker) {
-	var touches atomic.Int64
+	var polls, touches atomic.Int64
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: d.node.addr.HTTP})
 	proxy.ModifyResponse = func(answer *http.Response) error {
 		if answer.Request.URL.Path == "/touch" && answer.StatusCode == http.StatusOK {
-			touches.Add(1)
+			body, _ := io.ReadAll(answer.Body)
+			answer.Body = io.NopCloser(bytes.NewReader(body))
+			var touched api.Receipts
+			_ = json.Unmarshal(body, &touched)
+			touches.Add(int64(touched.Accepted))
+		}
+		if answer.Request.URL.Path == "/receive" {
+			polls.Add(1)
 		}
 		return nil
 	}
@@ -245,7 +256,7 @@ func (d *badDay) runOverHTTP(w httpWorker) {
 	d.handlers = w.handlers
 	d.load = 1 // a job costs these programs far more CPU
 
-	d.stopWhileWaiting(command)
+	d.stopWhileWaiting(command, &polls)
 	d.stopUnderLoad(command, "the worker to touch its jobs", func() bool { return touches.Load() >= int64(d.handlers) })
 	const binary = "\xff\x00order\n"
 	post(d.t, d.node.nsqd("/pub?topic=orders"), binary)
@@ -268,8 +279,9 @@ func (d *badDay) survive(worker *toolProcess) {
 }
 
 // stopWhileWaiting stops an idle worker, whose last polls then get jobs.
-func (d *badDay) stopWhileWaiting(command []string) {
+func (d *badDay) stopWhileWaiting(command []string, polls *atomic.Int64) {
 	worker := d.database.startWorker(d.dir, command)
+	testkit.Wait(d.t, "the worker to have started", func() bool { return polls.Load() >= 2 })
 	testkit.Wait(d.t, "all handlers to poll", func() bool { return d.channel().ReadyCount >= int64(d.handlers) })
 	worker.signal(syscall.SIGTERM)
 	d.publish(d.handlers)
@@ -282,6 +294,7 @@ func (d *badDay) stopUnderLoad(command []string, until string, holds func() bool
 	worker := d.database.startWorker(d.dir, command)
 	d.publish(d.handlers * (d.load + 1))
 	d.database.awaitRunning(d.handlers)
+	worker.awaitSignalHandler()
 	worker.signal(syscall.SIGTERM)
 	testkit.Wait(d.t, until, holds)
 	release()

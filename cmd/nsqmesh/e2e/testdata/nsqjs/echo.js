@@ -1,7 +1,7 @@
 // usage: echo.js HOST:PORT TOPIC
 // Publishes a message, consumes it and prints it. An error ends the program.
 // CA and TOKEN are in the environment, and may be empty.
-const fs = require('fs')
+const fs = require('node:fs')
 const nsq = require('nsqjs')
 
 const {CA, TOKEN} = process.env

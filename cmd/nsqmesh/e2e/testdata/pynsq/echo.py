@@ -2,6 +2,7 @@
 
 Publishes a message, consumes it and prints it. CA and TOKEN are in the environment, and may be empty.
 """
+
 import os
 import sys
 
@@ -22,5 +23,7 @@ def handle(message):
 
 reader = nsq.Reader(topic, "app", message_handler=handle, nsqd_tcp_addresses=[address], **security)
 writer = nsq.Writer([address], **security)
-PeriodicCallback(lambda: writer.pub(topic, b"hello"), 100).start()  # a Writer does not say when it is connected
+PeriodicCallback(
+    lambda: writer.pub(topic, b"hello"), 100
+).start()  # a Writer does not say when it is connected
 nsq.run()
