@@ -68,7 +68,7 @@ export GOFLAGS := $(filter-out -trimpath -gcflags=all=-dwarf=false,$(GOFLAGS)) -
 # Each set of build tags costs another compilation of the program, so all test builds share this one.
 TEST_TAGS := -tags=invariants,seeded
 
-# Helm, Kubernetes, promtool and HAProxy, where .ci/needs installed them.
+# Helm, Kubernetes, promtool, HAProxy and nginx, where .ci/needs installed them.
 export PATH := $(CURDIR)/bin/tools/bin:$(PATH)
 
 # The linter's cache holds absolute paths, and reports false findings if two checkouts share it.
@@ -103,7 +103,7 @@ MESSAGING := ./httpapi/follow ./node/client/... ./node/internal/transfer ./node/
 # The nightly workflow builds the other platforms and all released clients, and runs the fuzzers on new inputs.
 .PHONY: check
 check: needs build ## run the linter and all tests that make test leaves out
-	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync sim-fixed lint processes controls long upgrade browser race conformance \
+	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync sim-fixed lint processes controls long upgrade clients browser race conformance \
 		RACE_PKG='$(MESSAGING)' CLIENTS=ends
 
 .PHONY: fmt
@@ -173,9 +173,17 @@ controls: ## check that the torture suite and the simulation find deliberate bug
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE)
 	go test $(TEST_TAGS) -count=1 -timeout $(PATIENCE) -run TestSeededFaultsAreFound ./cmd/internal/testing/sim
 
-.PHONY: upgrade
-upgrade: build ## upgrade a mesh of the last release and roll it back, and run released clients and commands against today's nodes; needs the git history
+.PHONY: clients
+clients: build releases ## lint the packages for Python and Node.js, install them from their built files, and test them against real nodes
+	.ci/clients lint
+	.ci/clients test
+
+.PHONY: releases
+releases:
 	.ci/build-releases bin/releases $(CLIENTS)
+
+.PHONY: upgrade
+upgrade: build releases ## upgrade a mesh of the last release and roll it back, and run released clients and commands against today's nodes; needs the git history
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE) -run '^TestRelease' -releases=$(CURDIR)/bin/releases -current=$(CURDIR)/$(BIN)
 
 .PHONY: conformance
@@ -260,7 +268,7 @@ govulncheck: ## look for known vulnerabilities in what the program calls
 ##@ Measurements
 
 .PHONY: peers
-peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams and RabbitMQ in all workloads of docs/performance.md (an hour; or SHAPES=1kB,tls TURN=5s ROUNDS=1 SYSTEMS=redis LEVELS=fsync)
+peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and BullMQ in all workloads of docs/performance.md (an hour; or SHAPES=1kB,tls TURN=5s ROUNDS=1 SYSTEMS=redis LEVELS=fsync)
 	cmd/bench/peers/install bin/peers
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
 		-shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json
@@ -304,12 +312,13 @@ platforms: ## compile and link the program for the other platforms of a release
 	done
 
 .PHONY: dist
-dist: ## build all files of a release into an empty dist/: binaries, packages, chart, checksums (needs helm)
+dist: ## build all files of a release into an empty dist/: binaries, Debian packages, chart, clients, checksums (needs helm, npm and Python)
 	rm -rf dist
 	@deploy/release $(VERSION) $(PLATFORMS)
 	@deploy/package $(VERSION) $(patsubst linux/%,%,$(filter linux/%,$(PLATFORMS)))
 	@deploy/chart $(VERSION)
-	cd dist && sha256sum -- *.deb *.tgz >>SHA256SUMS
+	@deploy/clients $(VERSION)
+	cd dist && sha256sum -- *.tar.gz *.cdx.json *.deb *.tgz *.whl >SHA256SUMS
 
 .PHONY: release
 release: ## build dist/: binaries for linux, darwin and windows, checksums, bills of materials

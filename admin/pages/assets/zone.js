@@ -5,6 +5,7 @@
   const cookie = `nsqmesh-browser-zone=${zone}`;
   const stored = () => document.cookie.split("; ").includes(cookie);
   if (!stored()) {
+    // biome-ignore lint/suspicious/noDocumentCookie: The Cookie Store API is missing on pages without TLS.
     document.cookie = `${cookie}; path=${page.base}/; max-age=31536000; samesite=lax`;
     if (stored() && zone !== page.zone && page.reloadable === "true") location.reload(); // without cookies it would never end
   }
