@@ -10,9 +10,12 @@ const offsetBits = 40
 // bookmark packs a position into one number, from which Browse can continue.
 func (p position) bookmark() uint64 { return uint64(p.file)<<offsetBits | uint64(p.offset) }
 
-// browseMessages limits how many messages Browse decodes at once. pullBytes alone would allow tens of thousands of small
-// ones, which is far more than a page of a search needs.
-const browseMessages = 1024
+// Browse decodes up to browseMessages at once. Its batches grow from firstBrowseBytes to pullBytes, because a page of a
+// search may need only a few messages.
+const (
+	browseMessages   = 1024
+	firstBrowseBytes = 60 << 10
+)
 
 // Browse calls yield with each message from a bookmark on, and with its bookmark, until yield returns false. 0 is the front of the queue.
 // It returns where to continue. The messages stay, and nobody waits while the files are read: a stored record never changes.
@@ -27,12 +30,13 @@ func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Messa
 		at = position{file: int64(from >> offsetBits), offset: int64(from & (1<<offsetBits - 1))}
 	}
 	var batch []message.Message
-	for at.before(end) {
+	for total := 0; at.before(end); {
+		limit := min(max(firstBrowseBytes, total/4), pullBytes)
 		batch = batch[:0]
 		size, isFull := 0, false
 		p, err := q.files.scan(at, end.limitFor(at.file), func(m message.Message) bool {
 			batch, size = append(batch, m), size+message.HeaderSize+len(m.Body)
-			isFull = size >= pullBytes || len(batch) == browseMessages
+			isFull = size >= limit || len(batch) == browseMessages
 			return !isFull
 		})
 		if err != nil && q.hasPassed(at.file) { // the file was read and removed meanwhile
@@ -51,7 +55,7 @@ func (q *Queue) Browse(from uint64, yield func(bookmark uint64, m *message.Messa
 			}
 			at.offset += recordHead + int64(len(batch[i].Body))
 		}
-		at.offset = p.end
+		at.offset, total = p.end, total+size
 		if !isFull { // the scan has met the end of the file, or damage
 			at = at.after(p)
 		}

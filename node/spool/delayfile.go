@@ -99,6 +99,9 @@ type delayFile struct {
 	// oldest is a lower bound of the messages' publish times, by which DropExpired skips the file.
 	oldest int64
 
+	// lowest and highest are bounds of the messages' ids, by which Browse skips the file.
+	lowest, highest message.ID
+
 	// unsorted is set if the slots are not in the order of soonestLast, so that all must be searched
 	// for due messages.
 	unsorted bool
@@ -120,13 +123,14 @@ func (f *delayFile) hasHoles() bool { return f.live < f.size || f.stale }
 // add notes a record at the end of the file.
 func (f *delayFile) add(e *delay) {
 	if n := len(f.slots); n == 0 {
-		f.oldest = e.timestamp
+		f.oldest, f.lowest, f.highest = e.timestamp, e.id, e.id
 	} else if soonestLast(f.slots[n-1], e) > 0 {
 		f.unsorted = true
 	}
 	e.file, e.slot, e.offset = f, uint32(len(f.slots)), uint32(f.size)
 	f.slots = append(f.slots, e)
 	f.oldest = min(f.oldest, e.timestamp)
+	f.lowest, f.highest = min(f.lowest, e.id), max(f.highest, e.id)
 	f.size = e.end()
 	f.live += int64(e.size)
 }
@@ -368,16 +372,17 @@ func (r *delayReader) hasRead(e *delay) bool {
 
 // readAhead reads the first records of a list with one call, if they lie close together.
 func (r *delayReader) readAhead(list []*delay) {
-	const maxSpan = 64 << 10
+	const maxSpan, maxGap = 64 << 10, 2 << 10
 	from, to := int64(list[0].offset), list[0].end()
+	worth := int(list[0].size) // a longer span costs more than single reads, as when a search goes by id
 	for _, e := range list[1:] {
 		first, last := min(from, int64(e.offset)), max(to, e.end())
 		if e.file != r.file || last-first > maxSpan {
 			break
 		}
-		from, to = first, last
+		from, to, worth = first, last, worth+int(e.size)+maxGap
 	}
-	if span := int(to - from); span > int(list[0].size) {
+	if span := int(to - from); span > int(list[0].size) && span <= worth {
 		r.ahead, r.aheadAt = slices.Grow(r.ahead[:0], span)[:span], from
 		if _, err := r.data.ReadAt(r.ahead, from); err != nil { // single reads then show which record is damaged
 			r.ahead = r.ahead[:0]

@@ -384,18 +384,51 @@ func (d *Delays) DropExpired(expired func(timestamp int64) bool, limit int) int6
 
 // Browse is like Queue.Browse. The bookmarks are ids, because positions change.
 func (d *Delays) Browse(from uint64, yield func(bookmark uint64, m *message.Message) bool) (next uint64, err error) {
-	s := d.Select(func(m *message.Message) bool { return uint64(m.ID) >= from }, math.MaxInt)
-	slices.SortFunc(s.rest, func(a, b *delay) int { return cmp.Compare(a.id, b.id) })
-	for next = from; ; {
-		batch, err := s.Scan()
-		if len(batch) == 0 {
-			return next, err
-		}
-		for i := range batch {
-			if next = uint64(batch[i].ID); !yield(next, &batch[i]) {
-				return next, nil
+	next = from
+	for n := browseMessages; ; n *= 2 {
+		s, through := d.selectByID(message.ID(from), n)
+		for {
+			batch, err := s.Scan()
+			if err != nil {
+				return next, err
 			}
-			next++
+			if len(batch) == 0 {
+				break
+			}
+			for i := range batch {
+				if next = uint64(batch[i].ID); !yield(next, &batch[i]) {
+					return next, nil
+				}
+				next++
+			}
+		}
+		if through == math.MaxUint64 {
+			return next, nil
+		}
+		from = uint64(through) + 1
+	}
+}
+
+// selectByID chooses all messages from one id through another, in that order. These are at least n, or all that follow.
+func (d *Delays) selectByID(from message.ID, n int) (_ *Selection, through message.ID) {
+	var chosen []*delay
+	var highest message.ID
+	through = math.MaxUint64
+	d.q.mu.Lock()
+	for _, f := range d.store.all {
+		if f.highest < from || f.lowest > through {
+			continue
+		}
+		for e := range f.entries {
+			if e.id >= from && e.id <= through {
+				chosen, highest = append(chosen, e), max(highest, e.id)
+			}
+		}
+		if len(chosen) >= n { // later files mostly have higher ids
+			through = highest
 		}
 	}
+	d.q.mu.Unlock()
+	slices.SortFunc(chosen, func(a, b *delay) int { return cmp.Compare(a.id, b.id) })
+	return &Selection{delays: d, rest: chosen}, through
 }

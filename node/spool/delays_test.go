@@ -7,6 +7,7 @@ import (
 	"math/rand/v2"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"syscall"
@@ -22,10 +23,10 @@ import (
 // watchedDisk counts writes and open files, can be full, and skips syncs.
 type watchedDisk struct {
 	testdisk.Disk
-	written, open atomic.Int64
-	full          atomic.Bool
-	beforeChange  func()
-	beforeWrite   func() error // may be nil
+	read, written, open atomic.Int64
+	full                atomic.Bool
+	beforeChange        func()
+	beforeWrite         func() error // may be nil
 }
 
 type watchedFile struct {
@@ -58,6 +59,11 @@ func (f watchedFile) Sync() error { return nil }
 func (f watchedFile) Close() error {
 	f.disk.open.Add(-1)
 	return f.Handle.Close()
+}
+
+func (f watchedFile) ReadAt(b []byte, offset int64) (int, error) {
+	f.disk.read.Add(int64(len(b)))
+	return f.Handle.ReadAt(b, offset)
 }
 
 func (f watchedFile) WriteAt(b []byte, offset int64) (int, error) {
@@ -433,4 +439,40 @@ func TestDueMessagesOutlastAFailingDisk(t *testing.T) {
 			wantIDs(t, queued, 1, 2, 3, 4)
 		})
 	}
+}
+
+func TestDelaysAreBrowsedInTheOrderOfIDsWithoutSortingAll(t *testing.T) {
+	onSchedule(t, func(t *testing.T, s *schedule) {
+		const n = 8 * browseMessages
+		random, body := rand.New(rand.NewPCG(1, 1)), strings.Repeat("x", 500)
+		var all []message.Message
+		for id := message.ID(1); id <= n; id++ {
+			all = append(all, message.Message{ID: id, Body: body, Due: time.Now().Add(time.Minute).UnixNano() + random.Int64N(1e9)})
+		}
+		for part := range slices.Chunk(all, 1500) { // so the ids of files overlap
+			random.Shuffle(len(part), func(i, j int) { part[i], part[j] = part[j], part[i] })
+		}
+		for batch := range slices.Chunk(all, 100) {
+			putOrFail(t, s.Queue, batch)
+		}
+		s.disk.read.Store(0)
+		for _, want := range []uint64{1, 2000, n} {
+			next, err := s.Delays().Browse(want, func(at uint64, m *message.Message) bool {
+				if at != want || uint64(m.ID) != want {
+					t.Fatalf("got message %d at %d, want %d", m.ID, at, want)
+				}
+				want++
+				return true
+			})
+			if err != nil || next != n+1 {
+				t.Errorf("browsing has ended at %d with error %v", next, err)
+			}
+		}
+		if read := int(s.disk.read.Load()); read > 4*n*len(body) {
+			t.Errorf("two passes over %d bytes have read %d", n*len(body), read)
+		}
+		if some, _ := s.Delays().selectByID(1, 10); some.Len() > n/2 {
+			t.Errorf("%d of %d messages were sorted to find 10", some.Len(), n)
+		}
+	})
 }
