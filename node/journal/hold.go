@@ -84,7 +84,7 @@ func (t *topicState) places() Places {
 		p.Retained = t.oldestKept(t.firstUnread())
 	}
 	for name, c := range t.cursors {
-		p.Channels[name] = newProgress(c.next, pendingSet{}, c.unfinished)
+		p.Channels[name] = newProgress(c.next, nil, c.unfinished)
 	}
 	return p
 }

@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"cmp"
 	"slices"
 	"sync/atomic"
 )
@@ -14,9 +15,12 @@ type Progress struct {
 	// nil; use Lookup.
 	Unfinished map[uint64]Unfinished
 
-	// lent has the unfinished messages that the channel holds, and returned has those that wait in
-	// the cursor for another delivery.
-	lent, returned *setReader
+	// lent has the unfinished messages that the channel holds, by sequence number. It is a plain list,
+	// because each page of a search makes one.
+	lent []pending
+
+	// returned has those that wait in the cursor for another delivery.
+	returned *setReader
 }
 
 // Unfinished is the state of a message that a cursor has delivered.
@@ -31,8 +35,8 @@ type Unfinished struct {
 	Lent bool
 }
 
-func newProgress(next uint64, lent, returned pendingSet) Progress {
-	return Progress{Next: next, lent: &setReader{set: lent}, returned: &setReader{set: returned}}
+func newProgress(next uint64, lent []pending, returned pendingSet) Progress {
+	return Progress{Next: next, lent: lent, returned: &setReader{set: returned}}
 }
 
 // Lookup returns the state of an unfinished message before Next. It is quickest for rising numbers.
@@ -40,7 +44,7 @@ func (p Progress) Lookup(number uint64) (_ Unfinished, found bool) {
 	if u := p.returned.firstFrom(number); u.number == number {
 		return Unfinished{Attempts: u.attempts, Due: u.due}, true
 	}
-	if u := p.lent.firstFrom(number); u.number == number {
+	if u := p.firstLent(number); u.number == number {
 		return Unfinished{Attempts: u.attempts, Due: u.due, Lent: true}, true
 	}
 	return Unfinished{}, false
@@ -48,15 +52,22 @@ func (p Progress) Lookup(number uint64) (_ Unfinished, found bool) {
 
 // FirstFrom returns the first sequence number at or after number that the cursor has not finished.
 func (p Progress) FirstFrom(number uint64) uint64 {
-	return min(p.returned.firstFrom(number).number, p.lent.firstFrom(number).number, max(number, p.Next))
+	return min(p.returned.firstFrom(number).number, p.firstLent(number).number, max(number, p.Next))
+}
+
+// firstLent is like setReader.firstFrom for the lent messages.
+func (p Progress) firstLent(number uint64) pending {
+	if i, _ := slices.BinarySearchFunc(p.lent, number, byNumber); i < len(p.lent) {
+		return p.lent[i]
+	}
+	return pending{number: noNumber}
 }
 
 // progress captures the cursor's state under Topic.mu. The returned function does the slow part, and needs no lock.
 func (c *Cursor) progress() func() Progress {
-	next, returned, list := c.next, c.returned(), c.lent.appendTo(nil)
+	next, returned, lent := c.next, c.returned(), c.lent.appendTo(nil)
 	return func() Progress {
-		var lent pendingSet
-		lent.add(list)
+		slices.SortFunc(lent, func(a, b pending) int { return cmp.Compare(a.number, b.number) })
 		return newProgress(next, lent, returned)
 	}
 }

@@ -113,3 +113,18 @@ func TestPickByIDJudgesEachMessageByItsOwnRun(t *testing.T) {
 		t.Error("a lost run counts as read")
 	}
 }
+
+func TestProgressFindsMessagesThatWereLentInAnyOrder(t *testing.T) {
+	topic := open(t, t.TempDir(), Options{}).topic("orders")
+	topic.SetOpen(true)
+	c := subscribe(t, topic, "billing").cursor
+	publish(t, topic, "finished", "lent", "lent in the slot of the first")
+	taken, err := c.Take(2)
+	must(t, err)
+	c.Finish(taken[0].ID)
+	_, err = c.Take(1)
+	must(t, err)
+	if p := topic.CompactPlaces().Channels["billing"]; p.FirstFrom(1) != 2 || p.FirstFrom(3) != 3 {
+		t.Errorf("the unfinished messages are %d and %d, want 2 and 3", p.FirstFrom(1), p.FirstFrom(3))
+	}
+}
