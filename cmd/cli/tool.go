@@ -247,6 +247,14 @@ func TakesValue(f *flag.Flag) bool {
 	return !ok || !onOff.IsBoolFlag()
 }
 
+// flagHints explains flags that users know from a related command, and for which the nearest name would mislead.
+var flagHints = map[string]string{
+	"message find --text": textHint, "find --text": textHint,
+	"message list --text": textHint, "peek --text": textHint,
+}
+
+const textHint = "did you mean nsqmesh message find TOPIC TEXT, or nsqmesh dead-letter list --text=TEXT?"
+
 // ExplainFlagError turns an error of Parse into a UsageError, with a suggestion for a misspelt flag. It returns flag.ErrHelp
 // unchanged.
 func ExplainFlagError(f *flag.FlagSet, err error) error {
@@ -256,7 +264,9 @@ func ExplainFlagError(f *flag.FlagSet, err error) error {
 	if name, unknown := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); unknown {
 		var names []string
 		f.VisitAll(func(option *flag.Flag) { names = append(names, option.Name) })
-		if near, ok := Nearest(typed.Name(name), names); ok {
+		if hint := flagHints[f.Name()+" --"+typed.Name(name)]; hint != "" {
+			err = fmt.Errorf("%w (%s)", err, hint)
+		} else if near, ok := Nearest(typed.Name(name), names); ok {
 			err = fmt.Errorf("%w (did you mean --%s?)", err, near)
 		}
 	}
