@@ -54,7 +54,7 @@ func (p *planner) planSendBack(ctx context.Context) {
 // shows. The policies alone cannot tell, because topics may share a dead-letter topic, or have changed theirs.
 func (p *planner) findOrigins(ctx context.Context) (topics []string, areAll bool) {
 	act := &p.act
-	q := Params("topic", act.Topic, "channel", act.Channel, "state", api.Dead, "max", "1000", "no_jobs", "true")
+	q := Params("topic", act.Topic, "channel", act.Channel, "state", api.Dead, "max", "1000", "no_jobs", "true", "no_bodies", "true")
 	if len(act.IDs) == 1 {
 		q["id"] = act.IDs
 	}

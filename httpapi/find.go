@@ -88,7 +88,7 @@ func parseSearch(q *params) node.Search {
 	s := node.Search{
 		Topics: q.all("topic"), Channel: q.Get("channel"), Text: q.Get("text"), IgnoreCase: q.isOn("ignore_case"), Nodes: q.all("node"),
 		From: timestampArg(q, "from"), Until: timestampArg(q, "until"), Next: q.Get("next"),
-		WithAttempts: q.isOn("attempts"), WithWorkers: q.isOn("workers"),
+		WithAttempts: q.isOn("attempts"), WithWorkers: q.isOn("workers"), NoBodies: q.isOn("no_bodies"), IDs: anyIDArg(q),
 		Most:    q.number("max", findDefault, findMax, invalidArg("max", "max must be from 1 to %d", findMax)),
 		Timeout: min(q.duration("timeout", findTimeout, 0, invalidArg("timeout", "timeout must be a duration")), findMaxTimeout),
 	}
@@ -135,6 +135,21 @@ func idArg(q *params) (id message.ID, job string) {
 		job = ""
 	}
 	return id, job
+}
+
+// anyIDArg reads the parameter any_id, a list with commas. An empty list is refused, because it would select all messages.
+func anyIDArg(q *params) (ids []message.ID) {
+	for _, list := range q.all("any_id") {
+		for text := range strings.SplitSeq(list, ",") {
+			id, ok := message.ParseID([]byte(strings.ToLower(strings.TrimSpace(text))))
+			if !ok || len(ids) == findMax {
+				q.fail(invalidArg("any_id", "any_id must be up to %d ids of messages, with 16 hex digits each and commas between them", findMax))
+				return nil
+			}
+			ids = append(ids, id)
+		}
+	}
+	return ids
 }
 
 // statesArg reads the parameter state, which may be repeated or hold a list with commas.

@@ -1,12 +1,14 @@
 package server
 
 import (
+	"encoding/json"
 	"net/http"
 	"strings"
 	"testing"
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -81,5 +83,32 @@ func TestAttemptsNeedTheRightToConsumeTheirChannel(t *testing.T) {
 				}
 			}
 		}
+	}
+}
+
+func TestASearchTakesSeveralIDsAndLeavesOutBodies(t *testing.T) {
+	t.Parallel()
+	m := newSharedMesh(t)
+	a, search := m.a.Addresses(), m.b.Addresses().HTTP+"/messages/find?topic=parcels&"
+	mustPost(t, m.admin, a.HTTP+"/mpub?topic=parcels", "one\ntwo\nthree")
+	find := func(query string) []api.FoundMessage {
+		var found api.Found
+		_, text := call(t, m.admin, "GET", search+query, "")
+		json.Unmarshal([]byte(text), &found)
+		return found.Messages
+	}
+	var all []api.FoundMessage
+	testkit.Wait(t, "all messages", func() bool { all = find(""); return len(all) == 3 })
+	got := find("no_bodies=true&any_id=" + all[2].ID + "," + all[0].ID)
+	if len(got) != 2 || got[0].ID != all[0].ID || got[1].ID != all[2].ID || got[0].Bytes() != nil {
+		t.Errorf("got %+v, want the first and the last message without bodies", got)
+	}
+	for _, bad := range []string{"", "x", all[0].ID + ",", strings.Repeat(all[0].ID+",", 1000) + all[0].ID} {
+		if status, text := call(t, m.admin, "GET", search+"any_id="+bad, ""); status != http.StatusBadRequest {
+			t.Errorf("any_id=%.40s: %d %s", bad, status, text)
+		}
+	}
+	if status, text := call(t, m.admin, "POST", a.HTTP+"/topic/waiting/drop?topic=parcels&any_id="+all[0].ID, ""); !strings.Contains(text, "narrows only a search") {
+		t.Errorf("a drop that would ignore any_id: %d %s", status, text)
 	}
 }

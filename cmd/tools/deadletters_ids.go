@@ -9,7 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	nsqmessage "github.com/nsqmesh/nsqmesh/node/message"
+	nodemessage "github.com/nsqmesh/nsqmesh/node/message"
 )
 
 // idsPerSearch keeps the URL of a search below the 8 kB that proxies commonly allow.
@@ -90,7 +90,7 @@ func (s *finder) findTogether(ctx context.Context, c *cluster.Cluster, std cli.S
 
 // asMessageID returns the id of a message as nodes spell it, or "" if text is none.
 func asMessageID(text string) string {
-	if id, ok := nsqmessage.ParseID([]byte(strings.ToLower(strings.TrimSpace(text)))); ok && id != 0 {
+	if id, ok := nodemessage.ParseID([]byte(strings.ToLower(strings.TrimSpace(text)))); ok && id != 0 {
 		return id.String()
 	}
 	return ""

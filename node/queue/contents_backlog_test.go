@@ -132,7 +132,7 @@ var backlogOperations = map[string]struct {
 	"search": {3, 1, 2, func(b *largeBacklog) (n int) {
 		h := b.topic().Holdings(&search.Scope{})
 		for _, browse := range h.Memories {
-			browse(func(*message.Message, api.Location) { n++ })
+			browse(anyID, func(*message.Message, api.Location) { n++ })
 		}
 		for _, s := range h.Stores {
 			_, err := s.Browse(0, func(uint64, *message.Message) bool { n++; return true })

@@ -23,7 +23,7 @@ func (t *Topic) Holdings(scope *search.Scope) search.Holdings {
 			}
 			h.Stores = append(h.Stores, search.Store{Name: name, Browse: q.disk.Browse, Places: places})
 			if delays := q.disk.Delays(); delays.Select(everyMessage, 1).Len() > 0 {
-				h.Stores = append(h.Stores, search.Store{Name: name + "+delayed", Browse: delays.Browse, Places: places})
+				h.Stores = append(h.Stores, search.Store{Name: name + "+delayed", ByID: true, Browse: delays.Browse, Places: places})
 			}
 		}
 		h.Memories = append(h.Memories, q.browse)
@@ -65,6 +65,7 @@ const browseSteps = 512
 // meanwhile may be seen twice or, if it moves against the order of browsing, not at all.
 type browser struct {
 	queue *contents
+	wants func(message.ID) bool
 	yield func(*message.Message, api.Location)
 
 	// copies holds the messages that were copied under the lock, and are yielded after it is
@@ -116,7 +117,9 @@ func (b *browser) waiting(channel string, at memqueue.Bookmark) memqueue.Bookmar
 		}
 		unread := at.Messages()
 		for i := range unread {
-			b.add(&unread[i], search.Stored(channel, &unread[i]))
+			if m := &unread[i]; b.wants(m.ID) {
+				b.add(m, search.Stored(channel, m))
+			}
 		}
 		if at.Next().AtEnd() {
 			break
@@ -127,23 +130,25 @@ func (b *browser) waiting(channel string, at memqueue.Bookmark) memqueue.Bookmar
 	return at
 }
 
-// browse yields a copy of each loaded message for a search, and locks the queue only briefly. It
+// browse yields a copy of each wanted message in memory, and locks the queue only briefly. It
 // visits the states in the order in which a message passes them, so as to miss few. Messages parked
 // behind a key are left to their journals.
-func (q *contents) browse(yield func(*message.Message, api.Location)) {
-	b := browser{queue: q, yield: yield}
+func (q *contents) browse(wants func(message.ID) bool, yield func(*message.Message, api.Location)) {
+	b := browser{queue: q, wants: wants, yield: yield}
 	q.mu.Lock()
 	defer b.unlockAndYield()
 	end := b.waiting(q.name, memqueue.Bookmark{})
 	for _, m := range append(q.quarantined().list(allWaiting, math.MaxInt), q.beingCopied()...) {
-		b.add(&m, search.Stored(q.name, &m))
+		if wants(m.ID) {
+			b.add(&m, search.Stored(q.name, &m))
+		}
 	}
 	_, now := q.clock()
 	locate := func(m *message.Message, state string, until int64) api.Location {
 		return api.Location{Channel: q.name, State: state, Attempts: int(m.Attempts), LeftMs: time.Duration(max(until-now, 0)).Milliseconds()}
 	}
 	for slot := uint32(0); int(slot) < q.inFlight.capacity(); slot++ { // free slots count as steps too
-		if f := q.inFlight.at(slot); f.consumer != nil && f.isOwn() {
+		if f := q.inFlight.at(slot); f.consumer != nil && f.isOwn() && wants(f.message.ID) {
 			where := locate(&f.message, api.InFlight, f.deadline)
 			where.Client = f.consumer.name()
 			b.add(&f.message, where)
@@ -151,7 +156,7 @@ func (q *contents) browse(yield func(*message.Message, api.Location)) {
 		b.step(1)
 	}
 	for i := q.deferred.Len() - 1; i >= 0; i = min(i, q.deferred.Len()) - 1 { // backwards, as messages move in the heap
-		if m := q.deferred.At(i); !m.LacksBody() { // one without its body is found in its journal
+		if m := q.deferred.At(i); !m.LacksBody() && wants(m.ID) { // one without its body is found in its journal
 			b.add(m, locate(m, api.Deferred, m.Due))
 		}
 		b.step(1)

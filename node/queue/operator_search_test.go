@@ -21,13 +21,15 @@ func longChannel(t *testing.T, n int) (*Topic, *Channel) {
 	return topic, c
 }
 
+func anyID(message.ID) bool { return true }
+
 // The test would block if the channel were locked while a message is matched.
 func TestBrowsingMissesNoMessageThatIsDeliveredMeanwhile(t *testing.T) {
 	const n = 8 * browseSteps
 	topic, c := longChannel(t, n)
 	s, _ := subscribe(t, c, n, Terms{})
 	seen, calls := map[string]bool{}, 0
-	c.contents.browse(func(m *message.Message, _ api.Location) {
+	c.contents.browse(anyID, func(m *message.Message, _ api.Location) {
 		seen[m.Body] = true
 		if calls++; calls%browseSteps != 0 {
 			return
@@ -50,7 +52,7 @@ func TestBrowsingEndsWhenTheChannelIsEmptiedOrKeepsGrowing(t *testing.T) {
 	topic, c := longChannel(t, 4*browseSteps)
 	other := channelOf(t, topicOf(t, loadBroker(t, testOptions(t)), "other"), "c")
 	calls := 0
-	c.contents.browse(func(m *message.Message, _ api.Location) {
+	c.contents.browse(anyID, func(m *message.Message, _ api.Location) {
 		if m.Body == "" || m.Body == "foreign" {
 			t.Fatalf("got %+v from a chunk that has left the queue", m)
 		}
@@ -64,4 +66,18 @@ func TestBrowsingEndsWhenTheChannelIsEmptiedOrKeepsGrowing(t *testing.T) {
 		}
 		publish(t, topic, "new", "new")
 	})
+}
+
+func TestBrowsingCopiesOnlyWantedMessages(t *testing.T) {
+	_, c := longChannel(t, 3)
+	s, _ := subscribe(t, c, 2, Terms{})
+	ids := message.IDs(s.Take(make([]message.Message, 0, 2)))
+	s.Requeue(ids[:1], []time.Duration{time.Hour}, noFailure(t))
+	offered := 0
+	c.contents.browse(func(message.ID) bool { offered++; return false }, func(_ *message.Message, where api.Location) {
+		t.Errorf("got an unwanted message that is %s", where.State)
+	})
+	if offered != 3 {
+		t.Errorf("%d of 3 messages were offered", offered)
+	}
 }

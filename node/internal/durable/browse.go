@@ -34,7 +34,7 @@ type browser struct {
 	scope  *search.Scope
 	period search.Period
 
-	// positions says how far each channel had come when browse began.
+	// positions says how far each channel had come at the first call of browse.
 	positions journal.Places
 }
 
@@ -46,7 +46,9 @@ func (b *browser) browse(next uint64, yield func(uint64, *message.Message) bool)
 			return 0, err
 		}
 	}
-	b.positions = b.stored.CompactPlaces()
+	if b.positions.Channels == nil {
+		b.positions = b.stored.CompactPlaces()
+	}
 	withRetained := b.scope.Channel == "" && b.scope.Wants(api.Retained)
 	for {
 		next = b.nextWanted(next, withRetained)

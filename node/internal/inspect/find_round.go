@@ -27,6 +27,9 @@ const (
 	// or handover.
 	takeoverWait = 5 * time.Second
 
+	// forecastProtocol is the first protocol in which nodes answer with a search.Forecast.
+	forecastProtocol = 15
+
 	maxSearchQuestion = 16 << 20
 
 	// maxSearchAnswer limits the bytes of an answer. Room for the largest message is added to it.
@@ -110,7 +113,7 @@ func (in *Inspector) readRound(ctx context.Context, q *search.Question) (a round
 		all = append(all, h)
 	}
 	var err error
-	a.Answer, err = search.Round(q, all, func(scope *search.Scope, m *message.Message) *api.Letter {
+	a.Answer, err = in.reader.Round(q, all, func(scope *search.Scope, m *message.Message) *api.Letter {
 		l, known := in.o.Broker.LetterAt(m.ID, m.Timestamp)
 		if !known && scope.Dead && len(unknown) < transfer.MaxLearntOrigins {
 			unknown = append(unknown, m.ID)
@@ -173,10 +176,13 @@ func (in *Inspector) newPageSearch(nodes []string, alone bool) (*pageSearch, err
 // handover. It records in a.missing the nodes whose messages were not all searched.
 func (a *pageSearch) round(ctx context.Context, q search.Question) (all []search.Answer) {
 	p := a.in.o.Peers
+	if p.Protocol() < forecastProtocol {
+		q.Ahead = 0 // the forecasts of only some nodes are of no use
+	}
 	var answers []peers.Answer[roundAnswer]
 	covered := peers.Cover(ctx, a.retryUntil, func(c *peers.Coverage) bool {
 		members := p.Members().Where(func(m peers.Member) bool { return a.only == nil || slices.Contains(a.only, m.ID) })
-		answers, c.Missing = a.in.searchCall.AskAll(ctx, p, members, roundQuestion{Question: q})
+		answers, c.Missing = a.in.searchCall.AskAll(ctx, p, members, roundQuestion{Question: q.ShareForecast(len(members))})
 		c.Answered, c.Handover = nil, false // only the latest answers are used
 		for _, r := range answers {
 			c.Add(r.From, r.Value.Journals, r.Value.Copies)

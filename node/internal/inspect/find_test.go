@@ -24,7 +24,7 @@ func TestCostOfAPageDoesNotGrowWithThePolicies(t *testing.T) {
 			Policies: func() policy.Rules { return rules },
 			PolicyOf: func(string) policy.Limits { return indexed },
 		}}}
-		return testing.AllocsPerRun(3, func() { s.describe(page) })
+		return testing.AllocsPerRun(3, func() { s.describe(page, false) })
 	}
 	if one, many := allocations(1), allocations(100); many > 2*one {
 		t.Errorf("a page takes %v allocations beside one policy, and %v beside 100", one, many)

@@ -63,3 +63,10 @@ func must(t *testing.T, err error) {
 		t.Fatal(err)
 	}
 }
+
+func TestHintsOfASearchKeepTheirFormat(t *testing.T) {
+	wiretest.JSON(t, search.Question{Query: search.Query{IDs: []message.ID{1}, NoBodies: true}, Cursor: search.Cursor{Ends: []message.ID{2}}, Ahead: 3},
+		`{"query":{"scopes":null,"ids":[1],"no_bodies":true},"cursor":{"ends":[2]},"most":0,"ahead":3}`)
+	wiretest.JSON(t, search.Answer{Forecast: &search.Forecast{IDs: []message.ID{1}, Through: 2}},
+		`{"hits":null,"through":0,"forecast":{"ids":[1],"through":2},"stores":null,"memory":0}`)
+}

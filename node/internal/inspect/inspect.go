@@ -18,6 +18,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/search"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -60,6 +61,8 @@ type Inspector struct {
 
 	// searching is a semaphore that lets only one round of a search read at a time.
 	searching chan struct{}
+
+	reader search.Reader
 }
 
 // The purposes of an Inspector's streams.

@@ -25,6 +25,10 @@ type Cursor struct {
 	// After is the last id that was listed if a page has ended within a round, and otherwise 0.
 	After message.ID `json:"after,omitempty"`
 
+	// Ends holds the rising ids at which the next pages of this round are expected to end. Nodes send no
+	// hits above the first. If that leaves room on the page, they are asked again.
+	Ends []message.ID `json:"ends,omitempty"`
+
 	// Spans says where the search goes on in each store, by Store.Name.
 	Spans map[string]Span `json:"spans,omitempty"`
 
@@ -73,7 +77,15 @@ func (c *Cursor) Reached() time.Time {
 	return time.Time{}
 }
 
-// withinRound returns the search cursor for a page that filled up before all hits were listed. The next page reads the
+// pageEnd returns the id above which the page needs no hits.
+func (c *Cursor) pageEnd() message.ID {
+	if len(c.Ends) > 0 && c.Ends[0] > c.After {
+		return c.Ends[0]
+	}
+	return maxID
+}
+
+// withinRound returns the search cursor for a page that filled up before all hits were listed. The next page goes over the
 // same slice of each disk queue and journal again, and skips the ids up to After.
 func (c Cursor) withinRound(round Answer) Cursor {
 	spans := c.unanswered(round)
@@ -83,6 +95,9 @@ func (c Cursor) withinRound(round Answer) Cursor {
 		spans[name] = s
 	}
 	c.After, c.Spans = round.Through, spans
+	for len(c.Ends) > 0 && c.Ends[0] <= c.After {
+		c.Ends = c.Ends[1:]
+	}
 	return c
 }
 
@@ -98,7 +113,7 @@ func (c Cursor) afterRound(round Answer, ceiling message.ID) Cursor {
 		spans[name] = s
 	}
 	c.Floor = ceiling
-	c.After = 0
+	c.After, c.Ends = 0, nil
 	c.Spans = spans
 	c.Searched += round.fresh()
 	return c

@@ -20,7 +20,7 @@ type Hit struct {
 	// Timestamp is when the message was published, in Unix nanoseconds.
 	Timestamp int64 `json:"timestamp"`
 
-	// Body is the whole body, also if only a part of it has matched.
+	// Body is the whole body, also if only a part of it has matched. Query.NoBodies leaves it out.
 	Body []byte `json:"body"`
 
 	Places []api.Location `json:"places"`
@@ -81,9 +81,10 @@ func (s *hitSet) add(h Hit) {
 		known.Letter = cmp.Or(known.Letter, h.Letter)
 		return
 	}
-	locations := h.Places
-	h.Places = nil
-	h.addLocations(locations)
+	if locations := h.Places; len(locations) > 1 {
+		h.Places = nil
+		h.addLocations(locations)
+	}
 	s.all[h.identity()] = &h
 	if s.bytes += len(h.Body); len(s.all) > 2*s.most || s.bytes > 2*pageBytes {
 		s.result() // drops the surplus, to bound the memory
@@ -93,7 +94,7 @@ func (s *hitSet) add(h Hit) {
 // result drops the hits that do not fit on a page, and returns the others in order. No hit with an id up to through was
 // dropped. Hits with the same id stay together, because a page ends at an id.
 func (s *hitSet) result() (hits []Hit, through message.ID) {
-	s.bytes = 0
+	hits, s.bytes = make([]Hit, 0, min(len(s.all), max(s.most, 0))), 0
 	for _, key := range slices.SortedFunc(maps.Keys(s.all), func(a, b identity) int {
 		return cmp.Or(cmp.Compare(a.id, b.id), cmp.Compare(a.topic, b.topic), cmp.Compare(a.timestamp, b.timestamp))
 	}) {
@@ -121,15 +122,27 @@ func upTo(hits []Hit, id message.ID) []Hit {
 // mergeHits appends newly found messages to a page of search results. A message that is already there only gains
 // locations.
 func mergeHits(page, more []Hit) []Hit {
-	earlier := len(page)
+	earlier := make(map[identity]int, len(page))
+	for i := range page {
+		earlier[page[i].identity()] = i
+	}
+	page = slices.Grow(page, len(more))
 	for _, h := range more {
-		if i := slices.IndexFunc(page[:earlier], func(o Hit) bool { return o.identity() == h.identity() }); i >= 0 {
+		if i, found := earlier[h.identity()]; found {
 			page[i].addLocations(h.Places)
 		} else {
 			page = append(page, h)
 		}
 	}
 	return page
+}
+
+// roomFor returns how many hits like these fill a page of up to most.
+func roomFor(hits []Hit, most int) int {
+	if bytes := bytesOf(hits); bytes > len(hits) {
+		return min(most, (pageBytes-1)/(bytes/len(hits))+1)
+	}
+	return most
 }
 
 func bytesOf(hits []Hit) (n int) {

@@ -17,6 +17,9 @@ type Query struct {
 	// ID is the id of the message or, for a dead letter, of its original.
 	ID message.ID `json:"id,omitempty"`
 
+	// IDs is like ID for any of several. Release 0.14.0 ignores it.
+	IDs []message.ID `json:"ids,omitempty"`
+
 	// Text must be a part of the body in any spelling, or an id that matches as ID does.
 	Text []byte `json:"text,omitempty"`
 
@@ -27,6 +30,14 @@ type Query struct {
 
 	// OwnFields keeps a JSON field in Text from matching JSON that is quoted inside a string.
 	OwnFields bool `json:"own_fields,omitempty"`
+
+	// NoBodies leaves the bodies out of the hits. Release 0.14.0 ignores it.
+	NoBodies bool `json:"no_bodies,omitempty"`
+}
+
+// isSelective reports whether a query has a filter that few messages pass, as a rule.
+func (q *Query) isSelective() bool {
+	return q.ID != 0 || len(q.IDs) > 0 || len(q.Text) > 0 || len(q.Job) > 0
 }
 
 // Scope is a topic, or one channel of it, that is searched.
@@ -71,6 +82,9 @@ type matcher struct {
 	// id is Query.ID, or 0 for any.
 	id message.ID
 
+	// anyOf holds Query.IDs in order.
+	anyOf []message.ID
+
 	// textAsID is Query.Text read as a message id, or 0 if it is none.
 	textAsID message.ID
 
@@ -91,6 +105,7 @@ type jobID struct {
 
 func newMatcher(q *Question, origins Origins) matcher {
 	m := matcher{id: q.Query.ID, text: newTextMatcher(&q.Query), period: q.Cursor.Period, origins: origins}
+	m.anyOf = slices.Sorted(slices.Values(q.Query.IDs))
 	if id, ok := message.ParseID([]byte(m.text.literal)); ok {
 		m.textAsID = id
 	}
@@ -118,6 +133,7 @@ func (q *Query) jobIDs() map[string]jobID {
 // and, if only dead letters are wanted, the queue that they come from.
 func (w *matcher) matches(scope *Scope, m *message.Message) bool {
 	return w.period.includes(m.Timestamp) && (w.id == 0 || w.hasID(scope, m, w.id)) && (w.jobs == nil || w.isJob(scope, m.Body)) &&
+		(len(w.anyOf) == 0 || w.hasID(scope, m, w.anyOf...)) &&
 		(w.text.matches(m.Body) || (w.textAsID != 0 && w.hasID(scope, m, w.textAsID))) &&
 		(scope.Letters == nil || scope.Letters.includes(w.origins(scope, m)))
 }
@@ -131,11 +147,16 @@ func (w *matcher) isJob(scope *Scope, body string) bool {
 	})
 }
 
-// hasID reports whether a message has the id or, if it is a dead letter, had that id originally.
-func (w *matcher) hasID(scope *Scope, m *message.Message, id message.ID) bool {
-	if m.ID == id || !scope.Dead {
-		return m.ID == id
+// hasID reports whether a message has one of the sorted ids or, if it is a dead letter, had one originally.
+func (w *matcher) hasID(scope *Scope, m *message.Message, ids ...message.ID) bool {
+	if _, found := slices.BinarySearch(ids, m.ID); found || !scope.Dead {
+		return found
 	}
 	l := w.origins(scope, m)
-	return l != nil && l.OriginalID == id.String()
+	if l == nil {
+		return false
+	}
+	original, isKnown := message.ParseID([]byte(l.OriginalID))
+	_, found := slices.BinarySearch(ids, original)
+	return isKnown && found
 }

@@ -1,4 +1,4 @@
-// Package search finds messages on all nodes, page by page, and keeps no state between pages. It knows no queues and no network.
+// Package search finds messages on all nodes, page by page. Any node can continue a search from its cursor. It knows no queues and no network.
 //
 // Messages are listed by id, which rises with time. A message has the same id in every channel, in memory, on disk and on every node, so
 // that order brings its copies together. Disk queues and journals (a Store) are only roughly in that order, and may be huge. So a search
@@ -11,16 +11,23 @@
 // A message that lies far behind its place, because it was requeued or came from a drained node, is below the floor when it is read. It
 // belongs to the round that reads it first. If another channel has it in its place, it is therefore listed twice.
 //
-// A page may end within a round. The next page then reads the same part of each store again, and skips the ids that were listed.
+// A page may end within a round. The next page then goes over the same slice of each store again, and skips the ids that were listed.
+// Two hints keep that cheap, and no result depends on them:
+//
+//   - A node remembers where the ids of a slice lie (index), and reads only those of the page.
+//   - Now and then the nodes name the ids of their next matches (Forecast). The cursor then says where the next pages end, so
+//     that the nodes together send one page, and not one each.
 //
 // Questions and answers travel between nodes as JSON, so their field names are part of the protocol.
 //
-//	search.go  the messages between nodes, and the loop that collects a page
-//	round.go   what one node reads in a round
-//	cursor.go  how far a search has come
-//	hits.go    the matches that fit on a page
-//	query.go   which messages match
-//	text.go    finds a text however JSON has spelled it
+//	search.go    the messages between nodes, and the loop that collects a page
+//	round.go     what one node reads in a round
+//	index.go     what it need not read again
+//	cursor.go    how far a search has come
+//	forecast.go  where its next pages end
+//	hits.go      the matches that fit on a page
+//	query.go     which messages match
+//	text.go      finds a text however JSON has spelled it
 package search
 
 import (
@@ -39,15 +46,21 @@ type Question struct {
 
 	// Most is the number of hits at which the answer is full.
 	Most int `json:"most"`
+
+	// Ahead is the number of ids that the answer's Forecast may have. It is 0 if none is wanted.
+	Ahead int `json:"ahead,omitempty"`
 }
 
 // Answer is a node's part of a round.
 type Answer struct {
 	Hits []Hit `json:"hits"`
 
-	// Through is the id up to which Hits is complete. It is maxID if no match was left out for lack of
-	// room.
+	// Through is the id up to which Hits is complete. It is maxID if no match was left out for a later
+	// page.
 	Through message.ID `json:"through"`
+
+	// Forecast is nil unless the question has asked for one. Release 0.14.0 sends none.
+	Forecast *Forecast `json:"forecast,omitempty"`
 
 	// Stores says how far each store was read, by Store.Name.
 	Stores map[string]Report `json:"stores"`
@@ -103,6 +116,7 @@ func Run(ctx context.Context, q Question, limit time.Duration, ask func(Question
 	var page Page
 	most, began := q.Most, time.Now()
 	for {
+		q.Ahead = q.Cursor.forecastSize(most)
 		answers := ask(q)
 		if err := ctx.Err(); err != nil { // the answers may be incomplete
 			return Page{}, err
@@ -111,18 +125,27 @@ func Run(ctx context.Context, q Question, limit time.Duration, ask func(Question
 		ceiling := max(round.ceiling(), q.Cursor.Floor, q.Cursor.After) // never below the ids already listed
 		page.Hits = mergeHits(page.Hits, upTo(round.Hits, ceiling))
 		page.Searched = q.Cursor.Searched + round.fresh() + round.Memory
-		if round.Through < ceiling { // some hits up to the ceiling did not fit on the page
-			page.Next = new(q.Cursor.withinRound(round))
+		isDone := len(page.Hits) >= most || bytesOf(page.Hits) >= pageBytes || time.Since(began) >= limit
+		q.Most = most
+		if !isDone {
+			q.Most -= len(page.Hits)
+		}
+		switch {
+		case round.Through < ceiling: // some hits up to the ceiling were left out
+			q.Cursor = q.Cursor.withinRound(round)
+			if q.Ahead > 0 {
+				size := roomFor(round.Hits, most)
+				q.Cursor.Ends = planPages(answers, round.Through, ceiling, min(q.Most, size), size)
+			}
+		case ceiling == maxID:
 			return page, nil
+		default:
+			q.Cursor = q.Cursor.afterRound(round, ceiling)
+			if q.Query.ID != 0 && len(page.Hits) > 0 {
+				q.Cursor.Found = true // later rounds look only for dead letters of that message
+			}
 		}
-		if ceiling == maxID {
-			return page, nil
-		}
-		q.Cursor = q.Cursor.afterRound(round, ceiling)
-		if q.Query.ID != 0 && len(page.Hits) > 0 {
-			q.Cursor.Found = true // later rounds look only for dead letters of that message
-		}
-		if q.Most = most - len(page.Hits); q.Most <= 0 || bytesOf(page.Hits) >= pageBytes || time.Since(began) >= limit {
+		if isDone {
 			page.Next = &q.Cursor
 			return page, nil
 		}
