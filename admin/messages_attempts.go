@@ -30,7 +30,7 @@ func HideAttempts(found *api.Found, may func(...access.Need) bool) {
 	}
 }
 
-// attemptOutcomes has the words for each outcome of an attempt. The runbook uses the same ones.
+// attemptOutcomes has the words for each outcome of an attempt. The manual uses the same ones.
 var attemptOutcomes = map[string]string{
 	api.AttemptFinished:     "finished",
 	api.AttemptRequeued:     "was requeued",

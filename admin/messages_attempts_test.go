@@ -51,15 +51,15 @@ func TestRecordsNameOnlyAFewOfManyMissingNodes(t *testing.T) {
 	}
 }
 
-func TestRunbookExplainsEachFailedAttempt(t *testing.T) {
-	runbook, err := os.ReadFile("../docs/runbook.md")
+func TestManualExplainsEachFailedAttempt(t *testing.T) {
+	manual, err := os.ReadFile("../docs/job-history.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for outcome, words := range attemptOutcomes {
-		isExplained := strings.Contains(string(runbook), "| "+words+" |") || strings.Contains(string(runbook), `"`+words+`"`)
+		isExplained := strings.Contains(string(manual), "| "+words+" |") || strings.Contains(string(manual), `"`+words+`"`)
 		if outcome != api.AttemptFinished && !isExplained {
-			t.Errorf("the code prints %q, which docs/runbook.md does not explain. Either the code is wrong "+
+			t.Errorf("the code prints %q, which docs/job-history.md does not explain. Either the code is wrong "+
 				"(see attemptOutcomes), or the manual is out of date", words)
 		}
 	}

@@ -41,7 +41,7 @@ func TestEachAlertHasARuleTestAndARunbookSection(t *testing.T) {
 		t.Fatalf("no rules: %v", err)
 	}
 	sections := map[string]string{} // by anchor
-	for _, section := range strings.Split(readProjectFile(t, "docs/runbook.md"), "\n## ") {
+	for _, section := range strings.Split(readProjectFile(t, "docs/runbook.md"), "## ") {
 		title, text, _ := strings.Cut(section, "\n")
 		sections[strings.ReplaceAll(strings.ToLower(title), " ", "-")] = text
 	}

@@ -2,6 +2,7 @@ package main
 
 import (
 	"os"
+	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -42,23 +43,38 @@ func TestLinksInDocs(t *testing.T) {
 	}
 }
 
-// Users keep the alert rules that they have installed, and those point to these headings.
-func TestLinksOfReleasedAlertsWork(t *testing.T) {
-	released := map[string][]string{
-		"operations.md": {"a-node-is-down"},
-		"raft.md":       {"without-a-quorum"},
-		"runbook.md": {
-			"a-channel-is-behind", "a-disk-is-filling-up", "a-journal-has-no-quorum", "a-journal-is-damaged", "a-node-is-down",
-			"a-node-is-not-ready", "channels-have-no-metrics", "dead-letters-wait", "messages-are-dropped", "messages-time-out",
-			"replicas-are-missing-or-behind", "the-catalog-group-is-in-trouble", "the-mesh-is-split", "writes-fail",
-		},
+// Users keep the programs, alert rules, dashboards and charts that they have installed, and those point into the manual.
+func TestLinksOfAllReleasesWork(t *testing.T) {
+	grep := []string{"-C", "../..", "grep", "-IhF", ".md"}
+	for _, commit := range regexp.MustCompile(`[0-9a-f]{40}`).FindAllString(readPage(t, "../../.ci/releases"), -1) {
+		if exec.Command("git", "cat-file", "-e", commit).Run() != nil {
+			t.Skip("needs the git history, without which make upgrade fails")
+		}
+		grep = append(grep, commit)
 	}
-	for page, wanted := range released {
-		headings := anchors(readPage(t, "../../docs/"+page))
-		for _, anchor := range wanted {
-			if !headings[anchor] {
-				t.Errorf("docs/%s has lost the heading %s", page, anchor)
-			}
+	grep = append(grep, "--", "admin", "cmd", "deploy", "gossip", "httpapi", "node", "raftstore", ":!*.md", ":!*_test.go", ":!cmd/torture", ":!cmd/bench")
+	lines, err := exec.Command("git", grep...).Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	withoutComments := regexp.MustCompile(`(?m)^\s*//.*`).ReplaceAllString(string(lines), "")
+	links := regexp.MustCompile(`docs/[a-z/-]+\.md(#[a-z0-9-]+)?`).FindAllString(withoutComments, -1)
+	// Some texts name a heading in words.
+	links = append(links, "docs/operations.md#a-node-is-down", "docs/raft.md#without-a-quorum", "docs/security.md#secure-a-running-mesh")
+	slices.Sort(links)
+	links = slices.Compact(links)
+	if len(links) < 40 {
+		t.Fatalf("found only the links %q", links)
+	}
+	goneBeforeTheFirstTag := []string{"docs/configuration.md", "docs/differences-from-nsqd.md", "docs/users.md"}
+	for _, link := range links {
+		page, anchor, _ := strings.Cut(link, "#")
+		if slices.Contains(goneBeforeTheFirstTag, page) {
+			continue
+		}
+		headings := anchors(readPage(t, "../../"+page))
+		if anchor != "" && !headings[anchor] {
+			t.Errorf("%s has lost the heading %s", page, anchor)
 		}
 	}
 }

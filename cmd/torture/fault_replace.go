@@ -17,7 +17,7 @@ const (
 	drainPatience = 90 * time.Second // for the one that works
 )
 
-// strikeReplace replaces all nodes, one after another, by the steps of docs/appendix/raft.md: a new node joins, the old one is drained and
+// strikeReplace replaces all nodes, one after another: a new node joins, the old one is drained and
 // ends, and the catalog group is whole again before the next. Nothing may be lost, and no first voter is left.
 func strikeReplace(t *torture, ctx context.Context, _ *node, _ time.Duration, _ *rand.Rand) error {
 	for _, n := range t.members() {

@@ -9,7 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
-// A delivery ends in endDelivery, and the table endings says what each cause does. The runbook has
+// A delivery ends in endDelivery, and the table endings says what each cause does. The manual has
 // the same table under "Why did a job run again?", and a test compares the two.
 //
 // There are two exceptions. Subscription.Finish takes a shortcut, because nearly every message goes

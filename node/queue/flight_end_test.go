@@ -11,9 +11,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// runbookRows names each cause as the runbook does. Those without a name make no job run again by
+// manualRows names each cause as the manual does. Those without a name make no job run again by
 // themselves.
-var runbookRows = map[cause]string{
+var manualRows = map[cause]string{
 	byRequeue:    "The consumer requeued it",
 	byReject:     "The consumer rejected it",
 	byPostpone:   "The consumer postponed it",
@@ -27,15 +27,15 @@ var runbookRows = map[cause]string{
 	byClaimedFinish: "", byClaimedDrop: "", byRelayedDisconnect: "", byRelayedAgain: "", byDeadLetterStored: "", byDeadLetterUnset: "",
 }
 
-func TestRunbookSaysWhatEachCauseDoes(t *testing.T) {
-	runbook, err := os.ReadFile("../../docs/runbook.md")
+func TestManualSaysWhatEachCauseDoes(t *testing.T) {
+	manual, err := os.ReadFile("../../docs/job-history.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for by := range causes {
-		name, known := runbookRows[by]
+		name, known := manualRows[by]
 		if !known {
-			t.Errorf("cause %d needs an entry in runbookRows", by)
+			t.Errorf("cause %d needs an entry in manualRows", by)
 		}
 		if name == "" {
 			continue
@@ -43,15 +43,15 @@ func TestRunbookSaysWhatEachCauseDoes(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			counter, cost, listed := effectsOf(t, by)
 			row := fmt.Sprintf("| %s | %s | %s | %s |", name, counter, cost, listed)
-			if !strings.Contains(string(runbook), row) {
-				t.Errorf("the code behaves as in the row %s, which docs/runbook.md lacks. Either the code is wrong "+
+			if !strings.Contains(string(manual), row) {
+				t.Errorf("the code behaves as in the row %s, which docs/job-history.md lacks. Either the code is wrong "+
 					"(see endings in flight_end.go), or the manual is out of date", row)
 			}
 		})
 	}
 }
 
-// effectsOf ends a delivery, and returns what a user sees of that, in the words of the runbook.
+// effectsOf ends a delivery, and returns what a user sees of that, in the words of the manual.
 func effectsOf(t *testing.T, by cause) (counter, cost, listed string) {
 	c := testChannel(t, testOptions(t))
 	s, _ := subscribe(t, c, 1, Terms{})

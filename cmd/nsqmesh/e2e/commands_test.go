@@ -48,7 +48,7 @@ func TestCommandsInDocsWork(t *testing.T) {
 		ran += len(commands)
 		t.Run(filepath.Base(page), func(t *testing.T) {
 			s := mesh.shell(t, root)
-			if slices.Contains([]string{"README.md", "tutorial.md"}, filepath.Base(page)) {
+			if slices.Contains([]string{"README.md", "tutorial.md", "tutorial-security.md"}, filepath.Base(page)) {
 				s.transcript = string(text)
 			}
 			defer deletePolicies(t, mesh.nodes[0])

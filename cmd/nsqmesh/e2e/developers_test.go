@@ -49,6 +49,23 @@ func buildGoListing(t *testing.T, dir string) {
 	mustRun(t, exec.Command("go", "build", "-o", dir, filepath.Join(dir, "orders.go")))
 }
 
+func TestWorkerInTheReadmeWorks(t *testing.T) {
+	long(t)
+	needTools(t, "python3")
+	node, dir := startNode(t, t.TempDir()), t.TempDir()
+	page := strings.ReplaceAll(readManual(t, "../README.md"), "127.0.0.1:4151", node.addr.HTTP)
+	saveListings(t, page, dir)
+	shown := prompt.FindStringSubmatch(page)
+	if shown == nil || shown[2] == "" {
+		t.Fatal("the README shows no command with its output")
+	}
+	command := "env PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 " + strings.Replace(shown[1], "worker.py", dir+"/worker.py", 1)
+	worker := startCommand(t, node, inFolder("../../..", strings.Fields(command)...))
+	testkit.Wait(t, "the output of "+shown[1], func() bool { return worker.out.String() == shown[2] })
+	worker.awaitSignalHandler()
+	worker.interrupt()
+}
+
 // The programs of docs/developers.md print what the page shows.
 func TestProgramsForDevelopersWork(t *testing.T) {
 	long(t)
@@ -65,8 +82,7 @@ func TestProgramsForDevelopersWorkOnASecuredMesh(t *testing.T) {
 	long(t)
 	needTools(t, "curl", "openssl")
 	s := &pageShell{t: t, dir: t.TempDir(), node: new(process)}
-	_, setup, _ := strings.Cut(readManual(t, "tutorial.md"), "## Secure the mesh")
-	setup, _, _ = strings.Cut(setup, "## Clean up")
+	setup, _, _ := strings.Cut(readManual(t, "tutorial-security.md"), "## Clean up")
 	for _, command := range shellLines(setup) {
 		if s.run(command); t.Failed() {
 			return

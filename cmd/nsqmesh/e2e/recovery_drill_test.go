@@ -161,7 +161,7 @@ func (d *recoveryDrill) check(err error) {
 // follow begins a procedure of the page. The previous one must have no command left.
 func (d *recoveryDrill) follow(heading string) {
 	d.t.Helper()
-	_, section, found := strings.Cut(readManual(d.t, "recovery.md"), "# "+heading+"\n")
+	_, section, found := strings.Cut(recoveryPages(d.t), "# "+heading+"\n")
 	if !found || len(d.commands) > 0 {
 		d.t.Fatalf("heading %q found: %v; commands left out before it: %q", heading, found, d.commands)
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// recoveries holds, by the headings of docs/recovery.md, functions that cause the trouble and take the page's steps.
+// recoveries holds, by the headings of recoveryPages, functions that cause the trouble and take the page's steps.
 var recoveries = map[string]func(*recoveryDrill){
 	"Start a disk elsewhere":            startDiskElsewhere,
 	"Replace a lost node":               replaceLostNode,
@@ -36,18 +36,33 @@ var recoveries = map[string]func(*recoveryDrill){
 	"Two catalog groups have formed":    formTwoGroups,
 }
 
-// Each procedure of docs/recovery.md ends with a working mesh, and loses no more messages than the page says.
+// recoveryPages returns the pages with procedures for a recovery. Each such procedure has numbered steps.
+func recoveryPages(t *testing.T) string {
+	return readManual(t, "recovery.md") + readManual(t, "sidecars.md") + readManual(t, "appendix/raft.md")
+}
+
+// recoveryHeadings returns the headings of the procedures that have commands.
+func recoveryHeadings(t *testing.T) (headings []string) {
+	for _, section := range regexp.MustCompile(`\n#+ `).Split(recoveryPages(t), -1) {
+		heading, text, _ := strings.Cut(section, "\n")
+		if strings.Contains(text, "\n1. ") && heading != "Check the result" && heading != "A disk queue cannot be read" {
+			headings = append(headings, heading)
+		}
+	}
+	if len(headings) < len(recoveries) {
+		t.Fatalf("there are %d drills, but only the procedures %q", len(recoveries), headings)
+	}
+	return headings
+}
+
+// Each procedure for a recovery ends with a working mesh, and loses no more messages than the page says.
 func TestRecoveryProceduresEndWithAWorkingMesh(t *testing.T) {
 	long(t)
 	withOwnVoters := []string{"Most voters are lost", "All voters and spares are lost", "Two catalog groups have formed"}
 	var drills sync.WaitGroup
 	defer drills.Wait()
 	slots := make(chan struct{}, 2) // each drill has up to eight nodes, and more would starve the other tests
-	for _, m := range regexp.MustCompile(`(?m)^### (.*)`).FindAllStringSubmatch(readManual(t, "recovery.md"), -1) {
-		heading := m[1]
-		if heading == "A disk queue cannot be read" { // it has no command
-			continue
-		}
+	for _, heading := range recoveryHeadings(t) {
 		drill := func(t *testing.T) {
 			if recoveries[heading] == nil {
 				t.Fatal("this procedure has no drill")

@@ -36,6 +36,9 @@ func followTutorial(s *pageShell, page string) {
 			r.awaitFinished(job[1])
 		}
 	}
+	for _, worker := range r.workers {
+		worker.interrupt()
+	}
 }
 
 func (r *tutorialReader) step(line string) {
@@ -60,11 +63,6 @@ func (r *tutorialReader) step(line string) {
 	case words[0] == "kill":
 		r.run(line)
 		r.awaitOutput("mesh", `node3 +dead`)
-	case words[0] == "openssl": // the reader has stopped the workers before securing the mesh
-		for _, worker := range r.workers {
-			worker.interrupt()
-		}
-		r.run(line)
 	default:
 		r.run(line)
 	}

@@ -58,8 +58,7 @@ func withWork(source, code string) string {
 func newShop(t *testing.T) (dir string) {
 	needTools(t, "openssl")
 	dir = t.TempDir()
-	_, security, _ := strings.Cut(readManual(t, "tutorial.md"), "## Secure the mesh")
-	createCertificate := shellLines(security)[0]
+	createCertificate := shellLines(readManual(t, "tutorial-security.md"))[0]
 	mustRun(t, inFolder(dir, "sh", "-c", createCertificate+"touch shop.token"))
 	return dir
 }

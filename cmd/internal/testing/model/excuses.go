@@ -42,11 +42,11 @@ var excuses = []*excuse{
 		"guarantees.md", "| `durability=fsync` | all survive | all survive | all survive | all are lost |"},
 
 	{"memory exceeded a quarter of the disk at a stop", stopped, loss.exceededQuarter,
-		"guarantees.md", "the messages in memory need more than a quarter of the disk"},
+		"full-disks.md", "the messages in memory need more than a quarter of the disk"},
 	{"memory grew after the refusals began", stopped, loss.grewAfterRefusals,
-		"guarantees.md", "memory has grown after the node began to refuse publishes"},
+		"full-disks.md", "memory has grown after the node began to refuse publishes"},
 	{"others took the room for a stop", stopped, loss.lostRoomToOthers,
-		"guarantees.md", "another program or a sidecar's drain has taken the room"},
+		"full-disks.md", "another program or a sidecar's drain has taken the room"},
 
 	{"its queue was deleted", deleted, loss.isInQueue,
 		"appendix/mesh.md", "A delete returns when every node has deleted the topic or channel"},

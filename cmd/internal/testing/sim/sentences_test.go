@@ -12,7 +12,7 @@ import (
 
 // promises has the headings under which the manual gives its guarantees, by page.
 var promises = map[string][]string{
-	"guarantees.md":           {"Guarantees"},
+	"guarantees.md":           {"Guarantees", "What else holds"},
 	"keys.md":                 {"What holds", "When an id is forgotten"},
 	"appendix/mesh.md":        {"What holds across nodes"},
 	"appendix/replication.md": {"When a delivery ends early"},
