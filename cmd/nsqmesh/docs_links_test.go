@@ -11,7 +11,7 @@ import (
 )
 
 func allPages(t *testing.T) (files []string) {
-	for _, folder := range []string{".", "docs", "docs/*", "deploy", "deploy/*"} {
+	for _, folder := range []string{".", "docs", "docs/*", "deploy", "deploy/*", "node", "cmd", "cmd/*", "httpapi/clients/*"} {
 		found, _ := filepath.Glob(filepath.Join("../..", folder, "*.md"))
 		files = append(files, found...)
 	}
@@ -23,15 +23,19 @@ func allPages(t *testing.T) (files []string) {
 
 // Every link of a page to another one, or to a heading, has a target.
 func TestLinksInDocs(t *testing.T) {
-	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	// The READMEs of packages are also shown outside the repository, so their links are absolute.
+	const repository = "https://" + module + "blob/main/"
+	link := regexp.MustCompile(`(?m)(?:\]\(|^\[[^^\]]+\]: )([^)\s]+)`) // [text](target) or [name]: target
 	for _, file := range allPages(t) {
 		for _, m := range link.FindAllStringSubmatch(readPage(t, file), -1) {
-			if strings.Contains(m[1], "://") {
-				continue
-			}
 			path, anchor, _ := strings.Cut(m[1], "#")
 			target := file
-			if path != "" {
+			switch fromRoot, isOurs := strings.CutPrefix(path, repository); {
+			case isOurs:
+				target = filepath.Join("../..", fromRoot)
+			case strings.Contains(path, "://"):
+				continue
+			case path != "":
 				target = filepath.Join(filepath.Dir(file), path)
 			}
 			if _, err := os.Stat(target); err != nil {
