@@ -220,7 +220,8 @@ func TestClientsNeedNoLibraryOfTheServer(t *testing.T) {
 }
 
 func TestPackageCommentsSayWhetherTheAPIIsStable(t *testing.T) {
-	list := goList(t, "-f={{if and .GoFiles (ne .Name \"main\")}}{{.ImportPath}}{{range .GoFiles}} {{.}}{{end}}{{end}}", module+"...")
+	// With a pattern of import paths, Go would download the go.mod of every module in the graph, which no build needs.
+	list := goList(t, "-f={{if and .GoFiles (ne .Name \"main\")}}{{.ImportPath}}{{range .GoFiles}} {{.}}{{end}}{{end}}", "../../...")
 	for line := range strings.Lines(list) {
 		words := strings.Fields(line)
 		dir := strings.TrimPrefix(words[0], module)
