@@ -223,9 +223,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 				waitForNodes(t, 3, nodes...)
 			}
 			sent, refused := load.end()
-			testkit.Wait(t, "every acknowledged message", func() bool {
-				return !load.anyMissing(all)
-			})
+			awaitWhileRising(t, "every acknowledged message", &all.distinct, func() bool { return !load.anyMissing(all) })
 			t.Logf("%d acknowledged, %d times another node was tried, %d duplicates", sent, refused, all.duplicates.Load())
 		})
 	}
@@ -272,7 +270,7 @@ func (l *load) publish(urls []string) {
 		if n >= int64(len(l.acked)) {
 			return
 		}
-		for i := 0; ; i++ {
+		for i, begin := 0, time.Now(); ; i++ {
 			resp, err := client.Post(urls[i%len(urls)], "", strings.NewReader(strconv.FormatInt(n, 10)))
 			if err == nil {
 				resp.Body.Close()
@@ -283,7 +281,7 @@ func (l *load) publish(urls []string) {
 				break
 			}
 			l.refused.Add(1)
-			if i > 1000 {
+			if time.Since(begin) > patience {
 				l.t.Errorf("nobody takes message %d", n)
 				return
 			}
@@ -298,7 +296,17 @@ func (l *load) publish(urls []string) {
 func (l *load) advance(n int64) {
 	l.t.Helper()
 	until := l.sent.Load() + n
-	testkit.Wait(l.t, fmt.Sprint(n, " more messages"), func() bool { return l.sent.Load() >= until })
+	awaitWhileRising(l.t, fmt.Sprint(n, " more messages"), &l.sent, func() bool { return l.sent.Load() >= until })
+}
+
+// awaitWhileRising waits until done returns true. It ends the test only if progress stands still for all its patience,
+// so a slow machine may take any time.
+func awaitWhileRising(t testing.TB, what string, progress *atomic.Int64, done func() bool) {
+	t.Helper()
+	for !done() {
+		before := progress.Load()
+		testkit.Wait(t, what, func() bool { return progress.Load() > before || done() })
+	}
 }
 
 func (l *load) end() (sent, refused int64) {

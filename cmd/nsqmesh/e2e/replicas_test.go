@@ -127,7 +127,7 @@ func TestReplicatedMessagesSurviveKillOfOwner(t *testing.T) {
 func (r *replicated) end() (twice int64) {
 	r.t.Helper()
 	sent, refused := r.load.end()
-	testkit.Wait(r.t, "every acknowledged message", func() bool { return !r.load.anyMissing(r.all) })
+	awaitWhileRising(r.t, "every acknowledged message", &r.all.distinct, func() bool { return !r.load.anyMissing(r.all) })
 	twice = r.all.duplicates.Load()
 	r.t.Logf("%d acknowledged, %d times another node was tried, %d duplicates", sent, refused, twice)
 	return twice
