@@ -91,8 +91,13 @@ build: ## build bin/nsqmesh
 # The linter does the vetting. Tests often wait, so more packages run at once than there are cores.
 QUICK = -short -vet=off -p=$$(($(CORES) + 2))
 
+# Three packages start whole nodes in most of their tests. make check runs each in one piece: see server, processes and sim-fixed.
+# The other packages have their quick tests in make test, and the rest in make long.
+QUICK_PKG = $$(go list -e -find ./... | grep -vE '/cmd/(server|nsqmesh/e2e|internal/testing/sim)$$')
+
 .PHONY: test
-test: ## run the quick tests of every package and of a mesh of real nodes (some minutes); needs nothing but Go
+test: PKG = $(QUICK_PKG)
+test: ## run the quick tests, and take three real nodes through a kill (some minutes); needs nothing but Go
 	go test $(QUICK) -timeout $(PATIENCE) $(PKG)
 
 # Packages that share memory between goroutines all the time. make check runs the race detector only on these, and the nightly
@@ -103,7 +108,7 @@ MESSAGING := ./httpapi/follow ./node/client/... ./node/internal/transfer ./node/
 # The nightly workflow builds the other platforms and all released clients, and runs the fuzzers on new inputs.
 .PHONY: check
 check: needs build ## run the linter and all tests that make test leaves out
-	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync sim-fixed lint processes controls long upgrade clients browser race conformance \
+	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync sim-fixed lint processes controls long server upgrade clients browser race conformance \
 		RACE_PKG='$(MESSAGING)' CLIENTS=ends
 
 .PHONY: fmt
@@ -153,12 +158,16 @@ race: ## run the quick tests of every package with the race detector, or those o
 
 .PHONY: long
 long: ## run the long tests of packages: simulations of meshes and raft groups, crashes, power cuts
-	.ci/long-tests -timeout $(PATIENCE)
+	.ci/long-tests $(PATIENCE) $(QUICK_PKG)
 	go test -C cmd/bench/peers
 
+.PHONY: server
+server: ## run the tests of cmd/server, with whole nodes inside the test
+	go test -timeout $(PATIENCE) ./cmd/server
+
 .PHONY: processes
-processes: ## run the long tests with real nodes: faults, drills, stock clients, the commands of the docs
-	go test -count=1 -timeout $(PATIENCE) ./cmd/nsqmesh/e2e -only-long
+processes: ## run the tests with real nodes: faults, drills, stock clients, the commands of the docs
+	go test -count=1 -timeout $(PATIENCE) ./cmd/nsqmesh/e2e
 
 .PHONY: browser
 browser: ## test the admin pages in Chromium

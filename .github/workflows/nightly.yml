@@ -70,7 +70,7 @@ jobs:
         with: {persist-credentials: false}
       - uses: actions/setup-go@v7
         with: {go-version: "1.26", check-latest: true}
-      - run: make test
+      - run: make test PKG=./... # also the quick tests that otherwise wait for make check, which needs Linux
   others:
     strategy:
       fail-fast: false

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/ports"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
@@ -30,12 +31,9 @@ func TestMain(m *testing.M) {
 	m.Run()
 }
 
-// TestSmoke is the one test with real nodes that runs on every platform. It must need no shell, no
-// other program, and no signal but a kill.
+// TestSmoke is the one test with real nodes that runs in make test, and on every platform. It must need
+// no shell, no other program, and no signal but a kill.
 func TestSmoke(t *testing.T) {
-	if testing.Short() {
-		t.Skip("make check runs it")
-	}
 	first := startSmokeNode(t)
 	seed := "--gossip-seed=" + first.addr.Gossip
 	second, victim := startSmokeNode(t, seed), startSmokeNode(t, seed)
@@ -125,6 +123,11 @@ func smokeBodies(topic, batch string) (all []string) {
 	return all
 }
 
+// renewDeadline follows each step forward, so that a stall fails the test and a slow machine does not.
+func renewDeadline(c *testkit.Client) {
+	_ = c.Conn.SetDeadline(time.Now().Add(testkit.Patience))
+}
+
 func (n *smokeNode) publish(topic, batch string) {
 	n.t.Helper()
 	c := testkit.Dial(n.t, n.addr.TCP)
@@ -134,6 +137,7 @@ func (n *smokeNode) publish(topic, batch string) {
 		if answer := c.Answer(); answer != "OK" {
 			n.t.Fatalf("publish %q: %s", body, answer)
 		}
+		renewDeadline(c)
 	}
 }
 
@@ -149,7 +153,10 @@ func (n *smokeNode) receive(topic, batch string) {
 			n.t.Fatalf("%d messages are missing, such as %q: %v", len(missing), missing[0], err)
 		case kind == testkit.FrameMessage:
 			m := testkit.ParseMessage(data)
-			missing = slices.DeleteFunc(missing, func(body string) bool { return body == m.Body })
+			if i := slices.Index(missing, m.Body); i >= 0 {
+				missing = slices.Delete(missing, i, i+1)
+				renewDeadline(c)
+			}
 			c.Sendf("FIN %s\n", m.ID)
 		}
 	}

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -89,28 +88,18 @@ type process struct {
 	choosesPorts bool // port 0 is left to the node
 }
 
-var (
-	onlyLong  = flag.Bool("only-long", false, "leave out the tests that also run with -short")
-	longTests sync.Map // by name
-)
-
-// long marks a test that takes more than a few seconds, and runs it beside others. make test leaves it out.
+// long marks a test that takes more than a few seconds, and runs it beside others. make race and make repeat leave it out.
 func long(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("takes long: make check runs it")
 	}
-	longTests.Store(t.Name(), true)
 	t.Parallel()
 }
 
 // newNode prepares a node on loopback, on any ports unless flags say which. It is stopped with the test.
 func newNode(t testing.TB, dir string, flags ...string) *process {
 	t.Helper()
-	test, _, _ := strings.Cut(t.Name(), "/")
-	if _, is := longTests.Load(test); *onlyLong && !is {
-		t.Skip("make test runs it")
-	}
 	p := &process{t: t, dir: dir, flags: slices.Concat(
 		[]string{"serve", "--data-path=" + dir, "--broadcast-address=127.0.0.1", "--stop-grace=200ms"}, testkit.AnyPorts, flags)}
 	t.Cleanup(p.end)
