@@ -52,7 +52,7 @@ func photographShop(t *testing.T) {
 func photographTutorial(t *testing.T) {
 	const channel = "/topics/jobs/workers"
 	b, node := startBrowser(t), startNode(t, "--node-name=node1")
-	page := b.open("http://"+node.addr.AdminHTTP, 1280, 392)
+	page := b.open("http://"+node.addr.AdminHTTP, 1280, 410)
 	page.visit("/actions/change-policy")
 	page.fill("pattern", "jobs", "set.retry-delay", "15m..2h", "set.max-attempts", "5", "set.dead-letter-topic", "jobs_dead")
 	page.press("Set the policy")
