@@ -11,7 +11,7 @@ import (
 )
 
 // searchFilters are the arguments with which our searches and peeks show fewer messages of a topic.
-var searchFilters = []string{"channel", "text", "any_id", "error", "from", "until", "state", "node", "origin", "max", "next"}
+var searchFilters = []string{"channel", "text", "any_id", "error", "from", "until", "state", "no_dead", "node", "origin", "max", "next"}
 
 // CheckFilters returns an error if a request has a filter of a search, but its action would ignore that and take all
 // messages. The body may be a form or a JSON object. The nodes' routes and the admin API both ask here.

@@ -32,6 +32,7 @@ func TestFilterIsAcceptedOnlyIfTheActionStaysWithinIt(t *testing.T) {
 		accepted bool
 	}{
 		{drop, "text=&channel=c&node=n1&state=waiting", true},
+		{drop, "no_dead=true", false},
 		{drop, `{"text":null,"node":["n1"]}`, true},
 		{drop, "text=waiting", false},
 		{drop, "state=dead", false},

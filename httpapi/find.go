@@ -89,6 +89,7 @@ func parseSearch(q *params) node.Search {
 		Topics: q.all("topic"), Channel: q.Get("channel"), Text: q.Get("text"), IgnoreCase: q.isOn("ignore_case"), Nodes: q.all("node"),
 		From: timestampArg(q, "from"), Until: timestampArg(q, "until"), Next: q.Get("next"),
 		WithAttempts: q.isOn("attempts"), WithWorkers: q.isOn("workers"), NoBodies: q.isOn("no_bodies"), IDs: anyIDArg(q),
+		NoDead:  q.isOn("no_dead"),
 		Most:    q.number("max", findDefault, findMax, invalidArg("max", "max must be from 1 to %d", findMax)),
 		Timeout: min(q.duration("timeout", findTimeout, 0, invalidArg("timeout", "timeout must be a duration")), findMaxTimeout),
 	}
