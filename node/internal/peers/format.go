@@ -17,10 +17,21 @@ func JSON[T any](limit int64) Format[T] {
 	return Format[T]{
 		Write: func(w io.Writer, v T) error { return json.NewEncoder(w).Encode(v) },
 		Read: func(r io.Reader) (v T, err error) {
-			err = json.NewDecoder(io.LimitReader(r, limit)).Decode(&v)
+			err = readJSON(io.LimitReader(r, limit), &v)
 			return v, err
 		},
 	}
+}
+
+// readJSON reads a value and the newline after it. The decoder leaves that unread if the value just fills its buffer.
+// Closing a connection with an unread byte resets it, which can destroy the answer on its way.
+func readJSON(r io.Reader, into any) error {
+	d := json.NewDecoder(r)
+	if err := d.Decode(into); err != nil {
+		return err
+	}
+	_, _ = io.CopyN(io.Discard, io.MultiReader(d.Buffered(), r), 1) // the value is whole without it
+	return nil
 }
 
 // Gob returns the gob format, for values that carry many messages. Renaming their fields changes the protocol.
