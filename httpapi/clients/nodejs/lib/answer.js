@@ -6,7 +6,7 @@ const {describe} = require('./traces.js')
 
 /**
  * A route that takes receipts, with its arguments. Jobs with the same object can share a request.
- * @typedef {{route: string, delayMs?: number, error?: string, trace?: string}} Answer
+ * @typedef {{route: string, delayMs?: number, error?: string, trace?: string, timeoutMs?: number}} Answer
  */
 
 // A node takes this number of receipts in a request, and gives out as many for a poll.
@@ -14,7 +14,9 @@ const MAX_BATCH = 1000
 
 const FINISH = {route: 'finish'}
 const TOUCH = {route: 'touch'}
-const GIVE_BACK = {route: 'postpone', delayMs: 0}
+
+// A stop has only five seconds for this answer, and a frozen node must not use them up.
+const GIVE_BACK = {route: 'postpone', delayMs: 0, timeoutMs: 1500}
 
 /**
  * Returns the answer for a job whose handler has thrown.
@@ -33,14 +35,22 @@ function answerTo(thrown) {
  * @param {{receipt: string}[]} batch
  * @returns {import('./request.js').Request}
  */
-function requestFor({route, delayMs, error, trace}, batch) {
+function requestFor({route, delayMs, error, trace, timeoutMs}, batch) {
   const receipts = batch.map(delivery => delivery.receipt).join('\n')
   const query = {
     ...(delayMs !== undefined && {delay: `${delayMs}ms`}),
     ...(error && {error}),
     ...(trace && {receipt: receipts, body: 'trace'}),
   }
-  return {route, query, body: trace || receipts, resultField: 'stale', retryForMs: 0, idempotent: true}
+  return {
+    route,
+    query,
+    body: trace || receipts,
+    resultField: 'stale',
+    timeoutMs,
+    retryForMs: 0,
+    idempotent: true,
+  }
 }
 
 module.exports = {FINISH, GIVE_BACK, MAX_BATCH, TOUCH, answerTo, requestFor}

@@ -72,7 +72,7 @@ class Consumer {
   async start() {
     this.#lastPoll = this.#poll(0, this.#transport.settings.retryForMs)
     const deliveries = await this.#lastPoll
-    // The caller goes on first, so that its `run` handles signals before any job begins.
+    // The caller goes on first, so that it can call `run` before the first job begins.
     setImmediate(() => this.#startHandlers(deliveries).then(() => this.#keepPolling()))
   }
 
@@ -162,7 +162,7 @@ class Consumer {
       this.#inFlight.answer(delivery, answer)
     } else if (signal.aborted) {
       this.#inFlight.answer(delivery, GIVE_BACK)
-      this.#logger.warn(`${subject} outlasted stopTimeoutMs, and goes back: ${answer.trace}`)
+      this.#logger.warn(`${subject} was interrupted, and goes back: ${answer.trace}`)
     } else {
       this.#inFlight.answer(delivery, answer)
       const level = isDeliberate(thrown) ? 'warn' : 'error'
@@ -182,8 +182,9 @@ class Consumer {
     inFlight.close()
     const abandoned = [...inFlight.deliveries].map(delivery => delivery.job.id).join(', ')
     if (abandoned) {
+      const reason = 'their handlers or the nodes did not answer within stopTimeoutMs'
       throw new Error(
-        `abandoned jobs of ${this.#label} after stopTimeoutMs, so they will run again: ${abandoned}`,
+        `abandoned jobs of ${this.#label}, because ${reason}; they will run again: ${abandoned}`,
       )
     }
   }

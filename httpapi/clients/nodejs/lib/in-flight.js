@@ -35,7 +35,7 @@ class InFlight {
   /** @type {Promise<void> | undefined} */
   #touching
   #nextTouchAt = 0
-  #isClosed = false
+  #closed = new AbortController()
   #touchTimer
   #touchIntervalMs
   #transport
@@ -87,14 +87,14 @@ class InFlight {
    * @param {number} limit
    */
   async awaitFewerThan(limit) {
-    while (this.deliveries.size >= limit && !this.#isClosed) {
+    while (this.deliveries.size >= limit && !this.#closed.signal.aborted) {
       await new Promise(resolve => this.#waiters.push(() => resolve(undefined)))
     }
   }
 
   /** Ends the touches and repeats. The remaining jobs time out at their nodes. */
   close() {
-    this.#isClosed = true
+    this.#closed.abort()
     clearInterval(this.#touchTimer)
     for (const wake of this.#waiters.splice(0)) wake()
   }
@@ -115,6 +115,8 @@ class InFlight {
       const batch = deliveries.splice(0, MAX_BATCH)
       const request = requestFor(TOUCH, batch)
       request.timeoutMs = Math.min(timeoutMs, this.#touchIntervalMs) // Leave time for another node.
+      request.retryForMs = this.#touchIntervalMs // Behind a load balancer, the same address may work next time.
+      request.signal = this.#closed.signal
       try {
         const stale = staleReceipts(await this.#transport.send(request))
         for (const delivery of batch) {
@@ -183,7 +185,7 @@ class InFlight {
           continue
         }
         const expired = batch.every(({touchedAt}) => performance.now() > touchedAt + this.#msgTimeoutMs)
-        if (REFUSALS.includes(status) || expired || this.#isClosed) throw error
+        if (REFUSALS.includes(status) || expired || this.#closed.signal.aborted) throw error
         await backoff.pause()
       }
     }

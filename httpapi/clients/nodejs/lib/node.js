@@ -67,7 +67,7 @@ class Node {
     })
     // A proxy may take a half-closed connection for a lost client, and drop a response with jobs.
     // So a poll through a proxy runs to its end.
-    if (request.signal && this.#isDirect) closeSendingHalfOnAbort(outgoing, request.signal)
+    if (request.waitMs && request.signal && this.#isDirect) closeSendingHalfOnAbort(outgoing, request.signal)
 
     const {incoming, body} = await exchange(outgoing, request.body)
       .catch(error => {

@@ -14,7 +14,7 @@
  * @property {number} [retryForMs] The time in which further tries begin, if not the client's.
  * @property {boolean} [idempotent] Whether repeating it is harmless, so that it may try each node even
  *   after `retryForMs`.
- * @property {AbortSignal} [signal] For a poll. It prevents further tries, and ends the poll if that is safe.
+ * @property {AbortSignal} [signal] It prevents further tries, and ends a poll if that is safe.
  */
 
 /**

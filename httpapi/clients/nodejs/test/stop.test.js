@@ -57,7 +57,9 @@ test('an interrupted job goes back, and keeps its attempt', async t => {
     throw new Reject('only because of the interruption')
   }
   await rig.put('x')
-  const worker = await rig.client().work('t', 'c', handler, {stopTimeoutMs: 0})
+  const proxy = await rig.proxy()
+  proxy.faults['/postpone'] = () => {} // The first try meets a frozen node.
+  const worker = await rig.client(proxy.address).work('t', 'c', handler, {stopTimeoutMs: 0})
   await wait(() => jobs[0])
   await worker.stop()
   assert.equal(await rig.nextAttempt(), 1)
@@ -86,6 +88,16 @@ test('a handler can end run, only run takes signals, and the client can start ag
   }
 })
 
+test('a signal that a wrapper repeats counts once', async t => {
+  const child = (await Rig.withNode(t)).runProgram(`
+    import {Client} from 'nsqmesh'
+    performance.now = () => 1
+    new Client().run()
+    process.emit('SIGTERM', 'SIGTERM')
+    process.emit('SIGTERM', 'SIGTERM')`)
+  assert.equal((await child.exited)[0], 0)
+})
+
 // Its job says when it runs, and when a signal has come. It ends with its input.
 const PROGRAM = `
   import {text} from 'node:stream/consumers'
@@ -107,11 +119,11 @@ for (const signal of ['SIGTERM', 'SIGINT']) {
       assert.equal(await child.nextLine(), 'running')
       child.kill(signal)
       assert.equal(await child.nextLine(), 'stopping')
-      if (twice) child.kill(signal)
+      if (twice) await wait(() => !child.kill(signal))
       else child.stdin.end()
       const [status] = await child.exited
       assert.deepEqual(
-        [status, await rig.count('finish')],
+        [status ?? 128 + constants.signals[signal], await rig.count('finish')],
         twice ? [128 + constants.signals[signal], 0] : [0, 1],
       )
     }

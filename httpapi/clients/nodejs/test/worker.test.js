@@ -114,6 +114,17 @@ test('jobs are touched while a handler waits, and between handlers that block', 
   assert.equal(await rig.count('timeout'), 0)
 })
 
+test('a failed touch is repeated before the next is due', async t => {
+  const rig = await Rig.withNode(t)
+  const proxy = await rig.proxy()
+  proxy.faults['/touch'] = ({respond}) => respond(502)
+  await rig.put('x')
+  const handler = () => wait(() => proxy.requests('/touch')[1])
+  await rig.client(proxy.address).work('t', 'c', handler, {msgTimeoutMs: 12_000})
+  await rig.awaitCount('finish', 1)
+  assert.deepEqual(rig.logs, [])
+})
+
 test('a loss by a blocked event loop names msgTimeoutMs', async t => {
   const rig = await Rig.withNode(t)
   await rig.put(...'xyz') // On a busy machine, the node's timer may be late too.

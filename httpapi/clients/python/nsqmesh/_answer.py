@@ -20,6 +20,7 @@ class Answer:
     delay: float | None = None
     error: str = ""
     trace: bytes = b""
+    timeout: float | None = None
 
     def request(self, receipts: list[str]) -> Request:
         """Return a request that tries each node once. Its result lists the stale receipts."""
@@ -31,12 +32,16 @@ class Answer:
         if self.trace:
             query |= {"receipt": " ".join(receipts), "body": "trace"}
         body = self.trace or "\n".join(receipts).encode()
-        return Request(self.route, query, body, result_field="stale", retry_for=0, idempotent=True)
+        return Request(
+            self.route, query, body, result_field="stale", timeout=self.timeout, retry_for=0, idempotent=True
+        )
 
 
 FINISH: Final = Answer("finish")
 TOUCH: Final = Answer("touch")
-GIVE_BACK: Final = Answer("postpone", delay=0)
+
+# A stop has only five seconds for this answer, and a frozen node must not use them up.
+GIVE_BACK: Final = Answer("postpone", delay=0, timeout=1.5)
 
 
 def answer_to(error: BaseException) -> Answer:

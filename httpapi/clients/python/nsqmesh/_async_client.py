@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Coroutine, Iterable
-from time import monotonic
+from concurrent.futures import Future
 from typing import Any, Self
 
 from . import _publishing
@@ -81,9 +81,14 @@ class AsyncClient(BaseClient):
                     await asyncio.wait([closing], timeout=WAKE_INTERVAL)
 
     async def close(self) -> None:
-        """Stop all workers, and disconnect. Raises TimeoutError if some jobs were abandoned."""
+        """Stop all workers, wait for the publishes under way, and disconnect.
+
+        Raises:
+            TimeoutError: Some jobs were abandoned, and will run again.
+        """
         stops = self._session.begin_close()
-        await asyncio.gather(*map(asyncio.wrap_future, stops), return_exceptions=True)
+        await _all_done(stops)
+        await _all_done(self._session.submitted.copy())
         self._session.disconnect()
         for stop in stops:
             stop.result()
@@ -95,11 +100,13 @@ class AsyncClient(BaseClient):
         await self.close()
 
     async def _send(self, request: Request) -> Response:
-        session = self._session
         request.cancellation = Cancellation()
-        response = session.executor.submit(session.transport.send_queued, request, monotonic())
         try:
-            return await asyncio.wrap_future(response)
+            return await asyncio.wrap_future(self._session.submit(request))
         except asyncio.CancelledError:
             request.cancellation.set()
             raise
+
+
+async def _all_done(futures: Iterable[Future[Any]]) -> None:
+    await asyncio.shield(asyncio.gather(*map(asyncio.wrap_future, futures), return_exceptions=True))

@@ -2,12 +2,13 @@
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable
+from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
 from functools import partial
 from queue import SimpleQueue
-from typing import Final, TypeAlias, cast
+from typing import Final, TypeAlias
 
 from ._in_flight import Delivery
 from ._job import Job
@@ -24,8 +25,8 @@ _YIELDS: Final = "a handler must not be a generator, because calling it would no
 class Handlers:
     """Runs a handler for each job, and then calls `done` with its exception, or with None.
 
-    A coroutine function runs on `loop`. Any other handler runs on one of `concurrency` threads, and
-    continues on `loop` if it returns an awaitable, as a lambda or a decorator may.
+    A coroutine function runs on `loop`. Any other handler runs on one of `concurrency` threads. If a
+    handler returns an awaitable or a Future, as a lambda or a decorator may, its job ends only with that.
     """
 
     def __init__(
@@ -82,17 +83,17 @@ class Handlers:
     def _handle(self, delivery: Delivery) -> None:
         try:
             result = self._handler(delivery.job)
+            while isinstance(result, Future):
+                result = result.result()
+            if inspect.isawaitable(result):
+                if self._call_on_loop(partial(self._start_tasks, [delivery], lambda _: result)):
+                    return
+                raise TypeError(_NEEDS_LOOP)
+            _refuse_generator(result)
         except BaseException as error:  # Even SystemExit fails only its job.
             self._done(delivery, error)
-            return
-        if result is None:
-            self._done(delivery, None)
-        elif inspect.isawaitable(result):
-            if not self._call_on_loop(partial(self._start_tasks, [delivery], lambda _: result)):
-                self._done(delivery, TypeError(_NEEDS_LOOP))
         else:
-            yields = inspect.isgenerator(result) or inspect.isasyncgen(result)
-            self._done(delivery, TypeError(_YIELDS) if yields else None)
+            self._done(delivery, None)
 
     def _call_on_loop(self, callback: Callable[[], object]) -> bool:
         if self._loop:
@@ -114,7 +115,15 @@ class Handlers:
 
 async def _exception_of(handler: Handler, job: Job) -> BaseException | None:
     try:
-        await cast(Awaitable[object], handler(job))
+        result = handler(job)
+        while inspect.isawaitable(result) or isinstance(result, Future):
+            result = await (asyncio.wrap_future(result) if isinstance(result, Future) else result)
+        _refuse_generator(result)
     except BaseException as error:  # SystemExit would end the event loop.
         return error
     return None
+
+
+def _refuse_generator(result: object) -> None:
+    if inspect.isgenerator(result) or inspect.isasyncgen(result):
+        raise TypeError(_YIELDS)

@@ -4,11 +4,12 @@ from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 from functools import partial
 from queue import SimpleQueue
-from threading import Condition, Event
+from threading import Condition
 from time import monotonic
 from typing import Any, Final, TypeAlias
 
 from ._answer import FINISH, MAX_BATCH, TOUCH, Answer
+from ._connection import Cancellation
 from ._errors import RequestError
 from ._job import Job, job_of
 from ._request import Response
@@ -48,7 +49,7 @@ class InFlight:
         self._label = label
         self._msg_timeout = msg_timeout
         self._touch_interval = msg_timeout / 4
-        self._closed = Event()
+        self._closed = Cancellation()
         # Each failure takes a request of its own, so finishes do not wait in the same line.
         self._finishes: _Outbox = SimpleQueue()
         self._other_answers: _Outbox = SimpleQueue()
@@ -104,6 +105,10 @@ class InFlight:
     def _touch(self, batch: list[Delivery]) -> None:
         request = TOUCH.request([delivery.receipt for delivery in batch])
         request.timeout = min(self._transport.timeout, self._touch_interval)  # Leave time for another node.
+        request.retry_for = (
+            self._touch_interval
+        )  # Behind a load balancer, the same address may work next time.
+        request.cancellation = self._closed
         began = monotonic()
         try:
             stale = _stale_receipts(self._transport.send(request))

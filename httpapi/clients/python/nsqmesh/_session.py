@@ -6,8 +6,10 @@ from collections.abc import Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import contextmanager
 from threading import Lock
+from time import monotonic
 from typing import Final
 
+from ._request import Request, Response
 from ._settings import Path, Settings, settings_of
 from ._transport import Transport
 from ._values import Duration
@@ -20,15 +22,15 @@ class Session:
     """Holds the connections, threads and workers of a client.
 
     Attributes:
-        executor: Sends the requests of an AsyncClient. The loop's default executor would not do,
-            because handlers can fill it.
+        submitted: The requests of an AsyncClient that are under way.
         closing: Is done from the beginning of a close until the next worker starts.
     """
 
     def __init__(self, settings: Settings) -> None:
         self.pid = os.getpid()
         self.transport = Transport(settings)
-        self.executor = _new_executor()
+        self.submitted: set[Future[Response]] = set()
+        self._executor = _new_executor()
         self._lock = Lock()  # It guards the two fields below.
         self.closing = uncancellable_future()
         self._consumers: list[Consumer] = []
@@ -56,8 +58,15 @@ class Session:
                 self.closing.set_result(None)
             return [consumer.stopped for consumer in running if consumer.begin_stop()]
 
+    def submit(self, request: Request) -> Future[Response]:
+        """Send a request on a thread. A loop's own executor would not do, because handlers can fill it."""
+        response = self._executor.submit(self.transport.send_queued, request, monotonic())
+        self.submitted.add(response)
+        response.add_done_callback(self.submitted.discard)
+        return response
+
     def disconnect(self) -> None:
-        executor, self.executor = self.executor, _new_executor()
+        executor, self._executor = self._executor, _new_executor()
         executor.shutdown(wait=False)
         self.transport.disconnect()
 

@@ -5,11 +5,16 @@ import signal
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from time import monotonic
 from typing import Any, Final
 
 # Python handles signals only in the main thread, and not every signal wakes that thread.
 # So a client sleeps for at most this number of seconds at a time.
 WAKE_INTERVAL: Final = 1
+
+# A signal to a process group arrives twice if a wrapper, such as timeout, passes its own copy on.
+# So signals within this number of seconds count as one.
+_ECHO_TIME: Final = 0.25
 
 
 class _StopSignals:
@@ -18,7 +23,7 @@ class _StopSignals:
     def __init__(self) -> None:
         self._callbacks: list[Callable[[], object]] = []
         self._previous_handlers: dict[int, Any] = {}
-        self._received = False
+        self._received_at: float | None = None
         if hasattr(os, "register_at_fork"):  # A job's child process must still end on SIGTERM.
             os.register_at_fork(after_in_child=self._restore)
 
@@ -30,10 +35,10 @@ class _StopSignals:
             return
         self._callbacks.append(callback)
         if not self._previous_handlers:
-            self._received = False
+            self._received_at = None
             for number in signal.SIGTERM, signal.SIGINT:
                 self._previous_handlers[number] = signal.signal(number, self._handle)
-        elif self._received:
+        elif self._received_at is not None:
             callback()
         try:
             yield
@@ -48,9 +53,11 @@ class _StopSignals:
             signal.signal(number, handler or signal.SIG_DFL)
 
     def _handle(self, number: int, _frame: object) -> None:
-        if self._received:
-            os._exit(128 + number)
-        self._received = True
+        if self._received_at is not None:
+            if monotonic() > self._received_at + _ECHO_TIME:
+                os._exit(128 + number)
+            return
+        self._received_at = monotonic()
         for callback in self._callbacks:
             threading.Thread(target=callback).start()  # The interrupted code may hold a lock that it needs.
 

@@ -94,6 +94,7 @@ class Consumer:
         self._handlers = Handlers(handler, concurrency, loop, self._answer)
         self._stopping = Cancellation()
         self._polls_ended = Event()
+        self._is_exiting = False  # An interpreter that shuts down makes good jobs fail.
         self.started = uncancellable_future()
         self.stopped = uncancellable_future()
 
@@ -105,7 +106,7 @@ class Consumer:
             **self._handlers.loops(),
             "poll": self._run,
         }
-        atexit.register(self.stop)
+        atexit.register(self._stop_at_exit)
         try:
             for role, loop in loops.items():
                 Thread(target=loop, name=f"nsqmesh {self._label} {role}", daemon=True).start()
@@ -129,6 +130,10 @@ class Consumer:
     async def stop_async(self) -> None:
         if self.begin_stop():
             await asyncio.wrap_future(self.stopped)
+
+    def _stop_at_exit(self) -> None:
+        self._is_exiting = True
+        self.stop()
 
     def _run(self) -> None:
         try:
@@ -189,11 +194,9 @@ class Consumer:
             answer = FINISH
         elif isinstance(error, Postpone):
             answer = answer_to(error)
-        elif job.interrupted.is_set():
+        elif job.interrupted.is_set() or self._is_exiting:
             answer = GIVE_BACK
-            log.warning(
-                "job %s of %s outlasted stop_timeout, and goes back", job.id, self._label, exc_info=error
-            )
+            log.warning("job %s of %s was interrupted, and goes back", job.id, self._label, exc_info=error)
         else:
             answer = answer_to(error)
             level = logging.WARNING if isinstance(error, Retry | Reject) else logging.ERROR
@@ -215,10 +218,11 @@ class Consumer:
         abandoned = ", ".join(delivery.job.id for delivery in self._in_flight.deliveries())
         self._in_flight.close()
         self._handlers.close()
-        atexit.unregister(self.stop)
+        atexit.unregister(self._stop_at_exit)
         if abandoned:
             message = (
-                f"abandoned jobs of {self._label} after stop_timeout, so they will run again: {abandoned}"
+                f"abandoned jobs of {self._label}, because their handlers or the nodes did not answer within "
+                f"stop_timeout; they will run again: {abandoned}"
             )
             log.error(message)  # Perhaps nobody waits for the stop.
             self.stopped.set_exception(TimeoutError(message))

@@ -109,6 +109,16 @@ def test_publishes_do_not_pile_up_during_an_outage():
     assert any("was not sent" in str(error) and not error.unconfirmed for error in errors)
 
 
+def test_close_waits_for_the_publishes_under_way(node, queue):
+    async def main():
+        async with AsyncClient(node.address, timeout=600) as mesh:
+            tasks = [asyncio.create_task(mesh.publish(queue.topic, number)) for number in range(200)]
+            await asyncio.sleep(0)
+        assert queue.count("message") == len(tasks)
+
+    asyncio.run(main())
+
+
 def test_threads_share_a_client(mesh, queue):
     def publish():
         for number in range(50):

@@ -4,7 +4,7 @@ import signal
 import threading
 
 import pytest
-from harness import PATIENCE, wait
+from harness import PATIENCE, Exchange, wait
 
 from nsqmesh import AsyncClient, Client, Reject, _worker
 
@@ -42,7 +42,9 @@ def test_jobs_that_cross_the_stop_go_back_unrun(proxied, proxy, queue, is_direct
     assert (ran, queue.count("postpone"), queue.next_attempt()) == ([], 1, 1)
 
 
-def test_an_interrupted_job_goes_back_and_keeps_its_attempt(mesh, queue):
+def test_an_interrupted_job_goes_back_and_keeps_its_attempt(proxied, proxy, queue, monkeypatch):
+    monkeypatch.setattr(_worker, "_INTERRUPT_GRACE", PATIENCE)
+    proxy.faults["/postpone"] = Exchange.await_hangup  # The first try meets a frozen node.
     began = threading.Event()
 
     def handler(job):
@@ -51,7 +53,7 @@ def test_an_interrupted_job_goes_back_and_keeps_its_attempt(mesh, queue):
         raise Reject("only because of the interruption")
 
     queue.put("x")
-    worker = mesh.work(queue.topic, "c", handler, stop_timeout=0)
+    worker = proxied.work(queue.topic, "c", handler, stop_timeout=0)
     assert began.wait(PATIENCE)
     worker.stop()
     assert queue.next_attempt() == 1
@@ -141,10 +143,25 @@ def test_a_signal_lets_the_job_end_and_a_second_ends_the_process(queue, main, nu
         process.send_signal(number)
         assert process.stdout.readline() == "stopping\n"
         if twice:
-            process.send_signal(number)
+            wait(lambda: process.send_signal(number) or process.poll())
         else:
             process.stdin.close()
         assert (process.wait(), queue.count("finish")) == ((128 + number, 0) if twice else (0, 1))
+
+
+def test_a_signal_that_a_wrapper_repeats_counts_once(queue):
+    with queue.run_program("""
+        import signal
+        sys.modules["nsqmesh._signals"].monotonic = lambda: 1
+        async def main():
+            run = asyncio.create_task(AsyncClient().run())
+            await asyncio.sleep(0)
+            signal.raise_signal(signal.SIGTERM)
+            signal.raise_signal(signal.SIGTERM)
+            await run
+        asyncio.run(main())
+    """) as process:
+        assert process.wait() == 0
 
 
 def test_a_program_that_just_ends_strands_no_job(queue):
@@ -152,7 +169,12 @@ def test_a_program_that_just_ends_strands_no_job(queue):
     with queue.run_program("""
         import threading
         began = threading.Event()
-        Client().work(TOPIC, "c", lambda job: began.set() or job.interrupted.wait(), stop_timeout=0)
+        def handler(job):
+            began.set()
+            mesh._session._consumers[0]._stopping.wait()
+            raise RuntimeError("cannot schedule new futures after interpreter shutdown")
+        mesh = Client()
+        mesh.work(TOPIC, "c", handler)
         began.wait()
     """) as process:
-        assert (process.wait(), queue.count("finish")) == (0, 1)
+        assert (process.wait(), queue.count("postpone"), queue.next_attempt()) == (0, 1, 1)

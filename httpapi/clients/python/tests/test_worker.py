@@ -1,6 +1,7 @@
 import asyncio
 import sys
 import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest.mock import Mock
 
@@ -76,6 +77,7 @@ def test_one_poll_serves_all_handlers_and_finishes_share_requests(proxied, proxy
         (raising(Reject("negative total")), "/reject", None, "negative total"),
         (raising(Postpone(600)), "/postpone", "600000ms", ""),
         (lambda job: job.json(), "/fail", None, "JSONDecodeError: Expecting value"),
+        (lambda job: ThreadPoolExecutor().submit(charge, job), "/fail", None, "ConnectionRefusedError"),
         (lambda _: sys.exit(0), "/fail", None, "SystemExit: 0"),
         (raising(Unprintable()), "/fail", None, "Unprintable"),
         (raising(ExceptionGroup("tasks", [KeyError("k")])), "/fail", None, "KeyError: 'k'; then"),
@@ -136,6 +138,14 @@ def test_jobs_are_touched_while_a_handler_blocks_the_event_loop(proxy, queue):
     assert queue.count("timeout") == 0
 
 
+def test_a_failed_touch_is_repeated_before_the_next_is_due(proxied, proxy, queue, caplog):
+    proxy.faults["/touch"] = lambda exchange: exchange.respond(502, b"")
+    queue.put("x")
+    proxied.work(queue.topic, "c", lambda _: wait(lambda: proxy.requests("/touch")[1:]), msg_timeout=12)
+    queue.await_count("finish", 1)
+    assert "failed to touch" not in caplog.text
+
+
 def test_a_loss_by_late_touches_names_msg_timeout(proxied, proxy, queue, caplog):
     def refuse(exchange):
         proxy.faults["/touch"] = refuse
@@ -185,6 +195,10 @@ class AsyncCallable:
         raise Reject("awaited")
 
 
+async def forgets_to_await(job):
+    return AsyncCallable()(job)
+
+
 @pytest.mark.parametrize("handler", [AsyncCallable(), AsyncCallable().__call__, lambda _: (yield), None])
 def test_a_handler_that_would_not_run_is_refused(mesh, queue, handler):
     with pytest.raises(TypeError):
@@ -192,7 +206,8 @@ def test_a_handler_that_would_not_run_is_refused(mesh, queue, handler):
 
 
 @pytest.mark.parametrize(
-    "handler", [AsyncCallable(), lambda job: AsyncCallable()(job), raising(Reject("awaited"))]
+    "handler",
+    [AsyncCallable(), lambda job: AsyncCallable()(job), forgets_to_await, raising(Reject("awaited"))],
 )
 def test_the_async_client_takes_each_kind_of_handler(node, queue, handler):
     async def main():
