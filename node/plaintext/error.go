@@ -41,6 +41,9 @@ func BriefError(text string) string {
 		} else {
 			others = appendLine(others, withoutLongQueries(line))
 		}
+		if len(others) >= 2*MaxError { // no later line can change the result
+			break
+		}
 	}
 	return Brief(strings.TrimPrefix(string(others)+string(frames), "\n"), MaxError)
 }

@@ -17,15 +17,21 @@ func Lines(text string) string { return escape(text, "\n\t") }
 // escape replaces invalid, invisible and control characters with Go escapes, but keeps the control characters in
 // except.
 func escape(text, except string) string {
-	if !strings.ContainsFunc(text, func(r rune) bool { return r < ' ' || r > '~' }) {
+	if plainPrefix(text, except) == len(text) {
 		return text
 	}
 	var b strings.Builder
+	b.Grow(len(text))
 	var before rune
 	for text != "" {
+		if n := plainPrefix(text, except); n > 0 {
+			b.WriteString(text[:n])
+			before, text = rune(text[n-1]), text[n:]
+			continue
+		}
 		r, size := utf8.DecodeRuneInString(text)
 		char := text[:size]
-		if !utf8.ValidString(char) || isInvisible(r, before) || (controlsLayout(r) && !strings.Contains(except, char)) {
+		if !utf8.ValidString(char) || isInvisible(r, before) || controlsLayout(r) {
 			char = strings.Trim(strconv.QuoteToASCII(char), `"`)
 		}
 		b.WriteString(char)
@@ -33,6 +39,16 @@ func escape(text, except string) string {
 		text = text[size:]
 	}
 	return b.String()
+}
+
+// plainPrefix returns how many bytes at the beginning of text are printable ASCII, or in except.
+func plainPrefix(text, except string) int {
+	for i := range len(text) {
+		if c := text[i]; (c < ' ' || c > '~') && strings.IndexByte(except, c) < 0 {
+			return i
+		}
+	}
+	return len(text)
 }
 
 func controlsLayout(r rune) bool {

@@ -2,9 +2,10 @@
 // only 256 bytes. The worker's node keeps the latest example of each different trace. No delivery
 // depends on them, and they never travel with a message.
 //
-//	trace.go  cleans a text, and says which traces are the same
-//	store.go  the bounds, and which trace gives way
-//	file.go   saves them in the background
+//	trace.go   cleans a text, and says which traces are the same
+//	store.go   the bounds, and which channel gives way
+//	sketch.go  which of its traces gives way
+//	file.go    saves them in the background
 package traces
 
 import (
@@ -100,52 +101,34 @@ func (s *Store) Add(name api.QueueName, e *Example) {
 	replaced := c.replacedBy(e)
 	c.examples = append(c.examples, e)
 	s.resize(c, e.bytes())
-	if replaced >= 0 {
+	if replaced != nil {
 		s.remove(c, replaced)
 	}
 	for len(c.examples) > maxPerChannel || c.bytes > s.limit/channelDivisor {
-		s.remove(c, c.mostRedundant())
+		s.remove(c, mostRedundant(c.examples))
 	}
 	for s.bytes > s.limit {
 		largest := s.largest()
-		s.remove(largest, largest.mostRedundant())
+		s.remove(largest, mostRedundant(largest.examples))
 	}
 }
 
-// replacedBy returns the index of the example of the same trace, or else of the oldest of its kind if
-// those are too many, or -1.
-func (c *channel) replacedBy(e *Example) int {
-	oldest, ofKind := -1, 0
-	for i, old := range slices.Backward(c.examples) {
+// replacedBy returns the example of the same trace, or else one of its kind if those are too many, or nil.
+func (c *channel) replacedBy(e *Example) *Example {
+	ofKind := make([]*Example, 0, maxPerKind+1)
+	for _, old := range c.examples {
+		if old.kind != e.kind {
+			continue
+		}
 		if old.Fingerprint == e.Fingerprint {
-			return i
+			return old
 		}
-		if old.kind == e.kind {
-			oldest = i
-			ofKind++
-		}
+		ofKind = append(ofKind, old)
 	}
-	if ofKind < maxPerKind {
-		return -1
+	if len(ofKind) < maxPerKind {
+		return nil
 	}
-	return oldest
-}
-
-// mostRedundant returns the index of the oldest example among those that share their row or place with
-// most others. A flood has one of the two in common, even if its ids are not recognized.
-func (c *channel) mostRedundant() (index int) {
-	rows, places := make(map[uint64]int, len(c.examples)), make(map[uint64]int, len(c.examples))
-	for _, e := range c.examples {
-		rows[e.row]++
-		places[e.place]++
-	}
-	most := 0
-	for i, e := range c.examples {
-		if alike := rows[e.row] + places[e.place]; alike > most {
-			index, most = i, alike
-		}
-	}
-	return index
+	return mostRedundant(append(ofKind, e))
 }
 
 // largest returns the channel that must give way in a full Store. s.mu is held.
@@ -163,9 +146,10 @@ func (c *channel) givesWayTo(other *channel) bool {
 	return cmp.Or(bySize, c.examples[0].Time.Compare(other.examples[0].Time)) < 0
 }
 
-// remove drops the example with an index. s.mu is held.
-func (s *Store) remove(c *channel, i int) {
-	s.resize(c, -c.examples[i].bytes())
+// remove drops an example. s.mu is held.
+func (s *Store) remove(c *channel, e *Example) {
+	s.resize(c, -e.bytes())
+	i := slices.Index(c.examples, e)
 	c.examples = slices.Delete(c.examples, i, i+1)
 }
 

@@ -2,6 +2,7 @@ package traces
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -57,6 +58,7 @@ func TestTracesDifferByTheirCodeAndNotByIDs(t *testing.T) {
 		{"  File \"a.py\", line %d, in f\nKeyError", 2},
 		{"TypeError\n    at f (/app/a.js:1:%d)", 2},
 		{"main.f()\n\t/app/main.go:%d +0x1d", 2},
+		{"#0 /app/index.php(%d): f()", 2},
 		{"a.rb:%d:in 'f'", 2},
 		{strings.Repeat("failed: ", 40) + "status %d ...", 2},
 	} {
@@ -130,5 +132,44 @@ func TestTextsAreRestoredAndCleaned(t *testing.T) {
 	}
 	if got := Clean(strings.Repeat("\x00", MaxText)); len(got) > MaxText || Clean(got) != got {
 		t.Errorf("escapes have made it %d bytes", len(got))
+	}
+}
+
+func TestARareTraceOutlastsAFloodWhereverItsWordsVary(t *testing.T) {
+	long := "call billing:" + strings.Repeat(" lorem ipsum", 30)
+	for name, c := range map[string]struct{ rare, floods []string }{
+		"second word": {[]string{"charge card: declined", "charge card: expired"}, []string{"user %: mailbox is full"}},
+		"first word":  {[]string{"db: connection reset"}, []string{"%.example.com: connection refused"}},
+		"most words":  {[]string{"bad card", "bad order"}, []string{"% x% y% z% bad input v% w%"}},
+		"a late word": {[]string{long + " card declined", long + " no such plan gold"}, []string{long + " no such tenant %"}},
+		"added words": {[]string{long + " no tenant x, and rollback failed"}, []string{long + " no tenant %"}},
+		"other line":  {[]string{raisedAt(1, "no user", 9)}, []string{raisedAt(2, "no user % x% y%", 9)}},
+		"three":       {[]string{"failed: mail host", "failed: mail host again"}, []string{"% failed: mail full", "% failed: host down", "% failed: no plan"}},
+	} {
+		const length = 2 * maxPerChannel
+		for _, when := range []int{0, length / 2, length} {
+			s := NewStore(0)
+			add := func(text string) { s.Add(jobs, example(plaintext.BriefError(text), text)) }
+			for i := range length + 1 {
+				add(strings.ReplaceAll(c.floods[i%len(c.floods)], "%", word(i)))
+				if i == when {
+					for _, text := range c.rare {
+						add(text)
+					}
+				}
+			}
+			for _, text := range c.rare {
+				if !slices.ContainsFunc(s.Of(jobs), func(kept api.Trace) bool { return kept.Text == text }) {
+					t.Errorf("%s: the trace that came after %d others is gone", name, when)
+				}
+			}
+		}
+	}
+}
+
+func TestALongTraceIsReadWithoutAllocatingForEachLine(t *testing.T) {
+	line := strings.Repeat(`shop.(*Service).step(0xc000123456)\n`+"\t"+`/src/service.go:12 +0x1d\n`, 200)
+	if n := testing.AllocsPerRun(10, func() { example("e", FromLine(line)) }); n > 20 {
+		t.Errorf("got %v allocations", n)
 	}
 }

@@ -1,10 +1,7 @@
 package traces
 
 import (
-	"crypto/sha256"
-	"encoding/binary"
 	"fmt"
-	"regexp"
 	"strings"
 	"unicode"
 	"unsafe"
@@ -24,8 +21,6 @@ func Clean(text string) string {
 	return strings.TrimRightFunc(abridge.Text(plaintext.Lines(text), MaxText), unicode.IsSpace)
 }
 
-var lineEnds = strings.NewReplacer(`\r\n`, "\n", `\n`, "\n")
-
 // FromLine restores the line breaks in the text of a REQ. Clients do not escape their own backslashes,
 // so it spares a word that begins like C:\new.
 func FromLine(line string) string {
@@ -33,74 +28,123 @@ func FromLine(line string) string {
 		return line
 	}
 	var b strings.Builder
-	for word := range strings.SplitAfterSeq(line, " ") {
-		drive, _, found := strings.Cut(strings.TrimLeft(word, `"'(`), `:\`)
-		if isPath := found && len(drive) == 1 && unicode.IsUpper(rune(drive[0])); !isPath {
-			word = lineEnds.Replace(word)
+	b.Grow(len(line))
+	for rest := line; ; {
+		i := strings.IndexByte(rest, '\\')
+		if i < 0 {
+			b.WriteString(rest)
+			return b.String()
 		}
-		b.WriteString(word)
+		b.WriteString(rest[:i])
+		rest = rest[i:]
+		read, written := `\`, `\`
+		switch {
+		case endsInDrive(line[:len(line)-len(rest)]):
+			read, _, _ = strings.Cut(rest, " ")
+			written = read
+		case strings.HasPrefix(rest, `\n`):
+			read, written = `\n`, "\n"
+		case strings.HasPrefix(rest, `\r\n`):
+			read, written = `\r\n`, "\n"
+		}
+		b.WriteString(written)
+		rest = rest[len(read):]
 	}
-	return b.String()
+}
+
+// endsInDrive reports whether the last word of a text is like C:, apart from opening quotes.
+func endsInDrive(text string) bool {
+	n := len(text) - len("C:")
+	if n < 0 || text[n+1] != ':' || text[n] < 'A' || text[n] > 'Z' {
+		return false
+	}
+	before := strings.TrimRight(text[:n], `"'(`)
+	return before == "" || strings.HasSuffix(before, " ")
 }
 
 // Example is a trace with what the Store compares. It must not change once a Store has it.
 type Example struct {
 	api.Trace
-	kind
+
+	// kind covers the reason, the short error without ids, and the positions in the source.
+	kind digest
+
+	// features has the words and positions of the text, and a few digests of the whole.
+	features sketch
 }
-
-// kind is equal for traces that probably come from one bug, although their texts may differ.
-type kind struct {
-	// row is a digest of the reason and the short error, without ids.
-	row uint64
-
-	// place is a digest of the positions in the source or, if there are none, of the first words.
-	place uint64
-}
-
-// wordsOfPlace is how many words stand for the place of an error without frames, as in "charge card: ...".
-const wordsOfPlace = 2
 
 // NewExample cleans and copies the text of t, and sets its Fingerprint. It reads the whole text, so the
 // caller should hold no lock.
 func NewExample(t api.Trace) *Example {
 	t.Text = strings.Clone(Clean(t.Text))
-	var positions, rest strings.Builder
+	e := &Example{Trace: t}
+	var whole, place, words digest
+	add := func(word string) {
+		d := digestOf(word)
+		e.features.add(d)
+		whole = whole.with(d)
+		words++
+	}
 	for line := range strings.Lines(t.Text) {
 		position := positionIn(line)
-		positions.WriteString(position)
-		rest.WriteString(plaintext.WithoutIDs(line[len(position):]+"\n") + "\n") // it would shorten a text that ends in dots
+		if position != "" {
+			d := digestOf(position)
+			e.features.add(d)
+			place = place.with(d)
+		}
+		plaintext.EachWordWithoutIDs(line[len(position):], add)
 	}
-	row, place := plaintext.WithoutIDs(t.Error), positions.String()
-	if place == "" {
-		words := strings.Fields(row)
-		place = strings.Join(words[:min(len(words), wordsOfPlace)], " ")
-	}
-	t.Fingerprint = fmt.Sprintf("%016x", digest(t.Reason, row, place, rest.String()))
-	return &Example{t, kind{row: digest(t.Reason, row), place: digest(place)}}
+	row := digestOf(t.Reason).with(digestOf(plaintext.WithoutIDs(t.Error)))
+	e.kind = row.with(place)
+	e.Fingerprint = fmt.Sprintf("%016x", uint64(whole.with(e.kind)))
+
+	// By these, a trace that only adds something to the text of a flood also lacks one of its features.
+	e.features.add(row)
+	e.features.add(place)
+	e.features.add(place.with(words))
+	return e
 }
-
-// fileAndLine matches the beginning of a frame of Go, Ruby or PHP.
-var fileAndLine = regexp.MustCompile(`^\s*(#\d+ )?\S+\.[a-z]+[:(]\d+`)
-
-// longestPath bounds the work of fileAndLine.
-const longestPath = 256
 
 // positionIn returns the beginning of a line that says where in the source it is, or "". Its digits are
 // no ids: two bugs in one function may differ in nothing else.
 func positionIn(line string) string {
-	unindented := strings.TrimLeft(line, " \t")
-	word, _, _ := strings.Cut(unindented, " ")
-	if len(unindented) < len(line) && (word == "at" || word == "File" || word == "from") {
+	start := 0
+	for start < len(line) && (line[start] == ' ' || line[start] == '\t') {
+		start++
+	}
+	word, rest, _ := strings.Cut(line[start:], " ")
+	if start > 0 && (word == "at" || word == "File" || word == "from") {
 		return line
 	}
-	return fileAndLine.FindString(line[:min(len(line), longestPath)])
+	if strings.HasPrefix(word, "#") { // PHP numbers its frames
+		start += len(word) + 1
+		word, _, _ = strings.Cut(rest, " ")
+	}
+	if n := endOfLineNumber(word); n > 0 {
+		return line[:start+n]
+	}
+	return ""
 }
 
-// digest is the same on all nodes, so that their examples of one trace can be merged.
-func digest(parts ...string) uint64 {
-	sum := sha256.Sum256([]byte(strings.Join(parts, "\x00")))
-	return binary.BigEndian.Uint64(sum[:])
+// endOfLineNumber returns the index after a position such as main.go:12 or index.php(12, or else 0.
+func endOfLineNumber(word string) int {
+	skip := func(i int, low, high byte) int {
+		for i < len(word) && low <= word[i] && word[i] <= high {
+			i++
+		}
+		return i
+	}
+	for i := 0; ; {
+		dot := strings.IndexByte(word[i:], '.')
+		if dot < 0 {
+			return 0
+		}
+		extension := i + dot + 1
+		i = skip(extension, 'a', 'z')
+		if end := skip(i+1, '0', '9'); i > extension && end > i+1 && (word[i] == ':' || word[i] == '(') {
+			return end
+		}
+	}
 }
 
 func (e *Example) bytes() int {
