@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"context"
 	"slices"
 	"sync"
 	"time"
@@ -91,4 +92,19 @@ func (s *statsAnswer) lossInCrash() (loss api.Crash) {
 	loss.Queues = slices.Clone(loss.Queues[:min(len(loss.Queues), maxCrashQueues)])
 	loss.StartTime = s.StartTime
 	return loss
+}
+
+// ownTopics returns the names of this node's topics, or nil if they are unknown or too many for a crash's report.
+func (a *Admin) ownTopics(ctx context.Context) []string {
+	ctx, cancel := context.WithTimeout(ctx, memberInterval)
+	defer cancel()
+	var s api.Stats
+	if a.own.nsqd.get(ctx, "/stats?format=json&include_clients=false", &s) != nil || len(s.Topics) > maxCrashQueues {
+		return nil
+	}
+	topics := []string{}
+	for _, t := range s.Topics {
+		topics = append(topics, t.Name)
+	}
+	return topics
 }

@@ -97,7 +97,7 @@ func (w *watcher) checkMembers(ctx context.Context) {
 		return
 	}
 	w.version = version
-	w.recordEvents(&view)
+	w.recordEvents(ctx, &view)
 	w.chooseNeighbours(&view)
 }
 
@@ -127,7 +127,7 @@ func (w *watcher) chooseNeighbours(view *api.Mesh) {
 }
 
 // recordEvents records the joins, starts, stops and crashes that explain how the members differ from the last check.
-func (w *watcher) recordEvents(view *api.Mesh) {
+func (w *watcher) recordEvents(ctx context.Context, view *api.Mesh) {
 	first := len(w.known) == 0
 	for i := range view.Members {
 		m := &view.Members[i]
@@ -155,7 +155,7 @@ func (w *watcher) recordEvents(view *api.Mesh) {
 			// The counters of a member that this node does not poll may be hours old.
 			w.recordCrash(m, keepIf(before.followed, w.a.lastKnown.lostInCrash(m.ID)))
 		case first && w.a.events.lacksCleanStop(m.Name): // m is this node, which has just started
-			w.recordCrash(m, api.Crash{})
+			w.recordCrash(m, api.Crash{Topics: w.a.ownTopics(ctx)})
 		case cameBack && !restarted && before.status == "dead": // it has hung, or was cut off
 			w.record(Started, name, "answers again")
 		case cameBack, first:
@@ -229,7 +229,7 @@ func (w *watcher) recordCrash(m *api.Member, loss api.Crash) {
 	loss.Node = cmp.Or(m.Name, m.ID)
 	e := w.event(Crashed, loss.Node, crashSummary)
 	if loss.Messages > 0 {
-		e.Result.Summary += "; it has lost about " + Plural(loss.Messages, "message") + " that it had only in memory"
+		e.Result.Summary += "; it has lost about " + Plural(loss.Messages, "message") + " that it had only in memory, unless they were finished just before"
 	}
 	if loss.Messages > 0 || m.Self {
 		e.crash = &loss

@@ -107,6 +107,7 @@ func visibleIncidents(sees topicFilter, in api.Incidents) *api.Incidents {
 	for i := range in.Crashes {
 		c := &in.Crashes[i]
 		c.Queues = visible(sees, c.Queues, func(q api.Drop) string { return q.Topic })
+		c.Topics = slices.DeleteFunc(slices.Clone(c.Topics), func(topic string) bool { return !sees(topic) })
 		c.Messages = 0
 		for _, q := range c.Queues {
 			c.Messages += keepIf(q.Channel == "", q.Messages)

@@ -32,6 +32,9 @@ type crashedNode struct {
 
 	// runs has one report for each crashed process, by its start time. Of several, it is the gravest.
 	runs map[int64]api.Crash
+
+	// own has the node's own reports.
+	own []api.Crash
 }
 
 // crashedNodes returns the nodes that have crashed within crashMemory, the latest first.
@@ -41,9 +44,12 @@ func (l memberList) crashedNodes() (all []crashedNode) {
 			if subject := l.named(c.Node); subject != nil && subject.deniesCrash() {
 				continue
 			}
-			fresh := crashedNode{c.Node, crashMemory, map[int64]api.Crash{}}
+			fresh := crashedNode{name: c.Node, ago: crashMemory, runs: map[int64]api.Crash{}}
 			n := findOrAdd(&all, fresh, func(n crashedNode) bool { return n.name == c.Node })
 			n.ago = min(n.ago, time.Duration(c.AgoMs)*time.Millisecond)
+			if c.Node == m.Name {
+				n.own = append(n.own, c)
+			}
 			if c.Messages > n.runs[c.StartTime].Messages {
 				n.runs[c.StartTime] = c
 			}
@@ -65,15 +71,16 @@ func (n crashedNode) losses() (total int64, byQueue map[channelName]int64) {
 	return total, byQueue
 }
 
-// mayHaveLost reports whether the node keeps a topic in memory. Its last moments are never counted.
+// mayHaveLost reports whether the node had a memory topic at a crash. Its last moments are never counted.
 func (n crashedNode) mayHaveLost(t TopicRow) bool {
-	return t.Safety.Durability == "memory" && slices.Contains(t.Nodes, n.name)
+	hadIt := n.own == nil || slices.ContainsFunc(n.own, func(c api.Crash) bool { return c.Topics == nil || slices.Contains(c.Topics, t.Name) })
+	return hadIt && t.Safety.Durability == "memory" && slices.Contains(t.Nodes, n.name)
 }
 
 // crashNotes returns a note for each node that has lately lost messages in a crash, or may have.
 func (s *MeshState) crashNotes() (notes []string) {
 	for _, n := range s.members.crashedNodes() {
-		text := "node " + n.name + " came back from a crash " + FormatDuration(n.ago) + " ago, and has lost "
+		text := "node " + n.name + " came back from a crash " + FormatDuration(n.ago) + " ago, and has lost any messages that it had only in memory"
 		total, byQueue := n.losses()
 		var topics []string
 		for q := range byQueue {
@@ -81,9 +88,9 @@ func (s *MeshState) crashNotes() (notes []string) {
 		}
 		switch {
 		case total > 0:
-			notes = append(notes, text+"about "+Plural(total, "message")+" that it had only in memory, of "+theTopics(topics))
+			notes = append(notes, text+"; when last seen before, it had about "+Plural(total, "message")+" there, of "+theTopics(topics))
 		case slices.ContainsFunc(s.Topics, n.mayHaveLost):
-			notes = append(notes, text+"any messages that it had only in memory")
+			notes = append(notes, text)
 		}
 	}
 	return firstNotes(notes, "other crashed node")
@@ -104,7 +111,7 @@ func (s *MeshState) CrashNote(topic, channel string) string {
 	}
 	switch {
 	case lost > 0:
-		return "plus about " + Grouped(lost) + " in the recent crash of " + JoinNames(nodes)
+		return "plus any unfinished of about " + Grouped(lost) + " in memory before the recent crash of " + JoinNames(nodes)
 	case nodes != nil:
 		return "not counting any in the recent crash of " + JoinNames(nodes)
 	}

@@ -29,10 +29,12 @@ func TestCrashNotes(t *testing.T) {
 		reports      [3][]api.Crash
 		status, page string
 	}{
-		"two observers":         {[3][]api.Crash{{first}, {own}, {first}}, "about 9 messages", "plus about 3 in"},
-		"two crashes":           {[3][]api.Crash{{first}, {own, own}, {first, second}}, "about 18 messages", "plus about 6 in"},
+		"two observers":         {[3][]api.Crash{{first}, {own}, {first}}, "last seen before, it had about 9 messages", "unfinished of about 3 in"},
+		"two crashes":           {[3][]api.Crash{{first}, {own, own}, {first, second}}, "about 18 messages", "unfinished of about 6 in"},
 		"no observer":           {[3][]api.Crash{{}, {own}, {}}, "any messages", "not counting"},
-		"a node without events": {[3][]api.Crash{{first}, nil, {}}, "about 9 messages", "plus about 3 in"},
+		"a node without events": {[3][]api.Crash{{first}, nil, {}}, "last seen before, it had about 9 messages", "unfinished of about 3 in"},
+		"an older topic":        {[3][]api.Crash{{}, {{Node: "n2", Topics: []string{"jobs"}}}, {}}, "any messages", "not counting"},
+		"a later topic":         {[3][]api.Crash{{}, {{Node: "n2", Topics: []string{}}}, {}}, "", ""},
 		"a missed clean stop":   {[3][]api.Crash{{first}, {}, {}}, "", ""},
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -46,43 +46,80 @@ func (a *Admin) latestErrors(ctx context.Context, s *MeshState, c *ChannelRow) [
 // which raise no counter.
 func (c *ChannelRow) hasFailed() bool { return c.Requeues+c.Timeouts > 0 }
 
-// talliesOf returns the tallies of a node. One of release 0.14.0 has an entry for each worker instead.
-func talliesOf(answer *api.Failures) (all []api.FailureTally) {
-	if answer.Tallies != nil {
-		return answer.Tallies
+// talliesOf returns the tallies of a node, each with the connection that stands out there. On one node,
+// connections tell apart the processes that share a name. Over several, one process has many.
+func talliesOf(answer *api.Failures) []api.FailureTally {
+	all := slices.Clone(answer.Tallies)
+	if all == nil { // release 0.14.0 has an entry for each connection instead
+		for _, f := range answer.Errors {
+			all = append(all, api.FailureTally{Failure: f, ByConnection: map[string]int64{plaintext.ConnectionName(f.Worker): f.Count}})
+		}
+		all = sumByError(all)
 	}
-	for _, f := range answer.Errors {
-		all = append(all, api.FailureTally{Failure: f, ByWorker: map[string]int64{plaintext.WithoutPort(f.Worker): f.Count}})
+	for i, t := range all {
+		all[i].TopWorker, all[i].TopWorkerCount = outstanding(t.ByConnection)
 	}
 	return all
 }
 
-// mergeFailures returns the newest failures. It sums up those with the same reason and error, apart from ids in the text.
-func mergeFailures(all []api.FailureTally) []api.Failure {
+// sumByError sums up the tallies with the same reason and error, apart from ids in the text. The newest comes first.
+func sumByError(all []api.FailureTally) (rows []api.FailureTally) {
 	slices.SortStableFunc(all, func(x, y api.FailureTally) int { return cmp.Compare(x.AgoMs, y.AgoMs) })
-	var rows []*api.FailureTally
-	byError := map[string]*api.FailureTally{}
+	indexOf := map[string]int{}
 	for _, t := range all {
 		key := t.Reason + ": " + plaintext.WithoutIDs(t.Error)
-		row := byError[key]
-		if row == nil {
-			row = &api.FailureTally{Failure: t.Failure, ByWorker: map[string]int64{}} // t's own map is cached
-			byError[key], rows = row, append(rows, row)
-		} else {
-			row.Count += t.Count
-			row.Workers, row.MoreWorkers = max(row.Workers, t.Workers), row.MoreWorkers || t.MoreWorkers
+		if _, has := indexOf[key]; !has {
+			first := api.FailureTally{Failure: t.Failure, ByConnection: map[string]int64{}} // t's own map is cached
+			first.Count = 0
+			indexOf[key], rows = len(rows), append(rows, first)
 		}
-		for name, count := range t.ByWorker {
-			row.ByWorker[name] += count
+		row := &rows[indexOf[key]]
+		row.Count += t.Count
+		for name, count := range t.ByConnection {
+			row.ByConnection[name] += count
+		}
+		row.Connections = max(row.Connections, t.Connections, len(row.ByConnection))
+		row.MoreWorkers = row.MoreWorkers || t.MoreWorkers
+		if t.TopWorkerCount > row.TopWorkerCount {
+			row.TopWorker, row.TopWorkerCount = t.TopWorker, t.TopWorkerCount
 		}
 	}
-	merged := []api.Failure{}
+	return rows
+}
+
+// mergeFailures returns the newest failures in the tallies of all nodes.
+func mergeFailures(all []api.FailureTally) []api.Failure {
+	rows, merged := sumByError(all), []api.Failure{}
 	for _, row := range rows[:min(len(rows), shownErrors)] {
-		row.SumUp()
+		byWorker := map[string]int64{}
+		for name, count := range row.ByConnection {
+			byWorker[plaintext.WithoutPort(name)] += count
+		}
+		row.Workers, row.TopWorkerCount = len(byWorker), row.ByConnection[row.TopWorker]
+		// A connection says more than its worker's name, unless most of that worker's failures were on others.
+		name, count := outstanding(byWorker)
+		if isMinor := row.TopWorkerCount*int64(row.Connections) <= row.Count; isMinor || count > 2*row.TopWorkerCount {
+			row.TopWorker, row.TopWorkerCount = name, count
+		}
 		makeOneLine(&row.Reason, &row.Error, &row.ID, &row.Worker, &row.TopWorker)
 		merged = append(merged, row.Failure)
 	}
 	return merged
+}
+
+// outstanding returns the name whose count is far above the others, or else zero values.
+func outstanding(counts map[string]int64) (top string, most int64) {
+	var sum int64
+	for name, count := range counts {
+		sum += count
+		if count > most || (count == most && name < top) {
+			top, most = name, count
+		}
+	}
+	if others := int64(len(counts) - 1); others < 1 || most < outstandingCount || most*others < outstandingFactor*(sum-most) {
+		return "", 0
+	}
+	return top, most
 }
 
 // makeOneLine escapes texts that a node has sent, because anybody may register with a lookup as one.
@@ -95,28 +132,26 @@ func makeOneLine(texts ...*string) {
 // DescribeOtherWorkers returns what follows the name of a failure's latest worker, such as " and 9 more". It
 // names a worker that has failed far more often than the others. It is empty if there are no others.
 func DescribeOtherWorkers(f api.Failure) string {
-	others := int64(f.Workers - 1)
-	if others < 1 {
+	var text string
+	atLeast := keepIf(f.MoreWorkers, "at least ")
+	switch {
+	case f.Connections <= 1:
 		return ""
-	}
-	text := fmt.Sprintf(" and %d more", others)
-	if f.MoreWorkers {
-		text = fmt.Sprintf(" and at least %d more", others)
-	}
-	if !HasOutstandingWorker(f) {
-		return text
+	case f.Workers == 1:
+		text = " and " + atLeast + Plural(int64(f.Connections-1), "more connection")
+	case f.Workers == f.Connections || f.MoreWorkers:
+		text = fmt.Sprintf(" and %s%d more", atLeast, f.Workers-1)
+	default:
+		text = fmt.Sprintf(" and %d more (%d connections)", f.Workers-1, f.Connections)
 	}
 	top := f.TopWorker
-	if top == plaintext.WithoutPort(f.Worker) {
+	switch top {
+	case "":
+		return text + keepIf(f.Workers == 1 && !f.MoreWorkers, " of that name")
+	case plaintext.ConnectionName(f.Worker):
 		top = "this one"
 	}
-	return text + ", but " + Plural(f.TopWorkerCount, "time") + " at " + top
-}
-
-// HasOutstandingWorker reports whether one of several workers has had a failure far more often than the others.
-func HasOutstandingWorker(f api.Failure) bool {
-	others, atOthers := int64(f.Workers-1), f.Count-f.TopWorkerCount
-	return others > 0 && f.TopWorkerCount >= outstandingCount && f.TopWorkerCount*others >= outstandingFactor*atOthers
+	return text + ", but " + atLeast + Plural(f.TopWorkerCount, "time") + " at " + top
 }
 
 // addErrors adds the latest errors of the channels that are worst off: the stuck ones, and then those with most unfinished messages.

@@ -26,7 +26,7 @@ func TestErrorsAreTextAndOnlyForThoseWhoMayConsume(t *testing.T) {
 		"GET /nodes": withADeadNode()["GET /nodes"],
 	})
 	text, page := read(t, site(t, node, admin.AdminRole), "/topics/orders/billing")
-	if !strings.Contains(text, `&lt;b&gt;secret&lt;/b&gt;\x1b `) || !strings.Contains(text, "pod-7 and no other worker 40 ") || strings.Contains(page, "<b>secret") {
+	if !strings.Contains(text, `&lt;b&gt;secret&lt;/b&gt;\x1b `) || !strings.Contains(text, "pod-7 and no other client 40 ") || strings.Contains(page, "<b>secret") {
 		t.Errorf("the page lacks the error, or has it as markup: %s", text)
 	}
 	if !strings.Contains(page, `<pre>&lt;b&gt;secret\a</pre>`) || strings.Contains(page, "<pre>older") {

@@ -103,7 +103,7 @@ func (p *Pages) errorRows(v *visit, c *admin.ChannelDetail) []errorRow {
 	return mapSlice(c.Errors, func(f api.Failure) errorRow {
 		row := errorRow{
 			Failure: f, Key: errorKey(f.Reason, f.Error),
-			OtherWorkers: admin.DescribeOtherWorkers(f), StandsOut: admin.HasOutstandingWorker(f),
+			OtherWorkers: admin.DescribeOtherWorkers(f), StandsOut: f.TopWorker != "",
 			Cell: errorCell{Reason: f.Reason, Error: f.Error, Origin: origin, Page: v},
 		}
 		row.Cell.setTraces(byKey[row.Key], traces.missing)

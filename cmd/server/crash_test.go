@@ -37,6 +37,7 @@ func TestOverviewAndChannelPageShowTheLossOfACrash(t *testing.T) {
 	await("GET", observer.HTTP+"/remembered?node="+victim.HTTP, `"channel_name":"c","depth":3`)
 	victim.Crash()
 	victim.Restart()
-	await("GET", victim.AdminHTTP+"/api/v1/overview", "lost about 3 messages")
-	await("GET", victim.AdminHTTP+"/topics/jobs/c", "plus about 3 in the recent crash")
+	await("GET", victim.AdminHTTP+"/api/v1/overview", "had about 3 messages")
+	await("GET", victim.AdminHTTP+"/topics/jobs/c", "about 3 in memory before the recent crash")
+	await("GET", victim.HTTP+"/vitals", `"topics":["jobs"]`)
 }

@@ -9,22 +9,12 @@ type Failures struct {
 	Tallies []FailureTally `json:"tallies,omitempty"`
 }
 
-// FailureTally is a Failure with the share of each worker.
+// FailureTally is a Failure with the share of each connection.
 type FailureTally struct {
 	Failure
 
-	// ByWorker counts the failures by the worker's name. With more_workers, it lacks some that had few.
-	ByWorker map[string]int64 `json:"by_worker"`
-}
-
-// SumUp sets Workers, TopWorker and TopWorkerCount from ByWorker. It never lowers Workers.
-func (t *FailureTally) SumUp() {
-	t.Workers, t.TopWorker, t.TopWorkerCount = max(t.Workers, len(t.ByWorker)), "", 0
-	for name, count := range t.ByWorker {
-		if count > t.TopWorkerCount || (count == t.TopWorkerCount && name < t.TopWorker) {
-			t.TopWorker, t.TopWorkerCount = name, count
-		}
-	}
+	// ByConnection counts the failures by the client's name and address. With more_workers, it lacks some that had few.
+	ByConnection map[string]int64 `json:"by_connection"`
 }
 
 // Failure is one way in which workers have failed messages of a channel. Its texts have escapes in place of control characters.
@@ -50,13 +40,16 @@ type Failure struct {
 	// AgoMs is the time since the last such failure, in milliseconds.
 	AgoMs int64 `json:"ago_ms"`
 
-	// Workers is the number of workers that have failed this way. Connections with the same client id and host count as one.
+	// Connections is the number of connections that have failed this way. A worker over HTTP counts as one.
+	Connections int `json:"connections,omitempty"`
+
+	// Workers is the number of different client ids and hosts among them. Only sums over all nodes have it.
 	Workers int `json:"workers,omitempty"`
 
-	// MoreWorkers is set if they were too many to tell apart, so that their number may be higher.
+	// MoreWorkers is set if they were too many to tell apart, so that these numbers may be higher.
 	MoreWorkers bool `json:"more_workers,omitempty"`
 
-	// TopWorker names the worker that has failed this way most often.
+	// TopWorker names the worker or connection, if any, that has failed this way far more often than the others. Only sums over all nodes have it.
 	TopWorker string `json:"top_worker,omitempty"`
 
 	// TopWorkerCount is that worker's part of the count.

@@ -25,6 +25,9 @@ type Crash struct {
 
 	// Queues has the largest losses. An entry without a channel is the total of its topic.
 	Queues []Drop `json:"queues,omitempty"`
+
+	// Topics has those with which the node came back. It is absent if they are many, or another node reports the crash.
+	Topics []string `json:"topics,omitzero"`
 }
 
 // Lockout describes a consumer that a node has turned away, or a client that has failed to log in.

@@ -19,7 +19,8 @@ func ClientName(id, host string) string {
 }
 
 // WithoutPort turns the name of a connection, "NAME (HOST:PORT)", into that of its worker, which may
-// connect again or to several nodes. A bare address keeps its TCP port, as nothing else tells those apart.
+// connect again or to several nodes. Processes on one host may share it. A bare address keeps its TCP port,
+// as nothing else tells those apart.
 func WithoutPort(connection string) string {
 	switch i := strings.LastIndexByte(connection, ':'); {
 	case strings.HasSuffix(connection, ")") && i > strings.LastIndexByte(connection, '('):
@@ -28,6 +29,15 @@ func WithoutPort(connection string) string {
 		return connection[:i]
 	}
 	return connection
+}
+
+// ConnectionName returns the name under which a client's failures are counted. A worker over HTTP counts
+// as one connection, because its port is only a serial number that each node gives it.
+func ConnectionName(client string) string {
+	if strings.HasPrefix(client[strings.LastIndexByte(client, ':')+1:], "http-") {
+		return WithoutPort(client)
+	}
+	return client
 }
 
 // maxName is how many bytes a node keeps of a name that a client gives itself.

@@ -55,7 +55,7 @@ func TestSourceNodeLearnsWhoFailedItsMessage(t *testing.T) {
 					t.Fatalf("got %+v, want one error", got)
 				}
 				want := api.Failure{Worker: "pod-7", Reason: c.reason, Error: c.error, Count: 1, ID: id.String(), Attempt: 1, AgoMs: got[0].AgoMs}
-				want.Workers, want.TopWorker, want.TopWorkerCount = 1, want.Worker, 1
+				want.Connections = 1
 				if got[0] != want {
 					t.Errorf("got %+v, want %+v", got[0], want)
 				}

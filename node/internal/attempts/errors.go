@@ -40,13 +40,12 @@ func (r *Records) Failures(now int64) api.Failures {
 		latest.addAll(&blocks[i])
 	}
 	for _, e := range slices.Backward(latest) {
-		t := api.FailureTally{ByWorker: e.workers.byName, Failure: api.Failure{
+		t := api.FailureTally{ByConnection: e.workers.byName, Failure: api.Failure{
 			Worker: e.Worker, Reason: e.ListedAs, Error: e.Error, Count: e.count,
 			ID: cmp.Or(e.Alias, e.last.id).String(), Attempt: int(e.last.attempt),
-			AgoMs:   time.Duration(max(now-e.last.ended, 0)).Milliseconds(),
-			Workers: e.workers.atLeast, MoreWorkers: e.workers.atLeast > 0,
+			AgoMs:       time.Duration(max(now-e.last.ended, 0)).Milliseconds(),
+			Connections: max(e.workers.atLeast, len(e.workers.byName)), MoreWorkers: e.workers.atLeast > 0,
 		}}
-		t.SumUp()
 		all.Tallies = append(all.Tallies, t)
 		if len(all.Errors) < maxErrors {
 			all.Errors = append(all.Errors, t.Failure)
@@ -92,7 +91,7 @@ func (list *errorList) addAll(b *block) {
 	}
 	var workers [maxLabels]string
 	for i := range b.labels {
-		workers[i] = plaintext.WithoutPort(b.labels[i].Worker)
+		workers[i] = plaintext.ConnectionName(b.labels[i].Worker)
 	}
 	for _, e := range b.entries {
 		if l := &b.labels[e.label]; l.ListedAs != "" {

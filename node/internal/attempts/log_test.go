@@ -202,7 +202,7 @@ func TestAnErrorOfManyWorkersDoesNotPushOutARareOne(t *testing.T) {
 	for id := range 100 {
 		fail(r, id, fmt.Sprint(id), fmt.Sprint("order ", id))
 	}
-	if got := r.Failures(0).Errors; len(got) != 2 || got[0].Workers != 100 || got[1].Error != "rare" {
+	if got := r.Failures(0).Errors; len(got) != 2 || got[0].Connections != 100 || got[1].Error != "rare" {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -211,14 +211,14 @@ func TestCountsAreTrueWithManyErrorsAndWorkers(t *testing.T) {
 	const kinds, workers, times = 3 * maxErrors, 7, 700 // more than the records hold
 	r := NewLog(4 * smallNode).NewRecords()
 	for id := range kinds * times {
-		fail(r, id, fmt.Sprintf("pod-%d (10.0.0.1:%d)", id%workers, id), fmt.Sprint("status ", id%kinds))
+		fail(r, id, fmt.Sprintf("pod-%d (10.0.0.1:http-%d)", id%workers, id), fmt.Sprint("status ", id%kinds))
 	}
 	for id := range 2 * maxCounted {
 		fail(r, id, "w", fmt.Sprint("code ", id))
 	}
 	r.Failures(0) // reading must change nothing
 	for _, got := range r.Failures(0).Tallies[maxCounted-kinds:] {
-		if got.Count != times || got.Workers != workers || got.MoreWorkers || got.TopWorkerCount != times/workers {
+		if got.Count != times || got.Connections != workers || got.MoreWorkers || got.ByConnection["pod-0 (10.0.0.1)"] != times/workers {
 			t.Fatalf("got %+v", got)
 		}
 	}
@@ -229,11 +229,11 @@ func TestABrokenWorkerStandsOutAmongCountlessOthers(t *testing.T) {
 		const times = 5 * maxWorkers
 		r := NewLog(memory).NewRecords()
 		for id := range times {
-			fail(r, id, "broken", "timeout")
-			fail(r, id, fmt.Sprint("pod-", id), "timeout")
+			fail(r, id, "app (h:0)", "timeout")
+			fail(r, id, fmt.Sprintf("app (h:%d)", id+1), "timeout")
 		}
-		got := r.Failures(0).Errors[0]
-		if got.Count != 2*times || !got.MoreWorkers || got.Workers > maxWorkers || got.TopWorker != "broken" || got.TopWorkerCount != times {
+		got := r.Failures(0).Tallies[0]
+		if got.Count != 2*times || !got.MoreWorkers || got.Connections > maxWorkers || got.ByConnection["app (h:0)"] != times {
 			t.Errorf("got %+v", got)
 		}
 	}

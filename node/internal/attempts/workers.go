@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	// maxWorkers is the number of workers that one error tells apart.
+	// maxWorkers is the number of connections that one error tells apart.
 	maxWorkers = 1000
 
 	// mapBytes and workerBytes estimate the memory of an empty map, and of an entry without its name.
@@ -15,7 +15,7 @@ const (
 	workerBytes = 48
 )
 
-// workerCounts says how often each worker has had an error. The zero value is ready for use.
+// workerCounts says how often each connection has had an error. The zero value is ready for use.
 type workerCounts struct {
 	byName map[string]int64
 
