@@ -5,7 +5,7 @@ import time
 from datetime import UTC, datetime, timedelta
 
 import pytest
-from harness import Exchange, wait
+from harness import PATIENCE, Exchange, wait
 
 from nsqmesh import AsyncClient, Client, Published, RequestError
 
@@ -109,12 +109,15 @@ def test_publishes_do_not_pile_up_during_an_outage():
     assert any("was not sent" in str(error) and not error.unconfirmed for error in errors)
 
 
-def test_close_waits_for_the_publishes_under_way(node, queue):
+def test_close_waits_for_the_publishes_under_way(proxy, queue):
     async def main():
-        async with AsyncClient(node.address, timeout=600) as mesh:
-            tasks = [asyncio.create_task(mesh.publish(queue.topic, number)) for number in range(200)]
-            await asyncio.sleep(0)
-        assert queue.count("message") == len(tasks)
+        mesh, release = AsyncClient(proxy.address, timeout=600), threading.Event()
+        proxy.faults["/pub"] = lambda exchange: release.wait(PATIENCE) and exchange.pass_on()
+        tasks = [asyncio.create_task(call) for call in (mesh.publish(queue.topic, "x"), mesh.close())]
+        done_early, _ = await asyncio.wait(tasks, timeout=0.2)
+        release.set()
+        await asyncio.gather(*tasks)
+        assert not done_early
 
     asyncio.run(main())
 
