@@ -176,7 +176,7 @@ class Client {
 
 /** @param {import('./request.js').Response} response */
 function publishResult({resent, headers}) {
-  return {resent, duplicates: Number(headers['x-nsqmesh-duplicates'] ?? 0)}
+  return {resent, duplicates: Number(headers.get('x-nsqmesh-duplicates') ?? 0)}
 }
 
 module.exports = {Client}

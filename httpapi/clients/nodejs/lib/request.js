@@ -20,7 +20,7 @@
 /**
  * @typedef {object} Response
  * @property {any} result
- * @property {import('node:http').IncomingHttpHeaders} headers
+ * @property {Map<string, string>} headers
  * @property {boolean} resent Whether an earlier try may have taken effect too.
  */
 
@@ -89,10 +89,10 @@ function resultOf({route, resultField}, status, body) {
 
 /**
  * Classifies an error of the network.
- * @param {NodeJS.ErrnoException & {rawPacket?: Buffer}} error
+ * @param {NodeJS.ErrnoException} error
  * @param {boolean} connected Whether the request may have left.
  */
-function failureOf({code = '', message, rawPacket}, connected) {
+function failureOf({code = '', message}, connected) {
   if (/alert (\w+ certificate|certificate \w+|unknown ca)/.test(message)) {
     return new Misconfigured(`it needs a client certificate that it trusts, in the option tls (${code})`)
   }
@@ -102,8 +102,7 @@ function failureOf({code = '', message, rawPacket}, connected) {
   if (!connected && /wrong version number|packet length too long/.test(message)) {
     return new Misconfigured(`this port does not speak TLS; ${PORTS}`)
   }
-  // The protocol's frames begin with their size.
-  if (rawPacket?.[0] === 0) return new Misconfigured(`this port speaks NSQ's TCP protocol; ${PORTS}`)
+  if (message === 'E_BAD_PROTOCOL') return new Misconfigured(`this port speaks NSQ's TCP protocol; ${PORTS}`)
   return new FailedTry(message.trim() || code, {unconfirmed: connected})
 }
 

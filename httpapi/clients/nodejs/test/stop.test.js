@@ -3,6 +3,7 @@
 const assert = require('node:assert/strict')
 const {test} = require('node:test')
 const {once} = require('node:events')
+const {Socket} = require('node:net')
 const {constants} = require('node:os')
 const {setTimeout: sleep} = require('node:timers/promises')
 const {Reject} = require('nsqmesh')
@@ -11,19 +12,21 @@ const {Rig, wait} = require('./harness.js')
 for (const scheme of ['http', 'https']) {
   test(`an idle worker does not wait for its poll over ${scheme}`, async t => {
     const rig = await (scheme === 'https' ? Rig.withSecuredNode(t) : Rig.withNode(t))
-    const library = require(`node:${scheme}`)
-    const {request} = library
-    const {mock} = t.mock.method(library, 'request', options =>
-      request({...options, path: options.path.replace('wait=5s', 'wait=5m')}),
-    )
+    const {write} = Socket.prototype
+    let polls = 0
+    t.mock.method(Socket.prototype, 'write', function (data, ...more) {
+      const isPoll = typeof data === 'string' && data.startsWith('POST /receive')
+      if (isPoll) polls++
+      return write.call(this, isPoll ? data.replace('wait=5s', 'wait=5m') : data, ...more)
+    })
     const worker = await rig.client(rig.addresses[scheme], rig.login).work('t', 'c', String)
-    await wait(() => mock.callCount() === 2)
+    await wait(() => polls === 2)
     let hasStopped = false
     worker.stop().then(() => {
       hasStopped = true
     })
     await wait(() => hasStopped)
-    assert.deepEqual([mock.callCount(), rig.logs], [2, []])
+    assert.deepEqual([polls, rig.logs], [2, []])
   })
 }
 

@@ -5,21 +5,19 @@ import socket
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
-from http.client import HTTPResponse
 from threading import Event, Lock
 from time import monotonic
-from typing import Any, Final, cast
+from typing import Any, Final
 from urllib.parse import SplitResult
+
+from ._response import HttpResponse, read_response
 
 # Firewalls and load balancers forget idle connections, often after a minute and without a word.
 _MAX_IDLE: Final = 50
 
 
 class Connection:
-    """A connection that one thread uses at a time. Deadlines are on the monotonic clock.
-
-    HTTPConnection would not do, because its timeout starts again with each byte that arrives.
-    """
+    """A connection that one thread uses at a time. Deadlines are on the monotonic clock."""
 
     def __init__(self, url: SplitResult, tls: ssl.SSLContext | None, timeout: float) -> None:
         port = url.port or (443 if tls else 80)
@@ -40,13 +38,10 @@ class Connection:
             return False  # A node hangs up on a body that is too large, and its response says so.
         return True
 
-    def receive(self, deadline: float) -> tuple[HTTPResponse, bytes]:
-        """Read a response and its body."""
-        with HTTPResponse(cast(socket.socket, _Reader(self._socket, deadline))) as response:
-            response.begin()
-            body = response.read()
+    def receive(self, deadline: float) -> HttpResponse:
+        response = read_response(io.BufferedReader(_Reader(self._socket, deadline)))
         self._reusable_until = monotonic() + _MAX_IDLE
-        return response, body
+        return response
 
     def is_reusable(self) -> bool:
         """Report whether an idle connection is still open. A request on a closed one would be in doubt."""
@@ -98,14 +93,11 @@ class Cancellation(Event):
 
 
 class _Reader(io.RawIOBase):
-    """Reads a socket until a deadline. It stands in for the socket of an HTTPResponse."""
+    """Reads a socket until a deadline. A socket's own timeout starts again with each byte."""
 
     def __init__(self, sock: socket.socket, deadline: float) -> None:
         self._socket = sock
         self._deadline = deadline
-
-    def makefile(self, _mode: str) -> io.BufferedIOBase:
-        return io.BufferedReader(self)
 
     def readable(self) -> bool:
         return True

@@ -19,8 +19,6 @@ class Job:
         id: The message's id, which stays the same when the job is retried.
         attempts: The number of this attempt, from 1.
         timestamp: When the message was published.
-        interrupted: Set when a stop has waited `stop_timeout` for the job. The handler should then
-            raise an exception, which gives the job back. Returning would finish it.
     """
 
     def __init__(self, body: object, attempts: int = 1) -> None:
@@ -28,7 +26,15 @@ class Job:
         self.id: str = "0" * 16
         self.attempts: int = attempts
         self.timestamp: datetime = datetime.now(UTC)
-        self.interrupted: Event = Event()
+
+    @property
+    def interrupted(self) -> Event:
+        """Is set when a stop has waited `stop_timeout` for the job.
+
+        The handler should then raise an exception, which gives the job back. Returning would finish it.
+        """
+        event: Event = vars(self).setdefault("_interrupted", Event())  # It is costly, and few jobs need one.
+        return event
 
     @property
     def text(self) -> str:
@@ -45,8 +51,9 @@ class Job:
 
 def job_of(message: dict[str, Any]) -> Job:
     """Return the job for a message in the response to a poll."""
-    body = message["body"] if "body" in message else b64decode(message["body_base64"])
-    job = Job(body, message["attempts"])
+    job = Job.__new__(Job)  # The constructor's defaults would only cost time.
+    job.body = message["body"].encode() if "body" in message else b64decode(message["body_base64"])
+    job.attempts = message["attempts"]
     job.id = message["id"]
     job.timestamp = datetime.fromisoformat(message["timestamp"])
     return job

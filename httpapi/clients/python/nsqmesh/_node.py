@@ -2,7 +2,7 @@
 
 from collections import deque
 from contextlib import AbstractContextManager, nullcontext, suppress
-from http.client import HTTPException
+from functools import lru_cache
 from time import monotonic
 from urllib.parse import SplitResult, urlencode
 
@@ -34,7 +34,7 @@ class Node:
     def send(self, request: Request, timeout: float) -> Response:
         """Try a request once. Raises FailedTry."""
         head = (
-            f"POST {self._url.path}/{request.route}?{urlencode(request.query)} HTTP/1.1\r\n"
+            f"POST {self._url.path}/{request.route}?{_encode_query(*request.query.items())} HTTP/1.1\r\n"
             f"{self._headers}Content-Length: {len(request.body)}\r\n\r\n"
         )
         connection, sent = self._take_idle(), False
@@ -43,19 +43,19 @@ class Node:
             deadline = monotonic() + timeout + request.wait
             sent = connection.send(head.encode() + request.body, deadline)
             with self._watch(request, connection):
-                response, body = connection.receive(deadline)
+                response = connection.receive(deadline)
             if request.route == "receive":
-                self._is_direct = response.headers["X-Nsqmesh-Client-Port"] == connection.local_port
-            if sent and not response.will_close:
+                self._is_direct = response.headers.get("x-nsqmesh-client-port") == connection.local_port
+            if sent and response.keep_alive:
                 self._idle.append(connection)
                 connection = None
-        except (OSError, HTTPException) as error:
+        except OSError as error:
             self.disconnect()  # The other connections are probably broken too.
             raise failure_of(error, sent=sent) from error
         finally:
             if connection:
                 connection.close()
-        return Response(result_of(request, response.status, body), response.headers)
+        return Response(result_of(request, response.status, response.body), response.headers)
 
     def disconnect(self) -> None:
         """Close the idle connections."""
@@ -76,3 +76,8 @@ class Node:
         if request.wait and request.cancellation and self._is_direct:
             return request.cancellation.watching(connection)
         return nullcontext()
+
+
+@lru_cache  # A busy client repeats a few queries.
+def _encode_query(*pairs: tuple[str, str | int]) -> str:
+    return urlencode(pairs)

@@ -49,11 +49,11 @@ def batch_request(topic: str, bodies: Iterable[object]) -> Request | None:
 
 
 def cancel_request(topic: str, job_id: str | int) -> Request:
-    return Request("cancel", {"topic": check_name("topic", topic), "id": job_id}, result_field="result")
+    return Request("cancel", {"topic": check_name("topic", topic), "id": str(job_id)}, result_field="result")
 
 
 def publish_result(response: Response) -> Published:
-    return Published(response.resent, int(response.headers.get("X-Nsqmesh-Duplicates", 0)))
+    return Published(response.resent, int(response.headers.get("x-nsqmesh-duplicates", 0)))
 
 
 def cancel_result(response: Response) -> CancelResult:

@@ -3,8 +3,6 @@
 import json
 import ssl
 from dataclasses import dataclass
-from email.message import Message
-from http.client import BadStatusLine
 from typing import Any, Final
 
 from ._connection import Cancellation
@@ -38,7 +36,7 @@ class Response:
     """A node's result. `resent` says that an earlier try may have taken effect too."""
 
     result: Any
-    headers: Message
+    headers: dict[str, str]
     resent: bool = False
 
 
@@ -101,7 +99,7 @@ def result_of(request: Request, status: int, body: bytes) -> Any:
     raise Refused(reason, code, status)
 
 
-def failure_of(error: Exception, *, sent: bool) -> FailedTry:
+def failure_of(error: OSError, *, sent: bool) -> FailedTry:
     """Classify an error of the network. `sent` says whether the whole request had left."""
     if isinstance(error, ssl.SSLCertVerificationError):
         return Misconfigured(
@@ -114,14 +112,14 @@ def failure_of(error: Exception, *, sent: bool) -> FailedTry:
         return Misconfigured(
             f"it needs a client certificate that it trusts, in the option tls ({tls_reason})"
         )
-    if isinstance(error, BadStatusLine) and "E_BAD_PROTOCOL" in str(error):
+    if "E_BAD_PROTOCOL" in str(error):
         return Misconfigured(f"this port speaks NSQ's TCP protocol; {_PORTS}")
     return FailedTry(str(error) or type(error).__name__, unconfirmed=sent)
 
 
 def _parse(body: bytes) -> dict[str, Any]:
     try:
-        document = json.loads(body)
+        document = json.loads(body.decode())
     except ValueError:
         return {}
     return document if isinstance(document, dict) else {}

@@ -1,0 +1,78 @@
+'use strict'
+
+const {once} = require('node:events')
+const net = require('node:net')
+const tls = require('node:tls')
+const {ResponseReader} = require('./response.js')
+const {setDeadline} = require('./timers.js')
+
+// Firewalls and load balancers forget idle connections, often after a minute and without a word.
+const MAX_IDLE_MS = 50_000
+
+/** A connection that carries one request at a time. Only a request's deadline keeps the process alive. */
+class Connection {
+  localPort = ''
+  #socket
+  #reader = new ResponseReader()
+  #reusableUntil = 0
+  #expire = () => this.#socket.destroy(new Error('timed out'))
+
+  /**
+   * @param {URL} url
+   * @param {tls.ConnectionOptions | undefined} tlsOptions
+   */
+  constructor({protocol, hostname, port}, tlsOptions) {
+    const host = hostname.replace(/^\[|\]$/g, '')
+    const servername = net.isIP(host) ? undefined : host
+    this.#socket =
+      protocol === 'https:'
+        ? tls.connect({servername, ...tlsOptions, host, port: Number(port || 443)})
+        : net.connect({host, port: Number(port || 80)})
+    this.#socket.setNoDelay().unref()
+    this.#socket.on('data', chunk => this.#reader.push(chunk))
+    this.#socket.on('error', error => this.#reader.end(error))
+    for (const event of ['end', 'close']) this.#socket.on(event, () => this.#reader.end())
+  }
+
+  /** Whether an idle connection is still open. A request on a closed one would be in doubt. */
+  get isReusable() {
+    return this.#socket.writable && this.#reader.isQuiet && performance.now() < this.#reusableUntil
+  }
+
+  /** @param {number} timeoutMs */
+  async awaitOpen(timeoutMs) {
+    const opened = once(this.#socket, this.#socket instanceof tls.TLSSocket ? 'secureConnect' : 'connect')
+    const deadline = setDeadline(this.#expire, timeoutMs)
+    await opened.finally(() => clearTimeout(deadline))
+    this.localPort = `${this.#socket.localPort}`
+  }
+
+  /**
+   * Sends a request, and reads its response.
+   * @param {string | Buffer} request
+   * @param {number} timeoutMs
+   * @param {AbortSignal} [signal] It closes the sending half, which tells the node that a poll is over.
+   *   A response that is on its way still arrives.
+   */
+  async exchange(request, timeoutMs, signal) {
+    this.#socket.write(request)
+    const closeSendingHalf = () => this.#socket.end()
+    if (signal?.aborted) closeSendingHalf()
+    signal?.addEventListener('abort', closeSendingHalf)
+    const deadline = setDeadline(this.#expire, timeoutMs)
+    try {
+      const response = await this.#reader.read()
+      this.#reusableUntil = response.keepAlive ? performance.now() + MAX_IDLE_MS : 0
+      return response
+    } finally {
+      clearTimeout(deadline)
+      signal?.removeEventListener('abort', closeSendingHalf)
+    }
+  }
+
+  close() {
+    this.#socket.destroy()
+  }
+}
+
+module.exports = {Connection}
