@@ -28,7 +28,6 @@ class Connection {
       protocol === 'https:'
         ? tls.connect({servername, ...tlsOptions, host, port: Number(port || 443)})
         : net.connect({host, port: Number(port || 80)})
-    this.#socket.setNoDelay().unref()
     this.#socket.on('data', chunk => this.#reader.push(chunk))
     this.#socket.on('error', error => this.#reader.end(error))
     for (const event of ['end', 'close']) this.#socket.on(event, () => this.#reader.end())
@@ -44,6 +43,7 @@ class Connection {
     const opened = once(this.#socket, this.#socket instanceof tls.TLSSocket ? 'secureConnect' : 'connect')
     const deadline = setDeadline(this.#expire, timeoutMs)
     await opened.finally(() => clearTimeout(deadline))
+    this.#socket.setNoDelay().unref() // Not earlier, because each address of a host gets a new handle.
     this.localPort = `${this.#socket.localPort}`
   }
 

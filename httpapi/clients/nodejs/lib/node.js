@@ -7,7 +7,7 @@ const {failureOf, resultOf} = require('./request.js')
 
 /** @import {Request, Response} from './request.js' */
 
-// For this long after a response, the node's connections are taken to be open.
+// Connections that were open this recently are taken to be open still.
 const FRESH_MS = 20
 
 /** An address of the mesh, with its pool of connections. */
@@ -20,7 +20,8 @@ class Node {
   #idle = []
   /** Whether the node saw the last poll come from our own port, so that no proxy is in between. */
   #isDirect = false
-  #respondedAt = 0
+  /** When the last request was sent that got a response. Its reading may have come much later. */
+  #openAt = 0
 
   /**
    * @param {URL} url
@@ -48,11 +49,12 @@ class Node {
    */
   async send(request, timeoutMs) {
     const {route, idempotent, waitMs = 0} = request
-    if (!idempotent && performance.now() - this.#respondedAt > FRESH_MS) await noticeClosedConnections()
+    if (!idempotent && performance.now() - this.#openAt > FRESH_MS) await noticeClosedConnections()
     const connection = this.#takeIdle() ?? (await this.#connect(timeoutMs))
     // A proxy may take a half-closed connection for a lost client, and drop a response with jobs.
     // So a poll through a proxy runs to its end.
     const signal = waitMs && this.#isDirect ? request.signal : undefined
+    const sentAt = performance.now()
     const {status, headers, body} = await connection
       .exchange(this.#encode(request), timeoutMs + waitMs, signal)
       .catch(error => {
@@ -60,7 +62,7 @@ class Node {
         this.disconnect() // The other connections are probably broken too.
         throw failureOf(error, true)
       })
-    this.#respondedAt = performance.now()
+    this.#openAt = sentAt
     if (route === 'receive') this.#isDirect = headers.get('x-nsqmesh-client-port') === connection.localPort
     if (connection.isReusable) this.#idle.push(connection)
     else connection.close()

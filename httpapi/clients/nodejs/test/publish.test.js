@@ -2,7 +2,7 @@
 
 const assert = require('node:assert/strict')
 const {test} = require('node:test')
-const {Rig, blockEventLoop} = require('./harness.js')
+const {Rig, blockEventLoop, wait} = require('./harness.js')
 
 const CLEAN = {resent: false, duplicates: 0}
 
@@ -82,6 +82,28 @@ test('an idle connection that was closed leaves no doubt, even if the event loop
   proxy.seen[0].socket.destroy()
   blockEventLoop(200)
   assert.deepEqual(await mesh.publish('t', 'x'), CLEAN)
+})
+
+test('neither does one that was closed before its last response was read', async t => {
+  const rig = await Rig.withNode(t)
+  const proxy = await rig.proxy()
+  proxy.faults['/pub'] = ({respond, socket}) => {
+    respond(200, 'OK')
+    socket.destroy()
+    blockEventLoop(200)
+  }
+  const mesh = rig.client(proxy.address)
+  for (const body of 'xy') assert.deepEqual(await mesh.publish('t', body), CLEAN)
+})
+
+test('a script ends without close, also if its host has an address that refuses', async t => {
+  const child = (await Rig.withNode(t)).runProgram(`
+    import dns from 'node:dns'
+    import {Client} from 'nsqmesh'
+    const addresses = ['127.0.0.2', '127.0.0.1'].map(address => ({address, family: 4}))
+    dns.lookup = (_host, _options, done) => process.nextTick(done, null, addresses)
+    await new Client(process.env.NSQMESH_ADDRESS.replace('127.0.0.1', 'localhost')).publish('t', 'x')`)
+  await wait(() => child.exitCode === 0)
 })
 
 test('a publish that may be stored twice says so', async t => {

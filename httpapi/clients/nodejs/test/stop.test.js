@@ -60,12 +60,20 @@ test('an interrupted job goes back, and keeps its attempt', async t => {
     throw new Reject('only because of the interruption')
   }
   await rig.put('x')
-  const proxy = await rig.proxy()
-  proxy.faults['/postpone'] = () => {} // The first try meets a frozen node.
-  const worker = await rig.client(proxy.address).work('t', 'c', handler, {stopTimeoutMs: 0})
+  const worker = await rig.client().work('t', 'c', handler, {stopTimeoutMs: 0})
   await wait(() => jobs[0])
   await worker.stop()
   assert.equal(await rig.nextAttempt(), 1)
+})
+
+test('a job goes back although the first try meets a frozen node', async t => {
+  const rig = await Rig.withNode(t)
+  const proxy = await rig.proxy()
+  proxy.faults['/postpone'] = () => {}
+  await rig.put('x')
+  const worker = await rig.client(proxy.address).work('t', 'c', String)
+  await worker.stop() // The job of the first poll has not begun yet.
+  assert.deepEqual([await rig.count('postpone'), await rig.nextAttempt()], [1, 1])
 })
 
 test('a hung job is abandoned, and not finished', async t => {

@@ -46,7 +46,7 @@ GIVE_BACK: Final = Answer("postpone", delay=0, timeout=1.5)
 
 def answer_to(error: BaseException) -> Answer:
     """Return the answer for a job whose handler has raised an exception."""
-    if isinstance(error, Postpone):
+    if isinstance(error, Postpone) and hasattr(error, "delay"):  # A subclass may skip the constructor.
         return Answer("postpone", error.delay)
     route = "reject" if isinstance(error, Reject) else "fail"
     delay = error.delay if isinstance(error, Retry) else None

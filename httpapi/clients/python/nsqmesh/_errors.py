@@ -34,6 +34,8 @@ class Retry(Exception):
     An invalid delay raises TypeError or ValueError.
     """
 
+    delay: float | None = None  # A subclass may skip the constructor.
+
     def __init__(self, reason: str = "", delay: Duration | None = None) -> None:
         super().__init__(reason)
         self.reason = reason

@@ -56,7 +56,9 @@ class Session:
             running = [consumer for consumer in self._consumers if not consumer.stopped.done()]
             if not self.closing.done():
                 self.closing.set_result(None)
-            return [consumer.stopped for consumer in running if consumer.begin_stop()]
+            can_wait = [consumer.begin_stop() for consumer in running]
+        # A handler waits for none, or those of two workers could wait for each other.
+        return [consumer.stopped for consumer in running] if all(can_wait) else []
 
     def submit(self, request: Request) -> Future[Response]:
         """Send a request on a thread. A loop's own executor would not do, because handlers can fill it."""

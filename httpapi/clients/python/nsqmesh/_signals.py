@@ -36,7 +36,7 @@ class _StopSignals:
         self._callbacks.append(callback)
         if not self._previous_handlers:
             self._received_at = None
-            for number in signal.SIGTERM, signal.SIGINT:
+            for number in signal.SIGINT, signal.SIGTERM:
                 self._previous_handlers[number] = signal.signal(number, self._handle)
         elif self._received_at is not None:
             callback()

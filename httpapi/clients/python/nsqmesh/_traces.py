@@ -31,7 +31,10 @@ def short_error(error: BaseException) -> str:
 
 def whole_trace(error: BaseException) -> bytes:
     """Return the traceback as Python prints it."""
-    text = "".join(traceback.format_exception(error)).rstrip()
+    try:
+        text = "".join(traceback.format_exception(error)).rstrip()
+    except Exception:  # Early releases of Python 3.11 fail if the exception's __getattr__ raises KeyError.
+        text = "\n".join([*_frames(error), _summary(error)])
     if len(text) > _MAX_TRACE_LENGTH:
         half = _MAX_TRACE_LENGTH // 2
         text = f"{text[:half]}\n...\n{text[-half:]}"

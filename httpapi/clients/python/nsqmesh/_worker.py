@@ -16,8 +16,10 @@ from ._connection import Cancellation
 from ._errors import Postpone, Reject, RequestError, Retry
 from ._handlers import Handler, Handlers
 from ._in_flight import Delivery, InFlight
+from ._job import Job
 from ._publishing import check_name
 from ._request import Request
+from ._traces import short_error
 from ._transport import Transport, backoff, log
 from ._values import Duration, milliseconds, seconds
 
@@ -196,14 +198,18 @@ class Consumer:
             answer = answer_to(error)
         elif job.interrupted.is_set() or self._is_exiting:
             answer = GIVE_BACK
-            log.warning("job %s of %s was interrupted, and goes back", job.id, self._label, exc_info=error)
+            self._log_failure(logging.WARNING, job, "was interrupted, and goes back", error)
         else:
             answer = answer_to(error)
             level = logging.WARNING if isinstance(error, Retry | Reject) else logging.ERROR
-            log.log(
-                level, "job %s of %s failed in attempt %d", job.id, self._label, job.attempts, exc_info=error
-            )
+            self._log_failure(level, job, f"failed in attempt {job.attempts}", error)
         self._in_flight.answer(delivery, answer)
+
+    def _log_failure(self, level: int, job: Job, event: str, error: BaseException) -> None:
+        try:
+            log.log(level, "job %s of %s %s", job.id, self._label, event, exc_info=error)
+        except Exception:  # Python cannot print every exception; see whole_trace.
+            log.log(level, "job %s of %s %s: %s", job.id, self._label, event, short_error(error))
 
     def _await_stop(self) -> None:
         """Carry out the stop, on a thread of its own so that it goes on if its caller does not wait."""

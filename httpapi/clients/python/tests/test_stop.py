@@ -96,6 +96,15 @@ def test_a_handler_can_end_run_and_the_client_can_start_again(mesh, queue):
         assert (queue.count("finish"), queue.count("in_flight")) == (finished, 0)
 
 
+def test_handlers_of_two_workers_can_close_together(mesh, queue):
+    both_run = threading.Barrier(2, timeout=PATIENCE)
+    for _ in range(2):
+        mesh.work(queue.topic, "c", lambda _: (both_run.wait(), mesh.close()))
+    queue.put("x", "y")
+    mesh.run()
+    assert queue.count("finish") == 2
+
+
 def test_only_run_takes_signals(node, queue):
     async def main():
         before = signal.getsignal(signal.SIGTERM)
@@ -115,7 +124,7 @@ def test_only_run_takes_signals(node, queue):
 PROGRAM = """
     import signal, time
     def handler(job):
-        while signal.getsignal(signal.SIGINT).__class__.__name__ != "method":
+        while signal.getsignal(signal.SIGTERM).__class__.__name__ != "method":
             time.sleep(0.01)
         print("running")
         job.interrupted.wait()

@@ -1,6 +1,7 @@
 import asyncio
 import sys
 import threading
+import traceback
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest.mock import Mock
@@ -32,6 +33,14 @@ def bill(job):
 class Unprintable(Exception):
     def __str__(self):
         raise ValueError
+
+    def __getattr__(self, name):
+        raise KeyError(name)
+
+
+class Busy(Retry):
+    def __init__(self):
+        pass
 
 
 def test_a_slow_job_holds_up_no_other_and_nothing_is_prefetched(mesh, queue):
@@ -79,6 +88,7 @@ def test_one_poll_serves_all_handlers_and_finishes_share_requests(proxied, proxy
         (lambda job: job.json(), "/fail", None, "JSONDecodeError: Expecting value"),
         (lambda job: ThreadPoolExecutor().submit(charge, job), "/fail", None, "ConnectionRefusedError"),
         (lambda _: sys.exit(0), "/fail", None, "SystemExit: 0"),
+        (raising(Busy()), "/fail", None, "Busy"),
         (raising(Unprintable()), "/fail", None, "Unprintable"),
         (raising(ExceptionGroup("tasks", [KeyError("k")])), "/fail", None, "KeyError: 'k'; then"),
         (lambda _: asyncio.sleep(0), "/fail", None, "TypeError: Client cannot await"),
@@ -106,6 +116,15 @@ def test_an_error_arrives_with_its_cause_first_and_its_whole_trace(proxied, prox
     for text in queue.await_trace(), caplog.text:
         assert all(part in text for part in ("in charge", "in bill", "the end"))
     assert len(proxy.requests("/fail")[0].path) < 7000
+
+
+def test_an_error_arrives_although_python_cannot_print_it(mesh, queue, monkeypatch, caplog):
+    monkeypatch.setattr(traceback, "format_exception", Mock(side_effect=KeyError))
+    monkeypatch.setattr(traceback, "print_exception", Mock(side_effect=KeyError))
+    queue.put("x")
+    mesh.work(queue.topic, "c", charge)
+    for text in queue.await_trace(), caplog.text:
+        assert "in charge" in text
 
 
 def test_the_short_error_begins_with_the_frame_that_raised(proxied, proxy, queue):
