@@ -209,7 +209,7 @@ func haproxyWith(settings string) func(t *testing.T, front, node string) {
 	return func(t *testing.T, front, node string) {
 		needTools(t, "haproxy")
 		config := fmt.Sprintf("listen http\n %s\n bind %s\n server node %s\n", settings, front, node)
-		startCommand(t, new(process), exec.Command("haproxy", "-db", "-n", "500", "-f", tempFile(t, config)))
+		launchHAProxy(t, config)
 	}
 }
 

@@ -17,7 +17,7 @@ import (
 func TestWorkersBehindHAProxyLoseNoJob(t *testing.T) {
 	long(t)
 	needTools(t, "haproxy")
-	dir := newShop(t)
+	dir := t.TempDir()
 	mesh := startReplicas(t, "--stop-grace=2s")
 	succeed(t, mesh.nodes[0], "channel", "create", "orders/billing")
 	proxy := startHAProxy(t, mesh.nodes)
@@ -94,12 +94,17 @@ func startHAProxy(t *testing.T, nodes []*process) (url string) {
 	if strings.Contains(config, "10.0.0.") || strings.Contains(config, "bind :") {
 		t.Fatalf("the configuration has addresses that are not the test's:\n%s", config)
 	}
-	// Without -n, HAProxy allocates memory for as many connections as it may open files.
-	startCommand(t, nodes[0], exec.Command("haproxy", "-db", "-n", "500", "-f", tempFile(t, config)))
+	launchHAProxy(t, config)
 	url = "http://" + address
 	testkit.Wait(t, "HAProxy", func() bool {
 		status, _ := request(http.MethodGet, url+"/ping", nil)
 		return status == http.StatusOK
 	})
 	return url
+}
+
+// launchHAProxy runs HAProxy until the test ends. It does not wait for it to listen.
+func launchHAProxy(t *testing.T, config string) {
+	// Without -n, HAProxy allocates memory for as many connections as it may open files.
+	startCommand(t, new(process), exec.Command("haproxy", "-db", "-n", "500", "-f", tempFile(t, config)))
 }
