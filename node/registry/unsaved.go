@@ -49,8 +49,8 @@ func (r *Registry) inheritLostIntents(d *document, restarted map[string]entry) {
 	}
 }
 
-// logGivenBack logs the channels among a node's lost entries, because an operator who has removed them
-// from its disk on purpose would not know why they return.
+// logGivenBack logs the channels among a node's lost entries. An operator may have removed them from
+// the node's disk on purpose, and needs to know why they return.
 func (r *Registry) logGivenBack(d *document, lost map[string]entry) {
 	const maxNamed = 5
 	var channels []string
