@@ -68,7 +68,7 @@ var rules = map[rule]string{
 	{topicAdmins, byUsersFile}:   "POST /topic/waiting/drop, POST /channel/waiting/drop",
 	{operators, byUsersFile}:     "GET /audit, POST /client/disconnect",
 
-	{topicReaders, byAuthServer}: "GET /messages, GET /topic/peek",
+	{topicReaders, byAuthServer}: "GET /messages, GET /topic/peek, POST /find",
 	{channelReader, byAuthServer}: "GET /channel/peek, GET /messages/find, GET /channel/keys, GET /channel/errors, GET /channel/traces, " +
 		"POST /receive, POST /finish, POST /fail, POST /reject, POST /postpone, POST /touch",
 	{topicOperator, byAuthServer}: "POST /reschedule",

@@ -249,6 +249,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	r.quiet(opPublish, ofTopic(access.Publish), a.countingRefusals(a.pub))
 	r.quiet(opPublishBatch, ofTopic(access.Publish), a.countingRefusals(a.mpub))
 	r.quiet(opCancelJob, ofTopic(access.Publish), a.cancelJob)
+	r.quiet(opFindJob, ofTopic(access.Consume), a.findJob)
 	a.addWorkers(r)
 	a.addTopics(r)
 	a.addChannels(r)

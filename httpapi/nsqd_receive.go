@@ -166,7 +166,7 @@ const maxPooledBuffer = 256 << 10
 // sendBatch writes the answer of /receive. It fails if the client cannot have got all of it.
 func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch) error {
 	buffer := batchBuffers.Get().(*[]byte)
-	body := appendReceived((*buffer)[:0], b.Messages, b.AppendReceipt, ignoredArguments(req, opReceive))
+	body := appendReceived((*buffer)[:0], b.Messages, b.AppendReceipt, b.MaxAttempts(), ignoredArguments(req, opReceive))
 	if cap(body) <= maxPooledBuffer {
 		*buffer = body
 		defer batchBuffers.Put(buffer)
@@ -196,7 +196,7 @@ func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch
 }
 
 // appendReceived appends an api.Received. It does without package json, which would copy each body and each receipt.
-func appendReceived(b []byte, messages []message.Message, appendReceipt func(to []byte, i int) []byte, ignored []string) []byte {
+func appendReceived(b []byte, messages []message.Message, appendReceipt func(to []byte, i int) []byte, maxAttempts int, ignored []string) []byte {
 	b = append(b, `{"messages":[`...)
 	for i := range messages {
 		m := &messages[i]
@@ -215,6 +215,9 @@ func appendReceived(b []byte, messages []message.Message, appendReceipt func(to 
 		b = append(b, `"}`...)
 	}
 	b = append(b, ']')
+	if maxAttempts > 0 {
+		b = strconv.AppendInt(append(b, `,"max_attempts":`...), int64(maxAttempts), 10)
+	}
 	if len(ignored) > 0 {
 		list, _ := json.Marshal(ignored) // strings cannot fail
 		b = append(append(b, `,"ignored_arguments":`...), list...)

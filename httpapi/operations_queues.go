@@ -73,6 +73,21 @@ var (
 			503: "DRAINING, RESTORING, NO_QUORUM, EXITING; the job may be cancelled, even after your next publish of its id",
 		},
 	}
+	opFindJob = openapi.Operation{
+		ID: "findJob", Route: "POST /find", Tag: openapi.Publishing,
+		Summary: "Return the latest unfinished job with an id",
+		Details: "The topic's policy must have replace. Any node takes the request, and its answer includes every acknowledged " +
+			"publish and cancel. The job may be waiting, deferred or in flight, and stays so. No topic is created.",
+		Args:   opCancelJob.Args,
+		Answer: api.FoundJob{},
+		Errors: openapi.Errors{
+			400: opCancelJob.Errors[400],
+			403: "FORBIDDEN, also for a dead letter from a channel that you may not consume",
+			404: opCancelJob.Errors[404],
+			409: opCancelJob.Errors[409],
+			503: "RESTORING, NO_QUORUM, EXITING; UPGRADE_REQUIRED, while the mesh has nodes of 1.0.0",
+		},
+	}
 	opCreateTopic = openapi.Operation{
 		ID: "createTopic", Route: "POST /topic/create", Tag: openapi.Queues, Stock: true,
 		Summary: "Create a topic",

@@ -47,8 +47,16 @@ func (n *Node) mayCreate(topic string) error {
 	if err := n.policies.CheckOpen(topic); err != nil {
 		return err
 	}
+	if err := n.checkAutoCreate(topic); err != nil {
+		return err
+	}
+	return n.policies.CheckTopicLimit(topic)
+}
+
+// checkAutoCreate returns an error if no node has a topic, and its policy has auto-create=false.
+func (n *Node) checkAutoCreate(topic string) error {
 	if !n.policies.For(topic).NoAutoCreate || n.awaitTopic(topic) {
-		return n.policies.CheckTopicLimit(topic)
+		return nil
 	}
 	return fmt.Errorf("%w: topic %q does not exist and policy does not let it be made by publishing or subscribing (auto-create is false)",
 		queue.ErrNoAutoCreate, topic)

@@ -166,7 +166,7 @@ func (cs *connections) closed(c net.Conn) {
 }
 
 // pathsOfClients are refused in the reserve, because applications open many long-lived connections for them.
-var pathsOfClients = []string{"/pub", "/mpub", "/cancel", "/watch", "/receive"}
+var pathsOfClients = []string{"/pub", "/mpub", "/cancel", "/find", "/watch", "/receive"}
 
 // restrictReserve limits the connections that were accepted although file descriptors are short. Each gets one request,
 // and only of a kind that probes or operators make.

@@ -7,11 +7,15 @@ type Received struct {
 	// Messages is empty if none has come in time.
 	Messages []ReceivedMessage `json:"messages"`
 
+	// MaxAttempts is the channel's max-attempts. A message with that many attempts, or more, is given up if it fails. It
+	// is absent without that setting, and without messages.
+	MaxAttempts int `json:"max_attempts,omitempty"`
+
 	// IgnoredArguments names the request's arguments that the route does not take, or takes only once.
 	IgnoredArguments []string `json:"ignored_arguments,omitempty"`
 }
 
-// ReceivedMessage is a message that is now in flight to the worker.
+// ReceivedMessage is a message that is now in flight to the worker, or one that /find has read.
 type ReceivedMessage struct {
 	ID string `json:"id"`
 
@@ -52,4 +56,10 @@ type StaleReceipt struct {
 	// Cause is "timed_out", "node_restarted", "node_gone", or "ended" if the delivery was answered or
 	// taken back.
 	Cause string `json:"cause"`
+}
+
+// FoundJob is the answer of /find.
+type FoundJob struct {
+	// Job is null if no unfinished job has the id. It is not delivered, so its receipt is empty and its attempts are 0.
+	Job *ReceivedMessage `json:"job"`
 }

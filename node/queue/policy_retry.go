@@ -106,12 +106,16 @@ func (r Retries) AttemptsToOutlast() uint16 { return uint16(r >> outlastShift) }
 // Retries returns what the channel's policy does with failed messages. It takes no lock.
 func (s *Subscription) Retries() Retries { return Retries(s.channel.retries.Load()) }
 
+// MaxAttempts returns the channel's max-attempts, or 0 if it has none. It takes no lock.
+func (s *Subscription) MaxAttempts() int { return int(s.channel.maxAttempts.Load()) }
+
 // setRetries caches what the policy says about max-attempts and retry-delay in c.retries, which
 // connections read without the lock. c.mu is held.
 func (c *Channel) setRetries() {
 	var r Retries
+	var maxAttempts uint16
 	if c.policy != nil && c.policy.MaxAttempts > 0 {
-		r |= LimitsAttempts
+		r, maxAttempts = LimitsAttempts, c.policy.MaxAttempts
 	}
 	if c.policy != nil && c.policy.MaxAttempts == 1 {
 		r |= NeverRetries
@@ -120,4 +124,5 @@ func (c *Channel) setRetries() {
 		r |= DelaysRetries | Retries(c.policy.AttemptsToOutlast())<<outlastShift
 	}
 	c.retries.Store(uint32(r))
+	c.maxAttempts.Store(uint32(maxAttempts))
 }

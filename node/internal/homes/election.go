@@ -96,9 +96,9 @@ func (h *Homes) answerVote(_ context.Context, q voteRequest) (voteReply, error) 
 		}
 	}
 	r := h.recordOf(q.Topic)
-	a := voteReply{
-		Record: r.String(), Known: len(h.nodesOf(r.at, h.o.Peers.Members())) > 0,
-		Vote: h.stateOf(q.Topic).voteFor(parseRecord(q.Proposal), r).String(), Room: h.freeSpace(),
+	a := voteReply{Record: r.String(), Known: len(h.nodesOf(r.at, h.o.Peers.Members())) > 0, Room: h.freeSpace()}
+	if q.Proposal != "" { // a mere poll may be about any name, and must leave no state behind
+		a.Vote = h.stateOf(q.Topic).voteFor(parseRecord(q.Proposal), r).String()
 	}
 	if l := h.o.PolicyOf(q.Topic); l.Homed() && !h.o.Sidecar {
 		a.Safety = l.Safety()

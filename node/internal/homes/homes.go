@@ -7,6 +7,7 @@
 //	diskspace.go  a home leaves a full disk
 //	spread.go     homes leave the node with the most, and journals without an owner
 //	election.go   the vote on a first home
+//	locate.go     finds a home for a reader, who creates nothing
 //	placer.go     spreads the first homes of replicated topics
 //	handover.go   the side that gives
 //	arrival.go    the side that takes

@@ -1,5 +1,5 @@
-// Package replace knows which unfinished messages of a topic have which id, so that a publish can replace them and a
-// cancel can remove them.
+// Package replace knows which unfinished messages of a topic have which id, so that a publish can replace them, a
+// cancel can remove them, and a find can read them.
 //
 // The ids are an index that only memory has. The journal stores nothing but that the old message is finished, so backups,
 // moves and earlier releases need not know of them. The home's next leader builds the index again.
@@ -11,6 +11,7 @@
 //	index.go       reads missing ids, and sweeps out the finished ones
 //	write.go       a publish or a cancel
 //	reschedule.go  a publish that replaces one certain message
+//	find.go        a read of the latest message with an id
 package replace
 
 import (
@@ -64,6 +65,9 @@ type Index struct {
 	mu sync.Mutex
 
 	logs []*indexedLog
+
+	// writing lists the publishes and cancels between their Choose and their Written, in that order.
+	writing []*write
 
 	// timerSet is set while a timer for the next sweep is pending.
 	timerSet bool

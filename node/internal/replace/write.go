@@ -120,6 +120,7 @@ func (w *write) Choose(first uint64) []journal.Revocation {
 	x := w.index
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	x.writing = append(x.writing, w)
 	sink := x.logOf(x.sink)
 	for i, id := range w.ids {
 		if id.replaces {
@@ -164,6 +165,9 @@ func (w *write) Written(err error) {
 	x := w.index
 	x.mu.Lock()
 	defer x.mu.Unlock()
+	if len(x.writing) > 0 && x.writing[0] == w { // a rescheduling that came too late is not listed
+		x.writing[0], x.writing = nil, x.writing[1:]
+	}
 	isLent := func(c *journal.RevokedCopy) bool { return c.Lent != 0 }
 	for i, r := range w.revoked {
 		if err != nil {

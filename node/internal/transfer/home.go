@@ -146,7 +146,7 @@ func (s *Sender) sendHome(ctx context.Context, sh *shipment) Result {
 			return
 		}
 		s.leaders.Delete(sh.home)
-		for _, m := range s.MayLead(sh.home, sh.Topic) {
+		for _, m := range s.mayAnswer(sh) {
 			if m.ID != last.ID && !yield(m) {
 				return
 			}
@@ -163,9 +163,11 @@ func (s *Sender) sendHome(ctx context.Context, sh *shipment) Result {
 
 // MayLead returns the other nodes that may lead the home of a topic.
 func (s *Sender) MayLead(home policy.Home, topic string) peers.Members {
-	return s.available(Batch{Topic: topic}).Where(func(m peers.Member) bool {
-		return (home.Replicas > 1 && !m.NoReplicas) || m.ID == home.ID
-	})
+	return s.available(Batch{Topic: topic}).Where(func(m peers.Member) bool { return mayLead(m, home) })
+}
+
+func mayLead(m peers.Member, home policy.Home) bool {
+	return (home.Replicas > 1 && !m.NoReplicas) || m.ID == home.ID
 }
 
 // HomeError tells a client that a home was not found, and what an operator can do about it. last is

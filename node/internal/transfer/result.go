@@ -12,6 +12,7 @@
 //	home.go        finds the one node that takes a topic with a home
 //	batchgroup.go  sends the batches of many topics there together
 //	cancel.go      sends a cancel there
+//	find.go        reads a job there
 //	backlog.go     sends the messages of a drain, and those that a sidecar has stored
 //	pacer.go       limits how many of their bytes are under way
 //	stalls.go      gives up on a node that does not store them
@@ -66,7 +67,7 @@ type Result struct {
 	Tried int
 
 	// Detail is the encoded payload of a success: the message.Repeats for a batch of the kind
-	// Deduped, or the message.Cancellation for a cancel.
+	// Deduped, the message.Cancellation for a cancel, or the Job for a find.
 	Detail string
 }
 

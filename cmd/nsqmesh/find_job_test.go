@@ -1,0 +1,65 @@
+package main
+
+import (
+	"fmt"
+	"net/url"
+	"strings"
+	"testing"
+)
+
+func TestJobsAreFoundByIDAtAnyNode(t *testing.T) {
+	const none = `{"job":null}`
+	o := startOperator(t)
+	o.setPolicy("t*", "replace=/id")
+	o.setPolicy("pair", "replace=/a,/b")
+	o.setPolicy("typo", "auto-create=false")
+	finds := func(topic, id string, status int, want string) {
+		t.Helper()
+		for _, node := range o.nodes {
+			o.answers(node.HTTP+"/find?topic="+topic+"&id="+url.QueryEscape(id), "", status, want)
+		}
+	}
+	finds("t", "17", 200, none)
+	o.says(1, "", "topic", "info", "t")
+	finds("plain", "17", 409, "NO_REPLACE")
+	finds("t%23ephemeral", "17", 409, "NO_REPLACE")
+	finds("typo", "17", 404, "TOPIC_NOT_FOUND")
+	finds("pair", "1", 400, "MISSING_FIELD")
+	finds("t", "", 400, "INVALID_ID")
+	finds("t", strings.Repeat("x", 4097), 400, "INVALID_ID")
+
+	for i := range o.nodes {
+		o.post(i, "/pub?topic=t", fmt.Sprintf(`{"id":17,"v":%d}`, i))
+		finds("t", "17", 200, fmt.Sprintf(`"body":"{\"id\":17,\"v\":%d}"`, i))
+	}
+	o.post(0, "/pub?topic=t", `{"id":"17","v":"text"}`)
+	finds("t", "17", 200, "text")
+	o.post(0, "/pub?topic=t", `{"id":"a b&ü\n","v":"odd"}`)
+	finds("t", "a b&ü\n", 200, "odd")
+	o.post(0, "/pub?topic=pair", `{"a":1,"b":"x,y"}`)
+	finds("pair", `1,"x,y"`, 200, `"body"`)
+	finds("t", "18", 200, none)
+
+	o.run("topic", "pause", "t")
+	finds("t", "17", 200, "text")
+	o.post(0, "/cancel?topic=t&id=17", "")
+	finds("t", "17", 200, none)
+	o.run("topic", "delete", "t", "--yes")
+	finds("t", "a b&ü\n", 200, none)
+	o.says(1, "", "topic", "info", "t")
+}
+
+func TestReceiveNamesTheChannelsMaxAttempts(t *testing.T) {
+	o := startOperator(t)
+	o.setPolicy("t", "max-attempts=5")
+	o.setPolicy("t:brief", "max-attempts=2")
+	for _, channel := range []string{"t/usual", "t/brief", "free/c"} {
+		o.run("channel", "create", channel)
+	}
+	o.post(0, "/pub?topic=t", "x")
+	o.post(0, "/pub?topic=free", "x")
+	relayed := o.nodes[1].HTTP + "/receive?wait=30s&topic="
+	o.answers(relayed+"t&channel=usual", "", 200, `"body":"x"}],"max_attempts":5}`)
+	o.answers(relayed+"t&channel=brief", "", 200, `"body":"x"}],"max_attempts":2}`)
+	o.answers(relayed+"free&channel=c", "", 200, `"body":"x"}]}`)
+}

@@ -1,0 +1,51 @@
+package httpapi
+
+import (
+	"net/http"
+	"slices"
+	"time"
+	"unicode/utf8"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+var errForeignLetter = &apiError{http.StatusForbidden, "FORBIDDEN: this dead letter needs the right to consume the channel in which it failed"}
+
+var findJobErrors = errorTable{{node.ErrOldNodes, http.StatusServiceUnavailable, "UPGRADE_REQUIRED: "}}
+
+// findJob returns the latest unfinished job with an id. Programs poll for that, so it is neither logged nor audited.
+func (a *Nsqd) findJob(req *http.Request, q *params) (any, error) {
+	topic, id := q.required("topic"), q.required("id")
+	switch {
+	case q.err != nil:
+		return nil, q.err
+	case !names.ValidTopic(topic):
+		return nil, errInvalidTopic
+	case id == "" || len(id) > names.MaxJobID:
+		return nil, errInvalidJobID
+	}
+	m, origins, err := a.Node.FindJob(req.Context(), topic, id)
+	if err != nil {
+		return nil, orExiting(findJobErrors.translate(err))
+	}
+	if m == nil {
+		return api.FoundJob{}, nil
+	}
+	isHidden := func(l queue.Letter) bool {
+		return a.routes.checkOrigins(req, q, access.Consume).withholds(l.Topic, l.Channel)
+	}
+	if slices.ContainsFunc(origins, isHidden) {
+		return nil, errForeignLetter
+	}
+	job := &api.ReceivedMessage{ID: m.ID.String(), Timestamp: time.Unix(0, m.Timestamp).UTC()}
+	if utf8.ValidString(m.Body) {
+		job.Body = &m.Body
+	} else {
+		job.Base64 = []byte(m.Body)
+	}
+	return api.FoundJob{Job: job}, nil
+}
