@@ -69,6 +69,7 @@ var errorResponses = errorTable{
 	{queue.ErrTooLarge, http.StatusRequestEntityTooLarge, "BODY_TOO_BIG: "},
 	{queue.ErrTooLate, http.StatusBadRequest, "INVALID_DEFER: "},
 	{queue.ErrNoReplace, http.StatusConflict, "NO_REPLACE: "},
+	{node.ErrGivenUp, http.StatusConflict, "GIVEN_UP: the topic has seen a later producer_epoch, so this try has changed nothing"},
 	{queue.ErrNoField, http.StatusBadRequest, "MISSING_FIELD: "},
 	{policy.ErrInvalid, http.StatusBadRequest, "INVALID_POLICY: "},
 	{ErrFixedOption, http.StatusBadRequest, "INVALID_OPTION"},

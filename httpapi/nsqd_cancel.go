@@ -12,7 +12,7 @@ var errInvalidJobID = &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_ID: 
 
 // cancelJob removes the job with an id. Programs do that as often as they publish, so it is neither logged nor audited.
 func (a *Nsqd) cancelJob(req *http.Request, q *params) (any, error) {
-	topic, id := q.required("topic"), q.required("id")
+	topic, id, epoch := q.required("topic"), q.required("id"), q.epoch()
 	switch {
 	case q.err != nil:
 		return nil, q.err
@@ -20,8 +20,10 @@ func (a *Nsqd) cancelJob(req *http.Request, q *params) (any, error) {
 		return nil, errInvalidTopic
 	case id == "" || len(id) > names.MaxJobID:
 		return nil, errInvalidJobID
+	case a.isGivenUp(req, epoch):
+		return nil, errCancelHungUp
 	}
-	result, err := a.Node.Cancel(req.Context(), topic, id)
+	result, err := a.Node.CancelInEpoch(req.Context(), epoch, topic, id)
 	if err != nil {
 		return nil, orExiting(err)
 	}

@@ -45,7 +45,7 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 	case body == "":
 		return nil, errMsgEmpty
 	}
-	topic, err := a.publishTopic(q)
+	topic, epoch, err := a.publishTarget(q)
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +59,7 @@ func (a *Nsqd) pub(req *http.Request, q *params) (any, error) {
 	b := a.batches.Get().(*batch)
 	defer a.releaseBatch(b)
 	b.messages = append(b.messages, m)
-	return a.publish(topic, b.messages)
+	return a.publish(epoch, topic, b.messages)
 }
 
 // setDelay defers a message by the milliseconds in a text.
@@ -113,7 +113,7 @@ func (a *Nsqd) mpub(req *http.Request, q *params) (any, error) {
 	if req.ContentLength > a.Limits.MaxBodySize {
 		return nil, errBodyTooBig
 	}
-	topic, err := a.publishTopic(q)
+	topic, epoch, err := a.publishTarget(q)
 	if err != nil {
 		return nil, err
 	}
@@ -135,27 +135,33 @@ func (a *Nsqd) mpub(req *http.Request, q *params) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return a.publish(topic, b.messages)
+	return a.publish(epoch, topic, b.messages)
 }
 
-func (a *Nsqd) publish(topic *queue.Topic, batch []message.Message) (any, error) {
-	if err := a.Publish(topic, batch); err != nil {
+func (a *Nsqd) publish(epoch node.Epoch, topic *queue.Topic, batch []message.Message) (any, error) {
+	var err error
+	if a.Node != nil && epoch != (node.Epoch{}) { // a broker alone has no policies, and so needs no epochs
+		err = a.Node.PublishInEpoch(epoch, topic, batch)
+	} else {
+		err = a.Publish(topic, batch)
+	}
+	if err != nil {
 		return nil, orExiting(err)
 	}
 	return publishAnswer(batch), nil
 }
 
-// publishTopic returns the topic of a publish, created if it is missing.
-func (a *Nsqd) publishTopic(q *params) (*queue.Topic, error) {
-	name := q.required("topic")
+// publishTarget returns the topic of a publish, created if it is missing, and the publish's epoch.
+func (a *Nsqd) publishTarget(q *params) (*queue.Topic, node.Epoch, error) {
+	name, epoch := q.required("topic"), q.epoch()
 	if q.err != nil {
-		return nil, q.err
+		return nil, epoch, q.err
 	}
 	if !names.ValidTopic(name) {
-		return nil, errInvalidTopic
+		return nil, epoch, errInvalidTopic
 	}
 	topic, err := a.Topic(name)
-	return topic, orExiting(err)
+	return topic, epoch, orExiting(err)
 }
 
 // orExiting gives an internal error, such as a disk failure, the answer EXITING, as a stock nsqd does. It is not logged, because that would

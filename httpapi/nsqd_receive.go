@@ -163,6 +163,11 @@ var batchBuffers = sync.Pool{New: func() any { return new([]byte) }}
 
 const maxPooledBuffer = 256 << 10
 
+// hasHungUp reports whether the client of a request has closed its connection, or the sending half of it.
+func (a *Nsqd) hasHungUp(req *http.Request) bool {
+	return req.Context().Err() != nil || (a.HasHungUp != nil && a.HasHungUp(req))
+}
+
 // sendBatch writes the answer of /receive. It fails if the client cannot have got all of it.
 func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch) error {
 	buffer := batchBuffers.Get().(*[]byte)
@@ -171,7 +176,7 @@ func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch
 		*buffer = body
 		defer batchBuffers.Put(buffer)
 	}
-	if req.Context().Err() != nil || (a.HasHungUp != nil && a.HasHungUp(req)) { // the write would succeed all the same
+	if a.hasHungUp(req) { // the write would succeed all the same
 		return errHungUp
 	}
 	b.BeginWrite()

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node"
 )
 
 // countingRefusals wraps a publish handler, so that its errors are reported to Refused.
@@ -15,7 +16,8 @@ func (a *Nsqd) countingRefusals(publish handler) handler {
 	}
 	return func(req *http.Request, q *params) (any, error) {
 		answer, err := publish(req, q)
-		if err != nil && !errors.Is(err, errInternal) { // errInternal means that the client has gone
+		isAwaited := !errors.Is(err, errInternal) && !errors.Is(err, node.ErrGivenUp) // with those, the client has gone
+		if err != nil && isAwaited {
 			a.countRefusal(q.Get("topic"), err)
 		}
 		return answer, err

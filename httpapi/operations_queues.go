@@ -13,6 +13,8 @@ var (
 	channelArg = openapi.Text("channel", "name of the channel").Required()
 	scopeArg   = openapi.Text("scope", "local is this node alone; not in NSQ", "local", "mesh")
 	reportArg  = openapi.Switch("report", "answer with the counters that the queue had on each node; not in NSQ")
+	epochArg   = openapi.Text("producer_epoch", "HEX.NUMBER: a random id of up to 16 hex digits, and how many of its tries were given up; "+
+		"a topic with replace then refuses its lower numbers; not in NSQ")
 
 	opPublish = openapi.Operation{
 		ID: "publish", Route: "POST /pub", Tag: openapi.Publishing, Stock: true,
@@ -21,6 +23,7 @@ var (
 		Args: []openapi.Arg{
 			topicArg,
 			openapi.Number("defer", "milliseconds until it is delivered, at most --max-req-timeout or the policy's max-defer, and less than its message-ttl"),
+			epochArg,
 		},
 		Body:   openapi.Bytes,
 		Answer: openapi.PlainText,
@@ -30,8 +33,9 @@ var (
 			openapi.Header("X-Nsqmesh-Other-Bodies", "how many of them differ from the stored message with their id"),
 		},
 		Errors: openapi.Errors{
-			400: "INVALID_TOPIC, MSG_EMPTY, INVALID_DEFER, MISSING_FIELD",
+			400: "INVALID_TOPIC, MSG_EMPTY, INVALID_DEFER, INVALID_PRODUCER_EPOCH, MISSING_FIELD",
 			404: "TOPIC_NOT_FOUND, by auto-create=false",
+			409: "GIVEN_UP, after a later producer_epoch",
 			413: "MSG_TOO_BIG, BODY_TOO_BIG",
 			429: "QUEUE_FULL by a policy, LIMIT_REACHED by a limit",
 			503: "DRAINING, RESTORING, NO_QUORUM; EXITING, as in NSQ also if the disk refuses, and `reason` then says why",
@@ -45,13 +49,15 @@ var (
 		Args: []openapi.Arg{
 			topicArg,
 			openapi.Switch("binary", "the body is a count and that many messages, each behind its size: 32-bit numbers, big endian"),
+			epochArg,
 		},
 		Body:    openapi.Bytes,
 		Answer:  openapi.PlainText,
 		Headers: opPublish.Headers,
 		Errors: openapi.Errors{
-			400: "INVALID_TOPIC, MISSING_FIELD",
+			400: "INVALID_TOPIC, INVALID_PRODUCER_EPOCH, MISSING_FIELD",
 			404: opPublish.Errors[404],
+			409: opPublish.Errors[409],
 			413: "MSG_TOO_BIG, BODY_TOO_BIG; for a binary batch BAD_BODY, BAD_MESSAGE",
 			429: opPublish.Errors[429],
 			503: opPublish.Errors[503],
@@ -64,12 +70,13 @@ var (
 		Args: []openapi.Arg{
 			topicArg,
 			openapi.Text("id", "value of the field that replace names, without JSON's quotes and escapes; several as in CSV; at most 4,096 bytes").Required(),
+			epochArg,
 		},
 		Answer: api.Cancellation{},
 		Errors: openapi.Errors{
-			400: "INVALID_TOPIC, INVALID_ID; MISSING_FIELD, if the id has another number of parts than replace",
+			400: "INVALID_TOPIC, INVALID_ID, INVALID_PRODUCER_EPOCH; MISSING_FIELD, if the id has another number of parts than replace",
 			404: "TOPIC_NOT_FOUND, by auto-create=false",
-			409: "NO_REPLACE, if the topic lacks that setting",
+			409: "NO_REPLACE, if the topic lacks that setting; GIVEN_UP, after a later producer_epoch, or if a client that sends one has hung up",
 			503: "DRAINING, RESTORING, NO_QUORUM, EXITING; the job may be cancelled, even after your next publish of its id",
 		},
 	}

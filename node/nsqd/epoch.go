@@ -2,7 +2,6 @@ package nsqd
 
 import (
 	"context"
-	"strconv"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -21,14 +20,10 @@ type fencer interface {
 // setEpoch handles EPOCH, which names the producer and epoch of the publishes and cancels that
 // follow. The caller has executed all earlier commands, so those keep the old epoch.
 func (c *conn) setEpoch(producer, number []byte) error {
-	id, err := strconv.ParseUint(string(producer), 16, 64)
-	if err != nil || id == 0 {
-		return fail(invalid, "EPOCH needs a producer of up to 16 hex digits, other than 0")
-	}
-	n, err := strconv.ParseUint(string(number), 10, 64)
+	epoch, err := fence.ParseEpoch(string(producer), string(number))
 	if err != nil {
-		return fail(invalid, "EPOCH needs a decimal number after the producer")
+		return fail(invalid, "EPOCH %v", err)
 	}
-	c.epoch = fence.Epoch{Producer: id, Number: n}
+	c.epoch = epoch
 	return nil
 }

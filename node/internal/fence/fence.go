@@ -1,6 +1,6 @@
 // Package fence keeps a command that a producer has given up from undoing a later one, in topics with replace.
 //
-// A producer that ends a connection with commands in doubt begins a new epoch. Each command carries its epoch to the
+// A producer that gives up commands whose result is in doubt begins a new epoch. Each command carries its epoch to the
 // topic's home, which refuses the earlier epochs from then on. It also lets their writes end before it begins one of
 // the new epoch. So however long a node stalls, and wherever, an old command is stored before the new ones or never.
 //
@@ -9,6 +9,7 @@ package fence
 
 import (
 	"errors"
+	"strconv"
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -23,6 +24,25 @@ type Epoch struct {
 
 	// Number counts how often the producer has given up commands.
 	Number uint64
+}
+
+// These errors continue a sentence that begins with the name of the command or argument.
+var (
+	errProducer = errors.New("needs a producer of up to 16 hex digits, other than 0")
+	errNumber   = errors.New("needs a decimal number after the producer")
+)
+
+// ParseEpoch reads an epoch as clients write it: the producer in hex, and the number in decimal.
+func ParseEpoch(producer, number string) (Epoch, error) {
+	id, err := strconv.ParseUint(producer, 16, 64)
+	if err != nil || id == 0 {
+		return Epoch{}, errProducer
+	}
+	n, err := strconv.ParseUint(number, 10, 64)
+	if err != nil {
+		return Epoch{}, errNumber
+	}
+	return Epoch{Producer: id, Number: n}, nil
 }
 
 // AppliesUnder reports whether the epoch matters in a topic with a policy, which may be nil.
