@@ -1,8 +1,9 @@
 // What a worker tells the mesh about its jobs.
 'use strict'
 
-const {Postpone, Reject, Retry} = require('./errors.js')
 const {describe} = require('./traces.js')
+const {milliseconds} = require('./values.js')
+const {verdictOf} = require('./verdicts.js')
 
 /**
  * A route that takes receipts, with its arguments. Jobs with the same object can share a request.
@@ -12,6 +13,9 @@ const {describe} = require('./traces.js')
 // A node takes this number of receipts in a request, and gives out as many for a poll.
 const MAX_BATCH = 1000
 
+// A node cuts a delay to its own limit, but cannot read one of several centuries.
+const LONGEST_DELAY_MS = 100 * 365 * 86_400_000
+
 const FINISH = {route: 'finish'}
 const TOUCH = {route: 'touch'}
 
@@ -19,14 +23,24 @@ const TOUCH = {route: 'touch'}
 const GIVE_BACK = {route: 'postpone', delayMs: 0, timeoutMs: 1500}
 
 /**
- * Returns the answer for a job whose handler has thrown.
+ * Returns the answer for a job whose handler has thrown. It throws nothing itself.
  * @param {unknown} thrown
  * @returns {Answer}
  */
 function answerTo(thrown) {
-  if (thrown instanceof Postpone) return {route: 'postpone', delayMs: thrown.delayMs}
-  const delayMs = thrown instanceof Retry ? thrown.delayMs : undefined
-  return {route: thrown instanceof Reject ? 'reject' : 'fail', delayMs, ...describe(thrown)}
+  const verdict = verdictOf(thrown)
+  const delayMs = verdict === 'Postpone' || verdict === 'Retry' ? delayOf(thrown) : undefined
+  if (verdict === 'Postpone' && delayMs !== undefined) return {route: 'postpone', delayMs}
+  return {route: verdict === 'Reject' ? 'reject' : 'fail', delayMs, ...describe(thrown)}
+}
+
+/** @param {any} thrown */
+function delayOf(thrown) {
+  try {
+    return Math.min(milliseconds('delayMs', thrown.delayMs), LONGEST_DELAY_MS)
+  } catch {
+    return undefined // A Retry needs none, and a subclass may set anything.
+  }
 }
 
 /**

@@ -4,13 +4,16 @@ const {Consumer} = require('./consumer.js')
 const {settingsOf} = require('./settings.js')
 const {listenForStop} = require('./signals.js')
 const {Transport} = require('./transport.js')
-const {checkOptions, checkString, encode, encodeBatch, milliseconds} = require('./values.js')
+const {checkOptions, checkString, encode, encodeBatch, idText, milliseconds} = require('./values.js')
 const {Worker} = require('./worker.js')
+
+// A process may go on for this long after stuck handlers have ended its `run`.
+const EXIT_GRACE_MS = 10_000
 
 /**
  * @typedef {object} ClientOptions
  * @property {string} [token] A user's token. The default is $NSQMESH_TOKEN.
- * @property {string | URL} [caFile] A PEM file with the CA of the nodes, instead of the usual CAs.
+ * @property {string | URL} [caFile] A PEM or DER file with the CA of the nodes, instead of the usual CAs.
  * @property {import('node:tls').ConnectionOptions} [tls] Further TLS options, such as a client certificate.
  * @property {number} [timeoutMs] How long a node may take to accept a connection, and to respond; 5000.
  * @property {number} [retryForMs] How long a request is repeated while nodes fail; 15000.
@@ -26,6 +29,8 @@ const {Worker} = require('./worker.js')
  * @property {number} [stopTimeoutMs] How long a stop lets jobs run before it interrupts them; 25000.
  * @property {string} [name] The worker's name in statistics and errors, which no other worker should have.
  *   The default has the host, the process id and a counter.
+ * @property {number} [timeLimitMs] How long a job may run before it is interrupted and fails; no limit. Keep
+ *   it more than five seconds below the node's --max-msg-timeout.
  */
 
 /**
@@ -44,6 +49,11 @@ class Client {
   #consumers = new Set()
   /** Is aborted from the beginning of a close until the next worker starts. */
   #closing = new AbortController()
+  /**
+   * For each `run` that waits, its check for stuck handlers.
+   * @type {Set<() => void>}
+   */
+  #checks = new Set()
 
   /**
    * @param {string | readonly string[]} [nodes] The HTTP or HTTPS addresses to try in order, as a list or
@@ -96,14 +106,13 @@ class Client {
   /**
    * Cancels the job that has `id` in the field which the topic's `replace` policy names.
    * @param {string} topic
-   * @param {string | number | bigint} id
+   * @param {string | number | bigint | Date} id
    * @returns {Promise<'cancelled' | 'running' | 'unknown'>} `running` means that a worker has the job, and
    *   `unknown` that no unfinished job has the id.
    * @throws {RequestError} The mesh has not confirmed the cancel, or the topic has no such policy.
    */
   async cancel(topic, id) {
-    const isNumber = typeof id === 'number' || typeof id === 'bigint'
-    const query = {topic: checkString('topic', topic), id: isNumber ? `${id}` : checkString('id', id)}
+    const query = {topic: checkString('topic', topic), id: idText(id)}
     return (await this.#send({route: 'cancel', query, resultField: 'result'})).result
   }
 
@@ -119,7 +128,9 @@ class Client {
    * @throws {TypeError | RangeError} An option is invalid.
    */
   async work(topic, channel, handler, options = {}) {
-    const consumer = new Consumer(this.#transport, topic, channel, handler, options)
+    const consumer = new Consumer(this.#transport, topic, channel, handler, options, () => {
+      for (const check of this.#checks) check()
+    })
     if (this.#closing.signal.aborted) this.#closing = new AbortController()
     this.#consumers.add(consumer)
     try {
@@ -134,16 +145,31 @@ class Client {
   /**
    * Waits for SIGTERM, SIGINT or `close`, and then closes. It throws what `close` does.
    * A second signal ends the process at once. No other method handles signals.
+   * @throws {Error} All handlers of a worker are stuck beyond its `timeLimitMs`. The client is closed, and
+   *   ten seconds later the process is ended by force.
    */
   async run() {
     const closing = this.#closing
     const stopListening = listenForStop(() => closing.abort())
+    /** @type {Error | undefined} */
+    let stuck
+    const check = () => {
+      if (closing.signal.aborted) return
+      for (const consumer of this.#consumers) stuck ??= consumer.stuckError()
+      if (stuck) closing.abort()
+    }
+    this.#checks.add(check)
     try {
+      check()
       if (!closing.signal.aborted)
         await new Promise(resolve => closing.signal.addEventListener('abort', resolve))
       await this.close()
+      if (stuck) throw stuck
     } finally {
+      this.#checks.delete(check)
       stopListening()
+      // The program may only log the error, and the socket of a stuck handler would then keep it alive.
+      if (stuck) setTimeout(() => process.exit(1), EXIT_GRACE_MS).unref()
     }
   }
 

@@ -12,6 +12,11 @@ const MAX_IDLE_MS = 50_000
 /** A connection that carries one request at a time. Only a request's deadline keeps the process alive. */
 class Connection {
   localPort = ''
+  /**
+   * The address that has accepted the connection.
+   * @type {string | undefined}
+   */
+  address
   #socket
   #reader = new ResponseReader()
   #reusableUntil = 0
@@ -20,14 +25,18 @@ class Connection {
   /**
    * @param {URL} url
    * @param {tls.ConnectionOptions | undefined} tlsOptions
+   * @param {net.LookupFunction} lookup
    */
-  constructor({protocol, hostname, port}, tlsOptions) {
+  constructor({protocol, hostname, port}, tlsOptions, lookup) {
     const host = hostname.replace(/^\[|\]$/g, '')
     const servername = net.isIP(host) ? undefined : host
     this.#socket =
       protocol === 'https:'
-        ? tls.connect({servername, ...tlsOptions, host, port: Number(port || 443)})
-        : net.connect({host, port: Number(port || 80)})
+        ? tls.connect({servername, ...tlsOptions, host, port: Number(port || 443), lookup})
+        : net.connect({host, port: Number(port || 80), lookup})
+    this.#socket.once('connect', () => {
+      this.address = this.#socket.remoteAddress
+    })
     this.#socket.on('data', chunk => this.#reader.push(chunk))
     this.#socket.on('error', error => this.#reader.end(error))
     for (const event of ['end', 'close']) this.#socket.on(event, () => this.#reader.end())

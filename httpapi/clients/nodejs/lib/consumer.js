@@ -1,14 +1,15 @@
 'use strict'
 
+const {AsyncResource} = require('node:async_hooks')
 const {hostname} = require('node:os')
 const {setImmediate: nextTurn} = require('node:timers/promises')
 const {inspect, types} = require('node:util')
 const {threadId} = require('node:worker_threads')
-const {FINISH, GIVE_BACK, MAX_BATCH, answerTo} = require('./answer.js')
-const {Postpone} = require('./errors.js')
+const {FINISH, GIVE_BACK, MAX_BATCH} = require('./answer.js')
+const {Failures} = require('./failures.js')
 const {InFlight} = require('./in-flight.js')
+const {TimeLimit} = require('./time-limit.js')
 const {Backoff, endsWithin} = require('./timers.js')
-const {isDeliberate} = require('./traces.js')
 const {checkOptions, checkString, timerMilliseconds} = require('./values.js')
 
 /** @import {Delivery} from './delivery.js' */
@@ -33,13 +34,16 @@ class Consumer {
   /** @type {Promise<Delivery[]> | undefined} */
   #lastPoll
   #transport
-  #logger
+  #log
   #handler
   #label
   #query
   #concurrency
   #stopTimeoutMs
   #inFlight
+  #failures
+  /** @type {TimeLimit | undefined} */
+  #timeLimit
 
   /**
    * @param {import('./transport.js').Transport} transport
@@ -47,10 +51,11 @@ class Consumer {
    * @param {string} channel
    * @param {(job: import('./job.js').Job) => unknown} handler
    * @param {import('./client.js').WorkOptions} options
+   * @param {() => void} onAllStuck Is called when `stuckError` begins to give an error.
    */
-  constructor(transport, topic, channel, handler, options) {
-    checkOptions(options, ['concurrency', 'msgTimeoutMs', 'stopTimeoutMs', 'name'])
-    const {concurrency = 1, msgTimeoutMs = 60_000, stopTimeoutMs = 25_000, name} = options
+  constructor(transport, topic, channel, handler, options, onAllStuck) {
+    checkOptions(options, ['concurrency', 'msgTimeoutMs', 'stopTimeoutMs', 'name', 'timeLimitMs'])
+    const {concurrency = 1, msgTimeoutMs = 60_000, stopTimeoutMs = 25_000, name, timeLimitMs} = options
     this.#label = `${checkString('topic', topic)}/${checkString('channel', channel)}`
     if (typeof handler !== 'function')
       throw new TypeError(`handler must be a function, not ${inspect(handler)}`)
@@ -60,12 +65,29 @@ class Consumer {
     }
     const timeoutMs = timerMilliseconds('msgTimeoutMs', msgTimeoutMs, 1000)
     this.#transport = transport
-    this.#logger = transport.settings.logger
+    this.#log = transport.settings.log
     this.#handler = handler
     this.#query = {topic, channel, timeout: `${timeoutMs}ms`, client_id: name || newName()}
     this.#concurrency = concurrency
     this.#stopTimeoutMs = timerMilliseconds('stopTimeoutMs', stopTimeoutMs)
-    this.#inFlight = new InFlight(transport, this.#label, timeoutMs)
+    const limitMs = timeLimitMs === undefined ? 0 : timerMilliseconds('timeLimitMs', timeLimitMs, 1)
+    this.#inFlight = new InFlight(transport, this.#label, timeoutMs) // Its timer runs, so nothing may throw now.
+    this.#failures = new Failures(this.#label, this.#inFlight, this.#log)
+    if (limitMs) {
+      this.#timeLimit = new TimeLimit(limitMs, this.#label, this.#inFlight, this.#log, () => {
+        const error = this.stuckError()
+        if (!error) return
+        this.#log.error(error.message)
+        onAllStuck()
+      })
+    }
+  }
+
+  /** Returns an error while all handlers are stuck. */
+  stuckError() {
+    if (this.#timeLimit?.stuck !== this.#concurrency) return undefined
+    const message = `the handlers of ${this.#label} are stuck, so it runs no job until one returns`
+    return Object.assign(new Error(message), {name: 'TimeoutError'})
   }
 
   /** Returns after the first poll. If that fails, the caller must call `stop`. */
@@ -81,18 +103,22 @@ class Consumer {
     return this.#stopped
   }
 
+  #freePlaces() {
+    return this.#concurrency - this.#inFlight.deliveries.size - (this.#timeLimit?.stuck ?? 0)
+  }
+
   async #keepPolling() {
     const {signal} = this.#stopping
     let backoff = new Backoff()
     let loggedError = ''
     for (;;) {
-      await this.#inFlight.awaitFewerThan(this.#concurrency)
+      await this.#inFlight.awaitUntil(() => this.#freePlaces() > 0)
       if (signal.aborted) return
       try {
         this.#lastPoll = this.#poll(loggedError ? 0 : POLL_WAIT_MS, 0)
         await this.#startHandlers(await this.#lastPoll)
         if (loggedError) {
-          this.#logger.warn(`nsqmesh: the worker of ${this.#label} receives jobs again`)
+          this.#log.warn(`the worker of ${this.#label} receives jobs again`)
           backoff = new Backoff()
           loggedError = ''
         }
@@ -100,7 +126,7 @@ class Consumer {
         // A worker that has started never gives up.
         if (`${error}` !== loggedError && !signal.aborted) {
           loggedError = `${error}`
-          this.#logger.warn(`nsqmesh: ${error}; the worker keeps trying`)
+          this.#log.warn(`${error}; the worker keeps trying`)
         }
         await backoff.pause(signal)
       }
@@ -112,7 +138,7 @@ class Consumer {
    * @param {number} retryForMs
    */
   async #poll(waitMs, retryForMs) {
-    const free = Math.min(this.#concurrency - this.#inFlight.deliveries.size, MAX_BATCH)
+    const free = Math.min(this.#freePlaces(), MAX_BATCH)
     const {result} = await this.#transport.send({
       route: 'receive',
       query: {...this.#query, max: `${free}`, wait: `${waitMs / 1000}s`},
@@ -129,7 +155,7 @@ class Consumer {
   async #startHandlers(deliveries) {
     let sliceBegan = performance.now()
     for (const delivery of deliveries) {
-      if (this.#stopping.signal.aborted) this.#inFlight.answer(delivery, GIVE_BACK)
+      if (this.#stopping.signal.aborted || delivery.isLost) this.#end(delivery)
       else void this.#handle(delivery)
       if (performance.now() - sliceBegan > TIME_SLICE_MS) {
         await nextTurn()
@@ -141,46 +167,44 @@ class Consumer {
 
   /** @param {Delivery} delivery */
   async #handle(delivery) {
+    delivery.advance('begin')
+    this.#timeLimit?.watch(delivery)
     try {
-      const result = await this.#handler.call(undefined, delivery.job)
+      // Each job has a scope of its own, so that what it puts into an AsyncLocalStorage reaches no other.
+      const scope = new AsyncResource('nsqmesh.job')
+      const result = await scope.runInAsyncScope(this.#handler, undefined, delivery.job)
       if (result && types.isGeneratorObject(result)) throw new TypeError(YIELDS)
-      this.#inFlight.answer(delivery, FINISH)
+      this.#end(delivery)
     } catch (thrown) {
-      this.#fail(delivery, thrown)
+      this.#end(delivery, {thrown})
     }
   }
 
   /**
+   * Answers a job whose handler has ended, or will never begin.
    * @param {Delivery} delivery
-   * @param {unknown} thrown
+   * @param {{thrown: unknown}} [failure]
    */
-  #fail(delivery, thrown) {
-    const {id, attempts, signal} = delivery.job
-    const answer = answerTo(thrown)
-    const subject = `nsqmesh: job ${id} of ${this.#label}`
-    if (thrown instanceof Postpone) {
-      this.#inFlight.answer(delivery, answer)
-    } else if (signal.aborted) {
-      this.#inFlight.answer(delivery, GIVE_BACK)
-      this.#logger.warn(`${subject} was interrupted, and goes back: ${answer.trace}`)
-    } else {
-      this.#inFlight.answer(delivery, answer)
-      const level = isDeliberate(thrown) ? 'warn' : 'error'
-      this.#logger[level](`${subject} failed in attempt ${attempts}: ${answer.trace}`)
-    }
+  #end(delivery, failure) {
+    const state = delivery.advance('end')
+    this.#timeLimit?.release(delivery, state)
+    if (!state || state === 'stuck') return
+    if (failure) void this.#failures.answer(delivery, state, failure.thrown)
+    else this.#inFlight.answer(delivery, state === 'waiting' ? GIVE_BACK : FINISH)
   }
 
   async #stop() {
     const inFlight = this.#inFlight
     this.#stopping.abort()
-    if (!(await endsWithin(inFlight.awaitFewerThan(1), this.#stopTimeoutMs))) {
-      for (const delivery of inFlight.deliveries) delivery.interruption.abort()
+    if (!(await endsWithin(inFlight.awaitEmpty(), this.#stopTimeoutMs))) {
+      for (const delivery of inFlight.deliveries) if (delivery.advance('stop')) delivery.interruption.abort()
     }
     await Promise.allSettled([this.#lastPoll]) // It may still bring jobs, which go back.
-    await endsWithin(inFlight.awaitFewerThan(1), INTERRUPT_GRACE_MS)
+    await endsWithin(inFlight.awaitEmpty(), INTERRUPT_GRACE_MS)
 
     inFlight.close()
-    const abandoned = [...inFlight.deliveries].map(delivery => delivery.job.id).join(', ')
+    for (const delivery of inFlight.deliveries) delivery.lose()
+    const abandoned = [...inFlight.deliveries].map(delivery => delivery.id).join(', ')
     if (abandoned) {
       const reason = 'their handlers or the nodes did not answer within stopTimeoutMs'
       throw new Error(

@@ -1,3 +1,15 @@
+// The states through which a job and its handler go.
+//
+//   state        the handler                           if it returns   if it throws
+//   waiting      has not begun
+//   running      has begun                             finish          what the error says
+//   interrupted  has outlasted a stop's timeout        finish          give the job back
+//   overdue      has outlasted the time limit          finish          fail with the limit as the error
+//   stuck        goes on, although its job has failed  nothing         nothing
+//   ended        has ended, or will never begin
+//
+// A job can also be lost in any state, which means that the mesh has taken it back. A lost job is not begun,
+// but neither is its handler interrupted, because it may be running the only copy that is left.
 'use strict'
 
 const {Job} = require('./job.js')
@@ -13,10 +25,38 @@ const {Job} = require('./job.js')
  * @property {string} [body_base64]
  */
 
-/** A job with its receipt. The times are those of performance.now. */
+/** @typedef {'waiting' | 'running' | 'interrupted' | 'overdue' | 'stuck' | 'ended'} State */
+/** @typedef {'begin' | 'stop' | 'limit' | 'giveUp' | 'end'} Event */
+
+/**
+ * An event that a state does not list changes nothing, so the first interruption decides.
+ * @type {Record<State, Partial<Record<Event, State>>>}
+ */
+const NEXT = {
+  waiting: {begin: 'running', end: 'ended'},
+  running: {stop: 'interrupted', limit: 'overdue', end: 'ended'},
+  interrupted: {end: 'ended'},
+  overdue: {giveUp: 'stuck', end: 'ended'},
+  stuck: {end: 'ended'},
+  ended: {},
+}
+
+/** A job with its receipt and its state. The times are those of performance.now. */
 class Delivery {
+  /** @type {State} */
+  #state = 'waiting'
   isAnswered = false
   isLost = false
+  /**
+   * The error with which an overdue job fails.
+   * @type {Error | undefined}
+   */
+  limitError
+  /**
+   * It brings the next event of the time limit.
+   * @type {NodeJS.Timeout | undefined}
+   */
+  timer
   /** @type {AbortController | undefined} */
   #interruption
 
@@ -26,9 +66,32 @@ class Delivery {
    */
   constructor(message, now) {
     this.job = new ReceivedJob(message, this)
+    // These are copies, because the handler may change its job.
+    this.id = message.id
+    this.attempts = message.attempts
     this.receipt = message.receipt
     this.receivedAt = now
     this.touchedAt = now
+  }
+
+  /**
+   * Applies an event, and returns the state that the job has left, or undefined if nothing has changed.
+   * @param {Event} event
+   */
+  advance(event) {
+    const before = this.#state
+    const after = NEXT[before][event]
+    if (!after) return undefined
+    this.#state = after
+    return before
+  }
+
+  /** Tells the handler that its job may run elsewhere, and reports whether that is news. */
+  lose() {
+    const wasLost = this.isLost
+    this.isLost = true
+    Reflect.set(this.job, 'lost', true) // An assignment would throw if the handler has frozen its job.
+    return !wasLost
   }
 
   /** Each job has its own, so that forgotten listeners go with it. It is costly, and so made on demand. */

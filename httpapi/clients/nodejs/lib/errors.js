@@ -2,6 +2,9 @@
 'use strict'
 
 const {checkOptions, milliseconds} = require('./values.js')
+const {VERDICT} = require('./verdicts.js')
+
+let hasWarnedOfNumber = false
 
 /** A node has refused a request, or no node has carried it out in time. */
 class RequestError extends Error {
@@ -32,6 +35,10 @@ class Retry extends Error {
     const options = typeof delayMs === 'object' ? delayMs : {delayMs}
     checkOptions(options, ['delayMs', 'cause'])
     super(reason, options)
+    if (typeof reason === 'number' && options.delayMs === undefined && !hasWarnedOfNumber) {
+      hasWarnedOfNumber = true
+      process.emitWarning(`${reason} is Retry's reason; for a delay, write new Retry(reason, delayMs)`)
+    }
     this.delayMs = options.delayMs === undefined ? undefined : milliseconds('delayMs', options.delayMs)
   }
 }
@@ -56,5 +63,8 @@ class Postpone extends Error {
 
 // A stack takes its heading from the prototype, before any constructor could set a name.
 for (const [name, type] of Object.entries({Postpone, Reject, RequestError, Retry})) type.prototype.name = name
+for (const [name, type] of Object.entries({Postpone, Reject, Retry})) {
+  Object.defineProperty(type.prototype, VERDICT, {value: name})
+}
 
 module.exports = {Postpone, Reject, RequestError, Retry}

@@ -20,6 +20,11 @@ const CAUSES = new Map([
   ['node_gone', 'its node is gone'],
 ])
 
+const TOO_LONG =
+  "it has run for longer than the node's --max-msg-timeout. A handler that still runs keeps its place, and " +
+  'can read job.lost. If it hangs, give the worker a timeLimitMs below that option. If it needs so much ' +
+  'time, raise the option'
+
 /** Holds the unanswered jobs of one worker, touches them, and sends their answers. */
 class InFlight {
   /** @type {Set<Delivery>} */
@@ -83,20 +88,28 @@ class InFlight {
   }
 
   /**
-   * Waits until fewer than `limit` jobs are unanswered, or until `close`.
-   * @param {number} limit
+   * Waits for a condition, or until `close`. It is checked whenever jobs leave, and after `wake`.
+   * @param {() => boolean} condition
    */
-  async awaitFewerThan(limit) {
-    while (this.deliveries.size >= limit && !this.#closed.signal.aborted) {
+  async awaitUntil(condition) {
+    while (!condition() && !this.#closed.signal.aborted) {
       await new Promise(resolve => this.#waiters.push(() => resolve(undefined)))
     }
+  }
+
+  awaitEmpty() {
+    return this.awaitUntil(() => this.deliveries.size === 0)
+  }
+
+  wake() {
+    for (const wake of this.#waiters.splice(0)) wake()
   }
 
   /** Ends the touches and repeats. The remaining jobs time out at their nodes. */
   close() {
     this.#closed.abort()
     clearInterval(this.#touchTimer)
-    for (const wake of this.#waiters.splice(0)) wake()
+    this.wake()
   }
 
   #touchAll() {
@@ -108,7 +121,7 @@ class InFlight {
 
   /** @param {Delivery[]} deliveries */
   async #touch(deliveries) {
-    const {logger, timeoutMs} = this.#transport.settings
+    const {log, timeoutMs} = this.#transport.settings
     const began = performance.now()
     this.#nextTouchAt = began + this.#touchIntervalMs
     while (deliveries.length > 0) {
@@ -125,7 +138,7 @@ class InFlight {
           else if (!delivery.isAnswered) this.#reportLoss(delivery, cause) // An answer may overtake a touch.
         }
       } catch (error) {
-        logger.warn(`nsqmesh: failed to touch the jobs of ${this.#label}: ${error}`)
+        log.warn(`failed to touch the jobs of ${this.#label}: ${error}`)
       }
     }
   }
@@ -140,7 +153,7 @@ class InFlight {
       const batch = outbox.splice(0, MAX_BATCH)
       await this.#sendAnswer(answer, batch)
       for (const delivery of batch) this.deliveries.delete(delivery)
-      for (const wake of this.#waiters.splice(0)) wake()
+      this.wake()
     }
     this.#outboxes.delete(answer)
   }
@@ -181,7 +194,7 @@ class InFlight {
         const {status = 0, unconfirmed} = /** @type {RequestError} */ (error)
         resent ||= unconfirmed
         if (trace) {
-          trace = undefined // Nodes of 0.14.0 refuse a trace, and so may a proxy.
+          trace = undefined // A proxy may refuse so large a body.
           continue
         }
         const expired = batch.every(({touchedAt}) => performance.now() > touchedAt + this.#msgTimeoutMs)
@@ -196,21 +209,18 @@ class InFlight {
    * @param {string} cause
    */
   #reportLoss(delivery, cause) {
-    if (delivery.isLost) return
-    delivery.isLost = true
-    const reason = cause === 'timed_out' ? this.#explainTimeout(delivery) : (CAUSES.get(cause) ?? cause)
-    const {logger} = this.#transport.settings
-    logger.warn(`nsqmesh: lost job ${delivery.job.id} of ${this.#label}, so it may run again: ${reason}`)
-  }
-
-  /** @param {Delivery} delivery */
-  #explainTimeout({receivedAt, touchedAt}) {
+    if (!delivery.lose()) return
+    const {log} = this.#transport.settings
+    const lost = `lost job ${delivery.id} of ${this.#label}, so it may run again`
     const oneTimeoutAgo = performance.now() - this.#msgTimeoutMs
-    if (receivedAt < oneTimeoutAgo && oneTimeoutAgo < touchedAt) {
-      return "it has run for longer than the node's --max-msg-timeout"
+    if (cause !== 'timed_out') {
+      log.warn(`${lost}: ${CAUSES.get(cause) ?? cause}`)
+    } else if (delivery.receivedAt < oneTimeoutAgo && oneTimeoutAgo < delivery.touchedAt) {
+      log.error(`${lost}: ${TOO_LONG}`)
+    } else {
+      const reason = 'its touches were late, because the event loop was blocked or reached no node'
+      log.warn(`${lost}: ${reason}; raise msgTimeoutMs, which is ${this.#msgTimeoutMs}`)
     }
-    const advice = `raise msgTimeoutMs, which is ${this.#msgTimeoutMs}`
-    return `its touches were late, because the event loop was blocked or reached no node; ${advice}`
   }
 }
 

@@ -23,6 +23,11 @@ class Job {
     this.attempts = typeof attempts === 'number' ? attempts : (attempts.attempts ?? 1)
     /** When the message was published. */
     this.timestamp = new Date()
+    /**
+     * Whether this delivery is known to be over, so that the job may be running elsewhere. A worker learns
+     * that within a quarter of `msgTimeoutMs`, if it reaches a node.
+     */
+    this.lost = false
   }
 
   /**
@@ -43,8 +48,9 @@ class Job {
   }
 
   /**
-   * Is aborted when a stop has waited `stopTimeoutMs` for the job. The handler should then throw, which
-   * gives the job back. Returning would finish it.
+   * Is aborted when a stop has waited `stopTimeoutMs` for the job, or when `timeLimitMs` has passed. The
+   * handler should then throw, because returning would finish the job. In a stop the job goes back, and after
+   * the limit it fails.
    * @returns {AbortSignal}
    */
   get signal() {

@@ -2,6 +2,7 @@
 
 const {setImmediate: nextTurn} = require('node:timers/promises')
 const {version} = require('../package.json')
+const {Addresses} = require('./addresses.js')
 const {Connection} = require('./connection.js')
 const {failureOf, resultOf} = require('./request.js')
 
@@ -14,6 +15,7 @@ const FRESH_MS = 20
 class Node {
   #url
   #tls
+  #addresses
   #path
   #headers
   /** @type {Connection[]} */
@@ -30,6 +32,7 @@ class Node {
   constructor(url, {tls, token}) {
     this.#url = url
     this.#tls = tls
+    this.#addresses = new Addresses(url.protocol === 'https:' ? tls?.lookup : undefined)
     this.#path = url.pathname.replace(/\/+$/, '')
     this.name = url.origin + this.#path
     this.#headers = [
@@ -58,13 +61,13 @@ class Node {
     const {status, headers, body} = await connection
       .exchange(this.#encode(request), timeoutMs + waitMs, signal)
       .catch(error => {
-        connection.close()
-        this.disconnect() // The other connections are probably broken too.
+        this.#leave(connection)
         throw failureOf(error, true)
       })
     this.#openAt = sentAt
     if (route === 'receive') this.#isDirect = headers.get('x-nsqmesh-client-port') === connection.localPort
-    if (connection.isReusable) this.#idle.push(connection)
+    if (status >= 500 && this.#addresses.areSeveral) this.#leave(connection)
+    else if (connection.isReusable) this.#idle.push(connection)
     else connection.close()
     return {result: resultOf(request, status, body), headers, resent: false}
   }
@@ -72,6 +75,16 @@ class Node {
   /** Closes the idle connections. */
   disconnect() {
     for (const connection of this.#idle.splice(0)) connection.close()
+  }
+
+  /**
+   * Makes the next try begin with a new connection, at another address if the name has one.
+   * @param {Connection} failed
+   */
+  #leave(failed) {
+    this.#addresses.avoid(failed.address)
+    failed.close()
+    this.disconnect()
   }
 
   #takeIdle() {
@@ -82,17 +95,17 @@ class Node {
 
   /** @param {number} timeoutMs */
   async #connect(timeoutMs) {
-    const connection = new Connection(this.#url, this.#tls)
+    const connection = new Connection(this.#url, this.#tls, this.#addresses.lookup)
     await connection.awaitOpen(timeoutMs).catch(error => {
-      connection.close()
+      this.#leave(connection)
       throw failureOf(error, false)
     })
     return connection
   }
 
   /** @param {Request} request */
-  #encode({route, query, body = ''}) {
-    const target = `${this.#path}/${route}?${new URLSearchParams(query)}`
+  #encode({route, query, epoch, body = ''}) {
+    const target = `${this.#path}/${route}?${new URLSearchParams(query)}${epoch ? `&producer_epoch=${epoch}` : ''}`
     const head = `POST ${target} HTTP/1.1\r\n${this.#headers}\r\nContent-Length: ${Buffer.byteLength(body)}\r\n\r\n`
     return typeof body === 'string' ? head + body : Buffer.concat([Buffer.from(head), body])
   }

@@ -15,6 +15,7 @@
  * @property {boolean} [idempotent] Whether repeating it is harmless, so that it may try each node even
  *   after `retryForMs`.
  * @property {AbortSignal} [signal] It prevents further tries, and ends a poll if that is safe.
+ * @property {import('./epochs.js').Epoch} [epoch] The transport gives one to each publish and cancel.
  */
 
 /**

@@ -4,6 +4,7 @@
 const {X509Certificate} = require('node:crypto')
 const {readFileSync} = require('node:fs')
 const {createSecureContext} = require('node:tls')
+const {Log} = require('./log.js')
 const {checkOptions, checkString, milliseconds, timerMilliseconds} = require('./values.js')
 
 /** @typedef {ReturnType<typeof settingsOf>} Settings */
@@ -15,9 +16,6 @@ const {checkOptions, checkString, milliseconds, timerMilliseconds} = require('./
 function settingsOf(nodes, options) {
   checkOptions(options, ['token', 'caFile', 'tls', 'timeoutMs', 'retryForMs', 'logger'])
   const {timeoutMs = 5000, retryForMs = 15_000, logger = console} = options
-  if (typeof logger?.warn !== 'function' || typeof logger.error !== 'function') {
-    throw new TypeError('logger must have the methods warn and error')
-  }
   // A token from a file usually ends with a line break.
   const token = options.token ?? process.env.NSQMESH_TOKEN ?? ''
   if (typeof token !== 'string' || /[^ -~]/.test(token.trim())) {
@@ -30,7 +28,7 @@ function settingsOf(nodes, options) {
     tls,
     timeoutMs: timerMilliseconds('timeoutMs', timeoutMs, 1),
     retryForMs: milliseconds('retryForMs', retryForMs),
-    logger,
+    log: new Log(logger),
   }
 }
 
@@ -48,9 +46,10 @@ function tlsOf({caFile, tls}) {
 /** @param {string | URL} file */
 function readCa(file) {
   try {
-    const pem = readFileSync(file)
-    new X509Certificate(pem) // A secure context would ignore a file without certificates.
-    return pem
+    // A secure context would ignore a file without certificates, and one in DER.
+    const content = readFileSync(file)
+    const first = new X509Certificate(content)
+    return content.includes('-----BEGIN') ? content : first.toString()
   } catch (cause) {
     throw new TypeError(`cannot read a certificate from caFile ${file}`, {cause})
   }

@@ -3,11 +3,14 @@
 
 const {StringDecoder} = require('node:string_decoder')
 const {inspect, types} = require('node:util')
-const {Reject, Retry} = require('./errors.js')
+const {verdictOf} = require('./verdicts.js')
 
 // The short error travels in the URL, where it can triple. nginx takes URLs of up to 8 KiB.
 const MAX_ERROR_BYTES = 2000
 const MAX_CAUSE_LENGTH = 600
+
+// A getter can make up a new cause each time.
+const MAX_CAUSES = 100
 
 // A node keeps less than this, from the beginning and the end.
 const MAX_TRACE_LENGTH = 32_000
@@ -56,7 +59,7 @@ function wholeTrace(causes) {
 function causesOf(thrown) {
   const chain = new Set([thrown])
   for (const error of chain) {
-    if (!isError(error)) break
+    if (!isError(error) || chain.size === MAX_CAUSES) break
     const cause = error.cause ?? (error instanceof AggregateError ? error.errors[0] : undefined)
     if (cause !== undefined) chain.add(cause)
   }
@@ -65,7 +68,7 @@ function causesOf(thrown) {
 
 /** @param {unknown} thrown */
 function summaryOf(thrown) {
-  return (isDeliberate(thrown) && thrown.message) || headingOf(thrown)
+  return (isDeliberate(thrown) && isError(thrown) && thrown.message) || headingOf(thrown)
 }
 
 /** @param {unknown} thrown */
@@ -87,7 +90,8 @@ function framesOf(thrown) {
  * @param {unknown} thrown
  */
 function isDeliberate(thrown) {
-  return thrown instanceof Retry || thrown instanceof Reject
+  const verdict = verdictOf(thrown)
+  return verdict === 'Retry' || verdict === 'Reject'
 }
 
 /**
@@ -98,4 +102,4 @@ function isError(value) {
   return value instanceof Error || types.isNativeError(value)
 }
 
-module.exports = {describe, isDeliberate}
+module.exports = {causesOf, describe, isDeliberate}

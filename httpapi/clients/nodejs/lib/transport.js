@@ -1,5 +1,6 @@
 'use strict'
 
+const {Epochs} = require('./epochs.js')
 const {RequestError} = require('./errors.js')
 const {Limiter} = require('./limiter.js')
 const {Node} = require('./node.js')
@@ -15,7 +16,9 @@ const MAX_REQUESTS = 64
 class Transport {
   #nodes
   #preferred
-  /** When a request last ran out of tries, or 0 if one has succeeded since. */
+  #epochs = new Epochs()
+  #succeededAt = 0
+  /** When a request last ran out of tries while no other succeeded. */
   #unreachableAt = 0
   #limiter = new Limiter(MAX_REQUESTS)
 
@@ -27,20 +30,26 @@ class Transport {
   }
 
   /**
-   * Is like `send`, but waits for its turn. That time counts towards `retryForMs`, so that requests do not
-   * pile up during an outage.
+   * Is like `send`, but waits for its turn. That time counts towards `retryForMs` while no request
+   * succeeds, so that they do not pile up during an outage.
    * @param {Request} request
    */
   enqueue(request) {
     const madeAt = performance.now()
     return this.#limiter.run(() => {
-      const retryForMs = madeAt + this.settings.retryForMs - performance.now()
-      if (retryForMs <= 0 && this.#unreachableAt > madeAt) {
+      const waitingSince = Math.max(madeAt, this.#succeededAt)
+      const retryForMs = waitingSince + this.settings.retryForMs - performance.now()
+      if (retryForMs <= 0 && this.#unreachableAt > waitingSince) {
         throw new RequestError(
           `/${request.route} was not sent, because the requests ahead of it have found no working node`,
         )
       }
-      return this.send({...request, retryForMs})
+      if (request.idempotent) return this.send({...request, retryForMs})
+      const epoch = this.#epochs.take(request.query.topic)
+      return this.send({...request, retryForMs, epoch}).catch(error => {
+        this.#epochs.passOn(request.query.topic, epoch)
+        throw error
+      })
     })
   }
 
@@ -51,7 +60,8 @@ class Transport {
    */
   async send(request) {
     const {timeoutMs = this.settings.timeoutMs, retryForMs = this.settings.retryForMs} = request
-    const tries = new Tries(request, this.#nodes.length, performance.now() + retryForMs)
+    const began = performance.now()
+    const tries = new Tries(request, this.#nodes.length, began + retryForMs)
     const first = this.#preferred
     let node = first
     try {
@@ -60,9 +70,9 @@ class Transport {
           const response = await node.send(request, timeoutMs)
           if (node !== first && this.#preferred === first) {
             const reason = tries.failures.get(first)?.message
-            this.settings.logger.warn(`nsqmesh: failed over from ${first.name} to ${node.name}: ${reason}`)
+            this.settings.log.warn(`failed over from ${first.name} to ${node.name}: ${reason}`)
           }
-          this.#unreachableAt = 0
+          this.#succeededAt = performance.now()
           return {...response, resent: tries.unconfirmed}
         } catch (failure) {
           if (!(failure instanceof FailedTry)) throw failure
@@ -71,7 +81,7 @@ class Transport {
         }
         node = this.#nodes[(this.#nodes.indexOf(node) + 1) % this.#nodes.length]
       } while (await tries.awaitNext())
-      this.#unreachableAt = performance.now()
+      if (this.#succeededAt < began) this.#unreachableAt = performance.now()
       throw tries.error()
     } finally {
       if (this.#preferred === first) this.#preferred = node // Otherwise another request has failed over.
@@ -118,6 +128,7 @@ class Tries {
     this.failures.delete(node)
     this.failures.set(node, failure)
     this.unconfirmed ||= failure.unconfirmed
+    if (failure.unconfirmed && this.#request.epoch) this.#request.epoch.number++
   }
 
   /** Reports whether to try again, after a pause if all nodes have just failed. */

@@ -54,6 +54,15 @@ function checkString(name, value) {
 }
 
 /**
+ * Spells a job's id as `encode` does inside JSON.
+ * @param {unknown} id
+ */
+function idText(id) {
+  if (types.isDate(id)) return id.toISOString()
+  return typeof id === 'number' || typeof id === 'bigint' ? `${id}` : checkString('id', id)
+}
+
+/**
  * Returns bytes as they are, text as UTF-8, and anything else as JSON.
  * @param {unknown} body
  * @returns {Buffer}
@@ -84,4 +93,4 @@ function encodeBatch(bodies) {
   return batch
 }
 
-module.exports = {checkOptions, checkString, encode, encodeBatch, milliseconds, timerMilliseconds}
+module.exports = {checkOptions, checkString, encode, encodeBatch, idText, milliseconds, timerMilliseconds}

@@ -25,7 +25,7 @@ test('import and require have the same exports', async () => {
 
 test('the classes keep their members', () => {
   assert.equal(members(new Client()), 'cancel close publish publishMany run work')
-  assert.equal(members(new Job('x')), 'attempts body id json signal text timestamp')
+  assert.equal(members(new Job('x')), 'attempts body id json lost signal text timestamp')
   assert.equal(members(new Worker()), 'stop')
   assert.equal(members(new RequestError('')), 'code status unconfirmed')
   assert.deepEqual([new Retry('', 1), new Postpone(1), new Reject('')].map(members), [
@@ -40,7 +40,7 @@ test('the options keep their names, and others are refused', async () => {
   await assert.rejects(new Client().publish(null, 'x', {delay: 5}), /are delayMs$/)
   await assert.rejects(
     new Client().work('t', 'c', null, {x: 1}),
-    /are concurrency, msgTimeoutMs, stopTimeoutMs, name$/,
+    /are concurrency, msgTimeoutMs, stopTimeoutMs, name, timeLimitMs$/,
   )
 })
 

@@ -4,7 +4,7 @@ export type ClientOptions = {
      */
     token?: string | undefined;
     /**
-     * A PEM file with the CA of the nodes, instead of the usual CAs.
+     * A PEM or DER file with the CA of the nodes, instead of the usual CAs.
      */
     caFile?: string | URL | undefined;
     /**
@@ -47,6 +47,11 @@ export type WorkOptions = {
      * The default has the host, the process id and a counter.
      */
     name?: string | undefined;
+    /**
+     * How long a job may run before it is interrupted and fails; no limit. Keep
+     * it more than five seconds below the node's --max-msg-timeout.
+     */
+    timeLimitMs?: number | undefined;
 };
 /**
  * The result of a publish that the mesh has accepted.
@@ -64,7 +69,7 @@ export type Published = {
 /**
  * @typedef {object} ClientOptions
  * @property {string} [token] A user's token. The default is $NSQMESH_TOKEN.
- * @property {string | URL} [caFile] A PEM file with the CA of the nodes, instead of the usual CAs.
+ * @property {string | URL} [caFile] A PEM or DER file with the CA of the nodes, instead of the usual CAs.
  * @property {import('node:tls').ConnectionOptions} [tls] Further TLS options, such as a client certificate.
  * @property {number} [timeoutMs] How long a node may take to accept a connection, and to respond; 5000.
  * @property {number} [retryForMs] How long a request is repeated while nodes fail; 15000.
@@ -79,6 +84,8 @@ export type Published = {
  * @property {number} [stopTimeoutMs] How long a stop lets jobs run before it interrupts them; 25000.
  * @property {string} [name] The worker's name in statistics and errors, which no other worker should have.
  *   The default has the host, the process id and a counter.
+ * @property {number} [timeLimitMs] How long a job may run before it is interrupted and fails; no limit. Keep
+ *   it more than five seconds below the node's --max-msg-timeout.
  */
 /**
  * The result of a publish that the mesh has accepted.
@@ -119,12 +126,12 @@ export class Client {
     /**
      * Cancels the job that has `id` in the field which the topic's `replace` policy names.
      * @param {string} topic
-     * @param {string | number | bigint} id
+     * @param {string | number | bigint | Date} id
      * @returns {Promise<'cancelled' | 'running' | 'unknown'>} `running` means that a worker has the job, and
      *   `unknown` that no unfinished job has the id.
      * @throws {RequestError} The mesh has not confirmed the cancel, or the topic has no such policy.
      */
-    cancel(topic: string, id: string | number | bigint): Promise<"cancelled" | "running" | "unknown">;
+    cancel(topic: string, id: string | number | bigint | Date): Promise<"cancelled" | "running" | "unknown">;
     /**
      * Starts a worker in the background, and returns once a node has accepted it.
      * @param {string} topic
@@ -140,6 +147,8 @@ export class Client {
     /**
      * Waits for SIGTERM, SIGINT or `close`, and then closes. It throws what `close` does.
      * A second signal ends the process at once. No other method handles signals.
+     * @throws {Error} All handlers of a worker are stuck beyond its `timeLimitMs`. The client is closed, and
+     *   ten seconds later the process is ended by force.
      */
     run(): Promise<void>;
     /**

@@ -20,6 +20,11 @@ export class Job {
     /** When the message was published. */
     timestamp: Date;
     /**
+     * Whether this delivery is known to be over, so that the job may be running elsewhere. A worker learns
+     * that within a quarter of `msgTimeoutMs`, if it reaches a node.
+     */
+    lost: boolean;
+    /**
      * The body as text.
      * @throws {TypeError} It is not UTF-8.
      */
@@ -31,8 +36,9 @@ export class Job {
      */
     json(): any;
     /**
-     * Is aborted when a stop has waited `stopTimeoutMs` for the job. The handler should then throw, which
-     * gives the job back. Returning would finish it.
+     * Is aborted when a stop has waited `stopTimeoutMs` for the job, or when `timeLimitMs` has passed. The
+     * handler should then throw, because returning would finish the job. In a stop the job goes back, and after
+     * the limit it fails.
      * @returns {AbortSignal}
      */
     get signal(): AbortSignal;

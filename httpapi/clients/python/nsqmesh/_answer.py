@@ -1,15 +1,19 @@
 """What a worker tells the mesh about its jobs."""
 
+from contextlib import suppress
 from dataclasses import dataclass
-from typing import Final
+from typing import Any, Final
 
-from ._errors import Postpone, Reject, Retry
+from ._errors import verdict_of
 from ._request import Request
 from ._traces import short_error, whole_trace
-from ._values import milliseconds
+from ._values import milliseconds, seconds
 
 # A node takes this number of receipts in a request, and gives out as many for a poll.
 MAX_BATCH: Final = 1000
+
+# A node cuts a delay to its own limit, but cannot read one of several centuries.
+_LONGEST_DELAY: Final = 100 * 365 * 86_400
 
 
 @dataclass(frozen=True, eq=False)
@@ -45,9 +49,15 @@ GIVE_BACK: Final = Answer("postpone", delay=0, timeout=1.5)
 
 
 def answer_to(error: BaseException) -> Answer:
-    """Return the answer for a job whose handler has raised an exception."""
-    if isinstance(error, Postpone) and hasattr(error, "delay"):  # A subclass may skip the constructor.
-        return Answer("postpone", error.delay)
-    route = "reject" if isinstance(error, Reject) else "fail"
-    delay = error.delay if isinstance(error, Retry) else None
-    return Answer(route, delay, short_error(error), whole_trace(error))
+    """Return the answer for a job whose handler has raised an exception. It raises none itself."""
+    verdict = verdict_of(error)
+    delay = _delay_of(error) if verdict in ("Postpone", "Retry") else None
+    if verdict == "Postpone" and delay is not None:
+        return Answer("postpone", delay)
+    return Answer("reject" if verdict == "Reject" else "fail", delay, short_error(error), whole_trace(error))
+
+
+def _delay_of(error: Any) -> float | None:
+    with suppress(Exception):  # A subclass may skip the constructor, or set anything.
+        return min(seconds("delay", error.delay), _LONGEST_DELAY)
+    return None

@@ -12,7 +12,7 @@ from ._publishing import CancelResult, Published
 from ._request import Request, Response
 from ._session import BaseClient
 from ._signals import WAKE_INTERVAL, stop_signals
-from ._values import Duration
+from ._values import Duration, JobId
 from ._worker import Consumer, Worker
 
 
@@ -33,7 +33,7 @@ class AsyncClient(BaseClient):
         request = _publishing.batch_request(topic, bodies)
         return _publishing.publish_result(await self._send(request)) if request else Published()
 
-    async def cancel(self, topic: str, id: str | int) -> CancelResult:
+    async def cancel(self, topic: str, id: JobId) -> CancelResult:
         """Cancel a job as `Client.cancel` does. Raises RequestError."""
         request = _publishing.cancel_request(topic, id)
         return _publishing.cancel_result(await self._send(request))
@@ -48,11 +48,12 @@ class AsyncClient(BaseClient):
         msg_timeout: Duration = 60,
         stop_timeout: Duration = 25,
         name: str | None = None,
+        time_limit: Duration | None = None,
     ) -> Worker[Coroutine[Any, Any, None]]:
         """Start a worker as `Client.work` does. Raises RequestError, TypeError or ValueError.
 
-        A coroutine function runs in tasks of the current event loop, which a stop cancels after
-        `stop_timeout`. A plain function runs on threads.
+        A coroutine function runs in tasks of the current event loop, which are cancelled after
+        `time_limit`, or a stop's `stop_timeout`. A plain function runs on threads.
         """
         consumer = Consumer(
             self._session.transport,
@@ -63,6 +64,8 @@ class AsyncClient(BaseClient):
             msg_timeout=msg_timeout,
             stop_timeout=stop_timeout,
             name=name,
+            time_limit=time_limit,
+            on_all_stuck=self._session.end_run,
             loop=asyncio.get_running_loop(),
         )
         with self._session.starting(consumer):
@@ -70,12 +73,12 @@ class AsyncClient(BaseClient):
         return Worker(consumer.stop_async)
 
     async def run(self) -> None:
-        """Wait for SIGTERM, SIGINT or `close`, and then close. Raises what `close` does.
+        """Wait for SIGTERM, SIGINT or `close`, and then close. Raises what `Client.run` does.
 
         A second signal ends the process at once. Inside a web server, use `async with` instead.
         """
-        closing = asyncio.wrap_future(self._session.closing)
-        with stop_signals.calling(self._session.begin_close):
+        with self._session.running() as future, stop_signals.calling(self._session.begin_close):
+            closing = asyncio.wrap_future(future)
             async with self:
                 while not closing.done():
                     await asyncio.wait([closing], timeout=WAKE_INTERVAL)

@@ -9,7 +9,7 @@ from ._handlers import Handler
 from ._publishing import CancelResult, Published
 from ._session import BaseClient
 from ._signals import WAKE_INTERVAL, stop_signals
-from ._values import Duration
+from ._values import Duration, JobId
 from ._worker import Consumer, Worker
 
 
@@ -21,6 +21,8 @@ class Client(BaseClient):
 
     def publish(self, topic: str, body: object, *, delay: Duration | None = None) -> Published:
         """Publish a job, which is due after `delay`. Bytes and text go as they are, and all else as JSON.
+
+        Inside JSON, UUIDs and decimals go as their `str`, and dates and times as their `isoformat`.
 
         Raises:
             RequestError: The mesh has not accepted the job. If `unconfirmed` is set, it may be stored.
@@ -34,7 +36,7 @@ class Client(BaseClient):
         request = _publishing.batch_request(topic, bodies)
         return _publishing.publish_result(self._session.transport.send(request)) if request else Published()
 
-    def cancel(self, topic: str, id: str | int) -> CancelResult:
+    def cancel(self, topic: str, id: JobId) -> CancelResult:
         """Cancel the job that has `id` in the field which the topic's `replace` policy names.
 
         Returns:
@@ -56,6 +58,7 @@ class Client(BaseClient):
         msg_timeout: Duration = 60,
         stop_timeout: Duration = 25,
         name: str | None = None,
+        time_limit: Duration | None = None,
     ) -> Worker[None]:
         """Start a worker in the background, and return once a node has accepted it.
 
@@ -68,6 +71,8 @@ class Client(BaseClient):
             stop_timeout: How long a stop lets jobs run before it interrupts them.
             name: The worker's name in statistics and errors, which no other worker should have.
                 The default has the host, the process id and a counter.
+            time_limit: How long a job may run before it is interrupted and fails. Keep it more than five
+                seconds below the node's --max-msg-timeout.
 
         Raises:
             RequestError: No node has accepted the worker. After its start it only logs such errors.
@@ -82,6 +87,8 @@ class Client(BaseClient):
             msg_timeout=msg_timeout,
             stop_timeout=stop_timeout,
             name=name,
+            time_limit=time_limit,
+            on_all_stuck=self._session.end_run,
         )
         with self._session.starting(consumer):
             consumer.started.result()
@@ -91,9 +98,12 @@ class Client(BaseClient):
         """Wait for SIGTERM, SIGINT or `close`, and then close. Raises what `close` does.
 
         A second signal ends the process at once. No other method handles signals.
+
+        Raises:
+            TimeoutError: All handlers of a worker are stuck beyond its `time_limit`. The client is closed,
+                and ten seconds later the process is ended by force.
         """
-        closing = self._session.closing
-        with stop_signals.calling(self._session.begin_close), self:
+        with self._session.running() as closing, stop_signals.calling(self._session.begin_close), self:
             while not closing.done():
                 futures.wait([closing], WAKE_INTERVAL)
 

@@ -1,5 +1,6 @@
 """One HTTP connection, with a deadline for each whole request and a safe way to end a poll."""
 
+import _socket
 import io
 import socket
 import ssl
@@ -8,8 +9,8 @@ from contextlib import contextmanager, suppress
 from threading import Event, Lock
 from time import monotonic
 from typing import Any, Final
-from urllib.parse import SplitResult
 
+from ._addresses import Addresses
 from ._response import HttpResponse, read_response
 
 # Firewalls and load balancers forget idle connections, often after a minute and without a word.
@@ -19,15 +20,15 @@ _MAX_IDLE: Final = 50
 class Connection:
     """A connection that one thread uses at a time. Deadlines are on the monotonic clock."""
 
-    def __init__(self, url: SplitResult, tls: ssl.SSLContext | None, timeout: float) -> None:
-        port = url.port or (443 if tls else 80)
-        self._socket = socket.create_connection((url.hostname, port), timeout)
-        self._socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, True)
-        if tls:
-            self._socket = tls.wrap_socket(self._socket, server_hostname=url.hostname)
+    def __init__(self, addresses: Addresses, timeout: float) -> None:
+        self._socket, self.address = addresses.connect(timeout)
         self.local_port = str(self._socket.getsockname()[1])
         self._reusable_until = 0.0
         self._half_closed = False
+
+    def secure(self, tls: ssl.SSLContext, host: str) -> None:
+        """Begin TLS, and check the certificate against `host`."""
+        self._socket = tls.wrap_socket(self._socket, server_hostname=host)
 
     def send(self, request: bytes, deadline: float) -> bool:
         """Send a request, and report whether all of it has left."""
@@ -57,8 +58,13 @@ class Connection:
     def close_sending_half(self) -> None:
         """Tell the node that the poll is over. A response that is on its way still arrives."""
         self._half_closed = True
-        with suppress(OSError):
-            socket.socket.shutdown(self._socket, socket.SHUT_WR)  # SSLSocket's own would stop decrypting.
+        with suppress(OSError, ValueError):  # The socket is closed.
+            # SSLSocket's own shutdown would stop decrypting, and green sockets hide the plain one.
+            plain = _socket.socket(fileno=self._socket.fileno())
+            try:
+                plain.shutdown(socket.SHUT_WR)
+            finally:
+                plain.detach()
 
     def close(self) -> None:
         self._socket.close()

@@ -1,5 +1,8 @@
 """The error of a request, and the exceptions by which a handler says what becomes of its job."""
 
+import warnings
+from datetime import timedelta
+
 from ._values import Duration, seconds
 
 
@@ -34,9 +37,12 @@ class Retry(Exception):
     An invalid delay raises TypeError or ValueError.
     """
 
+    _nsqmesh_verdict = "Retry"
     delay: float | None = None  # A subclass may skip the constructor.
 
     def __init__(self, reason: str = "", delay: Duration | None = None) -> None:
+        if delay is None and isinstance(reason, int | float | timedelta):
+            warnings.warn(f"{reason!r} is Retry's reason; for a delay, write Retry(delay=...)", stacklevel=2)
         super().__init__(reason)
         self.reason = reason
         self.delay = None if delay is None else seconds("delay", delay)
@@ -47,6 +53,8 @@ class Reject(Exception):
 
     It becomes a dead letter, or is dropped if the policy has no dead-letter-topic.
     """
+
+    _nsqmesh_verdict = "Reject"
 
     def __init__(self, reason: str = "") -> None:
         super().__init__(reason)
@@ -59,6 +67,22 @@ class Postpone(Exception):
     An invalid delay raises TypeError or ValueError.
     """
 
+    _nsqmesh_verdict = "Postpone"
+
     def __init__(self, delay: Duration) -> None:
         super().__init__(delay)
         self.delay = seconds("delay", delay)
+
+
+def verdict_of(error: BaseException) -> str | None:
+    """Return "Retry", "Reject" or "Postpone" for an exception of that class, and otherwise None.
+
+    A handler may have its own copy of this package, so isinstance would not do.
+    """
+    for kind in type(error).__mro__:
+        if verdict := vars(kind).get("_nsqmesh_verdict"):
+            return str(verdict)
+        # The classes of release 1.0.0 lack that mark.
+        if str(kind.__module__).endswith("nsqmesh._errors") and kind.__name__ != "RequestError":
+            return kind.__name__
+    return None

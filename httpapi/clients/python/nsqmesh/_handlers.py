@@ -7,16 +7,21 @@ from concurrent.futures import Future
 from contextlib import suppress
 from contextvars import ContextVar, copy_context
 from functools import partial
+from itertools import takewhile
 from queue import SimpleQueue
-from typing import Final, TypeAlias
+from typing import Any, Final, TypeAlias
 
-from ._in_flight import Delivery
+from ._delivery import Delivery
 from ._job import Job
+from ._stacks import frames_below, frames_of_task, traceback_of, watch_caller
 
 Handler: TypeAlias = Callable[[Job], object]
 
 # The handlers to which the current thread or task belongs.
 _current: Final[ContextVar["Handlers | None"]] = ContextVar("nsqmesh_handlers", default=None)
+
+# The tasks of all workers' handlers, since those can share a loop. A loop itself holds its tasks only weakly.
+_tasks: Final[dict[asyncio.Task[Any] | None, Delivery]] = {}
 
 _NEEDS_LOOP: Final = "Client cannot await a handler; use AsyncClient, or a plain function"
 _YIELDS: Final = "a handler must not be a generator, because calling it would not run its code"
@@ -27,6 +32,7 @@ class Handlers:
 
     A coroutine function runs on `loop`. Any other handler runs on one of `concurrency` threads. If a
     handler returns an awaitable or a Future, as a lambda or a decorator may, its job ends only with that.
+    A job that may no longer begin goes straight to `done`.
     """
 
     def __init__(
@@ -45,12 +51,12 @@ class Handlers:
             raise TypeError(_NEEDS_LOOP)
         self._handler = handler
         self._loop = loop
+        self._loop_frame = watch_caller()  # If there is a loop, the caller runs on it.
         self._done = done
         self._context = copy_context()
         self._context.run(_current.set, self)
         self._threads = 0 if is_async else concurrency
         self._waiting: SimpleQueue[Delivery | None] = SimpleQueue()  # None ends a thread.
-        self._tasks: set[asyncio.Task[BaseException | None]] = set()  # Only the loop's thread uses it.
 
     def loops(self) -> dict[str, Callable[[], None]]:
         """Return the loops that each need a thread until `close`, by name."""
@@ -59,13 +65,42 @@ class Handlers:
     def start(self, deliveries: list[Delivery]) -> bool:
         """Start a handler for each job. Return False, and start none, if the event loop is closed."""
         if not self._threads:
-            return self._call_on_loop(partial(self._start_tasks, deliveries, self._handler))
+            return self._move_to_loop(deliveries, self._handler)
         for delivery in deliveries:
             self._waiting.put(delivery)
         return True
 
-    def cancel_tasks(self) -> None:
-        self._call_on_loop(lambda: [task.cancel() for task in self._tasks])
+    def interrupt(self, delivery: Delivery) -> None:
+        """Ask a job's handler to end."""
+        delivery.job.interrupted.set()
+        if delivery.is_on_loop:
+            self.call_on_loop(partial(_cancel_task, delivery))
+
+    def locate(self, delivery: Delivery, text: str) -> TimeoutError:
+        """Return an error whose traceback shows where a job's handler is."""
+        if delivery is self.holder_of_loop():
+            frames = frames_below(self._loop_frame())
+        elif task := delivery.task:
+            frames = frames_of_task(task)
+        else:
+            frames = frames_below(top_frame() if (top_frame := delivery.top_frame) else None)
+        of_handler = takewhile(lambda frame: frame.f_globals is not globals(), frames)
+        return TimeoutError(text).with_traceback(traceback_of(of_handler))
+
+    def holder_of_loop(self) -> Delivery | None:
+        """Return the job, of any worker, whose task the event loop is running at this moment."""
+        return _tasks.get(asyncio.current_task(self._loop)) if self._loop else None
+
+    def has_closed_loop(self) -> bool:
+        return self._loop is not None and self._loop.is_closed()
+
+    def call_on_loop(self, callback: Callable[[], object]) -> bool:
+        """Schedule a call, and report whether there is an open event loop for it."""
+        if self._loop:
+            with suppress(RuntimeError):  # The loop is closed.
+                self._loop.call_soon_threadsafe(callback, context=self._context)
+                return True
+        return False
 
     def include_caller(self) -> bool:
         """Report whether the caller is one of these handlers."""
@@ -77,51 +112,88 @@ class Handlers:
 
     def _keep_handling(self) -> None:
         _current.set(self)
+        top_frame = watch_caller()
         while delivery := self._waiting.get():
+            delivery.top_frame = top_frame
             self._handle(delivery)
 
     def _handle(self, delivery: Delivery) -> None:
         try:
-            result = self._handler(delivery.job)
+            result = self._handler(delivery.job) if delivery.begin() else None
             while isinstance(result, Future):
                 result = result.result()
-            if inspect.isawaitable(result):
-                if self._call_on_loop(partial(self._start_tasks, [delivery], lambda _: result)):
-                    return
-                raise TypeError(_NEEDS_LOOP)
-            _refuse_generator(result)
+            if result is not None:
+                if inspect.isawaitable(result):
+                    if self._move_to_loop([delivery], lambda _: result):
+                        return
+                    raise TypeError(_NEEDS_LOOP)
+                _refuse_generator(result)
         except BaseException as error:  # Even SystemExit fails only its job.
             self._done(delivery, error)
         else:
             self._done(delivery, None)
 
-    def _call_on_loop(self, callback: Callable[[], object]) -> bool:
-        if self._loop:
-            with suppress(RuntimeError):  # The loop is closed.
-                self._loop.call_soon_threadsafe(callback, context=self._context)
-                return True
-        return False
+    def _move_to_loop(self, deliveries: list[Delivery], handler: Handler) -> bool:
+        for delivery in deliveries:
+            delivery.is_on_loop, delivery.top_frame = True, None
+        return self.call_on_loop(partial(self._start_tasks, deliveries, handler))
 
     def _start_tasks(self, deliveries: list[Delivery], handler: Handler) -> None:
         for delivery in deliveries:
-            task = asyncio.create_task(_exception_of(handler, delivery.job))
-            self._tasks.add(task)
-            task.add_done_callback(partial(self._end_task, delivery))
+            try:
+                task = asyncio.create_task(_exception_of(handler, delivery, has_begun=self._threads > 0))
+            except Exception as error:  # The program has a task factory of its own.
+                self._done(delivery, error)
+            else:
+                task.add_done_callback(partial(self._end_task, delivery))
 
     def _end_task(self, delivery: Delivery, task: asyncio.Task[BaseException | None]) -> None:
-        self._tasks.remove(task)
-        self._done(delivery, asyncio.CancelledError() if task.cancelled() else task.result())
+        _tasks.pop(task, None)
+        self._done(
+            delivery, asyncio.CancelledError() if task.cancelled() else task.exception() or task.result()
+        )
 
 
-async def _exception_of(handler: Handler, job: Job) -> BaseException | None:
+async def _exception_of(handler: Handler, delivery: Delivery, *, has_begun: bool) -> BaseException | None:
+    if not (has_begun or delivery.begin()):
+        return None
+    delivery.task = task = asyncio.current_task()
+    _tasks[task] = delivery
+    if has_begun and delivery.state != "running":  # It was interrupted while it was still on its thread.
+        _cancel_task(delivery)
     try:
-        result = handler(job)
-        while inspect.isawaitable(result) or isinstance(result, Future):
-            result = await (asyncio.wrap_future(result) if isinstance(result, Future) else result)
-        _refuse_generator(result)
+        if (result := await _settled(handler(delivery.job))) is not None:
+            _refuse_generator(result)
     except BaseException as error:  # SystemExit would end the event loop.
         return error
     return None
+
+
+async def _settled(result: object) -> object:
+    """Await a result for as long as it is awaitable."""
+    # Some awaitables only give their like again, such as the models of Tortoise ORM.
+    awaited: set[type] = set()
+    while result is not None:
+        if isinstance(result, Future):
+            result = asyncio.wrap_future(result)
+        if not inspect.isawaitable(result) or type(result) in awaited:
+            break
+        if not (asyncio.iscoroutine(result) or asyncio.isfuture(result)):
+            awaited.add(type(result))
+        result = await result
+    return result
+
+
+def _cancel_task(delivery: Delivery) -> None:
+    if not (task := delivery.task):
+        return
+    # A cancelled to_thread leaves its thread behind, uncounted. Once the time limit has filled their pool
+    # with hung threads, all jobs would fail. So such a task keeps its place until the thread returns.
+    is_in_thread = any(frame.f_code.co_name == "to_thread" for frame in frames_of_task(task))
+    if delivery.limit_error and is_in_thread and (thread := getattr(task, "_fut_waiter", None)):
+        thread.add_done_callback(lambda _: task.cancel())
+    else:
+        task.cancel()
 
 
 def _refuse_generator(result: object) -> None:

@@ -1,19 +1,21 @@
 """Keeps a worker's jobs alive from their arrival until the mesh has their answers."""
 
 from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
 from queue import SimpleQueue
 from threading import Condition
 from time import monotonic
 from typing import Any, Final, TypeAlias
 
+from . import _log as log
 from ._answer import FINISH, MAX_BATCH, TOUCH, Answer
 from ._connection import Cancellation
+from ._delivery import Delivery
 from ._errors import RequestError
-from ._job import Job, job_of
+from ._job import job_of
 from ._request import Response
-from ._transport import Transport, backoff, log
+from ._transport import Transport, backoff
 
 # After these statuses, repeating the same answer is of no use.
 _REFUSALS: Final = (400, 401, 403, 413, 414)
@@ -24,18 +26,14 @@ _CAUSES: Final = {
     "node_gone": "its node is gone",
 }
 
+_TOO_LONG: Final = "it has run for longer than the node's --max-msg-timeout"
+_TOO_LONG_ADVICE: Final = (
+    "A handler that still runs keeps its place, and can read job.lost. If it hangs, give the worker a "
+    "time_limit below that option. If it needs so much time, raise the option"
+)
 
-@dataclass(eq=False, slots=True)
-class Delivery:
-    """A job with its receipt. The times are on the monotonic clock."""
-
-    job: Job
-    receipt: str
-    received_at: float
-    touched_at: float
-    is_answered: bool = False
-    is_lost: bool = False
-
+# Returns an error with a text, whose traceback shows where a job's handler is.
+_Locate: TypeAlias = Callable[[Delivery, str], TimeoutError]
 
 # None ends the thread that reads an outbox.
 _Outbox: TypeAlias = SimpleQueue[tuple[Delivery, Answer] | None]
@@ -44,8 +42,9 @@ _Outbox: TypeAlias = SimpleQueue[tuple[Delivery, Answer] | None]
 class InFlight:
     """Holds the unanswered jobs of one worker, touches them, and sends their answers."""
 
-    def __init__(self, transport: Transport, label: str, msg_timeout: float) -> None:
+    def __init__(self, transport: Transport, label: str, msg_timeout: float, locate: _Locate) -> None:
         self._transport = transport
+        self._locate = locate
         self._label = label
         self._msg_timeout = msg_timeout
         self._touch_interval = msg_timeout / 4
@@ -71,7 +70,7 @@ class InFlight:
     def add(self, messages: list[dict[str, Any]]) -> list[Delivery]:
         """Take the messages of a poll."""
         now = monotonic()
-        deliveries = [Delivery(job_of(message), message["receipt"], now, now) for message in messages]
+        deliveries = [Delivery(job_of(message), message["receipt"], now) for message in messages]
         with self.changed:
             self._deliveries.update(deliveries)
         return deliveries
@@ -85,6 +84,13 @@ class InFlight:
         delivery.is_answered = True
         (self._finishes if answer is FINISH else self._other_answers).put((delivery, answer))
 
+    def abandon(self, delivery: Delivery) -> None:
+        """Stop touching a job, so that it times out as after a crash."""
+        self._remove([delivery])
+
+    def await_close(self, timeout: float) -> bool:
+        return self._closed.wait(timeout)
+
     def await_empty(self, timeout: float) -> bool:
         with self.changed:
             return self.changed.wait_for(lambda: not self._deliveries, timeout)
@@ -94,6 +100,11 @@ class InFlight:
         self._closed.set()
         self._finishes.put(None)
         self._other_answers.put(None)
+
+    def _remove(self, deliveries: list[Delivery]) -> None:
+        with self.changed:
+            self._deliveries.difference_update(deliveries)
+            self.changed.notify_all()
 
     def _keep_touching(self) -> None:
         began = monotonic()
@@ -105,14 +116,12 @@ class InFlight:
     def _touch(self, batch: list[Delivery]) -> None:
         request = TOUCH.request([delivery.receipt for delivery in batch])
         request.timeout = min(self._transport.timeout, self._touch_interval)  # Leave time for another node.
-        request.retry_for = (
-            self._touch_interval
-        )  # Behind a load balancer, the same address may work next time.
+        request.retry_for = self._touch_interval  # Behind a load balancer, the same address may work again.
         request.cancellation = self._closed
         began = monotonic()
         try:
             stale = _stale_receipts(self._transport.send(request))
-        except RequestError as error:
+        except Exception as error:
             log.warning("failed to touch the jobs of %s: %s", self._label, error)
             return
         for delivery in batch:
@@ -131,18 +140,16 @@ class InFlight:
             for answer, deliveries in groups.items():
                 for batch in _batches(deliveries):
                     self._send_answer(answer, batch)
-                    with self.changed:
-                        self._deliveries.difference_update(batch)
-                        self.changed.notify_all()
+                    self._remove(batch)
 
     def _send_answer(self, answer: Answer, batch: list[Delivery]) -> None:
         try:
             response = self._send_while_alive(answer, batch)
-        except RequestError as error:
+            stale = _stale_receipts(response)
+        except Exception as error:
             for delivery in batch:
                 self._report_loss(delivery, str(error))
             return
-        stale = _stale_receipts(response)
         for delivery in batch:
             cause = stale.get(delivery.receipt)
             if cause and not (cause == "ended" and response.resent):  # An earlier try has ended it.
@@ -157,7 +164,7 @@ class InFlight:
                 response = self._transport.send(answer.request(receipts))
             except RequestError as error:
                 unconfirmed |= error.unconfirmed
-                if answer.trace:  # Nodes of 0.14.0 refuse a trace, and so may a proxy.
+                if answer.trace:  # A proxy may refuse so large a body.
                     answer = replace(answer, trace=b"")
                     continue
                 expired = monotonic() > max(delivery.touched_at for delivery in batch) + self._msg_timeout
@@ -168,19 +175,17 @@ class InFlight:
                 return response
 
     def _report_loss(self, delivery: Delivery, cause: str) -> None:
-        if delivery.is_lost:
+        if not delivery.lose():
             return
-        delivery.is_lost = True
-        reason = self._explain_timeout(delivery) if cause == "timed_out" else _CAUSES.get(cause, cause)
-        log.warning("lost job %s of %s, so it may run again: %s", delivery.job.id, self._label, reason)
-
-    def _explain_timeout(self, delivery: Delivery) -> str:
-        if delivery.received_at < monotonic() - self._msg_timeout < delivery.touched_at:
-            return "it has run for longer than the node's --max-msg-timeout"
-        return (
-            "its touches were late, because this process was blocked or reached no node; "
-            f"raise msg_timeout, which is {self._msg_timeout:g} s"
-        )
+        lost, names = "lost job %s of %s, so it may run again: %s", (delivery.job.id, self._label)
+        if cause != "timed_out":
+            log.warning(lost, *names, _CAUSES.get(cause, cause))
+        elif delivery.received_at < monotonic() - self._msg_timeout < delivery.touched_at:
+            where = None if delivery.is_answered else self._locate(delivery, _TOO_LONG)
+            log.error(lost, *names, f"{_TOO_LONG}. {_TOO_LONG_ADVICE}", error=where)
+        else:
+            reason = "its touches were late, because this process was blocked or reached no node"
+            log.warning(lost, *names, f"{reason}; raise msg_timeout, which is {self._msg_timeout:g} s")
 
 
 def _batches(deliveries: list[Delivery]) -> Iterator[list[Delivery]]:

@@ -19,7 +19,11 @@ class Job:
         id: The message's id, which stays the same when the job is retried.
         attempts: The number of this attempt, from 1.
         timestamp: When the message was published.
+        lost: Whether this delivery is known to be over, so that the job may be running elsewhere. A worker
+            learns that within a quarter of `msg_timeout`, if it reaches a node.
     """
+
+    lost: bool = False
 
     def __init__(self, body: object, attempts: int = 1) -> None:
         self.body: bytes = encode(body)
@@ -29,9 +33,10 @@ class Job:
 
     @property
     def interrupted(self) -> Event:
-        """Is set when a stop has waited `stop_timeout` for the job.
+        """Is set when a stop has waited `stop_timeout` for the job, or when `time_limit` has passed.
 
-        The handler should then raise an exception, which gives the job back. Returning would finish it.
+        The handler should then raise an exception, because returning would finish the job. In a stop the
+        job goes back, and after the limit it fails.
         """
         event: Event = vars(self).setdefault("_interrupted", Event())  # It is costly, and few jobs need one.
         return event

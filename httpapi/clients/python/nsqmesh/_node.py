@@ -6,6 +6,7 @@ from functools import lru_cache
 from time import monotonic
 from urllib.parse import SplitResult, urlencode
 
+from ._addresses import Addresses
 from ._connection import Connection
 from ._request import Request, Response, failure_of, result_of
 from ._settings import Settings
@@ -18,6 +19,8 @@ class Node:
     def __init__(self, url: SplitResult, settings: Settings) -> None:
         self._url = url
         self._tls = settings.tls if url.scheme == "https" else None
+        self._host = url.hostname or ""
+        self._addresses = Addresses(self._host, url.port or (443 if self._tls else 80))
         self._headers = (
             f"Host: {url.netloc}\r\nUser-Agent: nsqmesh-python/{VERSION}\r\n"
             "Content-Type: application/octet-stream\r\nAccept-Encoding: identity\r\n"
@@ -33,24 +36,32 @@ class Node:
 
     def send(self, request: Request, timeout: float) -> Response:
         """Try a request once. Raises FailedTry."""
+        query = _encode_query(*request.query.items())
+        if request.epoch:
+            query += f"&producer_epoch={request.epoch}"
         head = (
-            f"POST {self._url.path}/{request.route}?{_encode_query(*request.query.items())} HTTP/1.1\r\n"
+            f"POST {self._url.path}/{request.route}?{query} HTTP/1.1\r\n"
             f"{self._headers}Content-Length: {len(request.body)}\r\n\r\n"
         )
         connection, sent = self._take_idle(), False
         try:
-            connection = connection or Connection(self._url, self._tls, timeout)
+            if not connection:
+                connection = Connection(self._addresses, timeout)
+                if self._tls:
+                    connection.secure(self._tls, self._host)
             deadline = monotonic() + timeout + request.wait
             sent = connection.send(head.encode() + request.body, deadline)
             with self._watch(request, connection):
                 response = connection.receive(deadline)
             if request.route == "receive":
                 self._is_direct = response.headers.get("x-nsqmesh-client-port") == connection.local_port
-            if sent and response.keep_alive:
+            if response.status >= 500 and self._addresses.are_several:
+                self._leave(connection)
+            elif sent and response.keep_alive:
                 self._idle.append(connection)
                 connection = None
         except OSError as error:
-            self.disconnect()  # The other connections are probably broken too.
+            self._leave(connection)
             raise failure_of(error, sent=sent) from error
         finally:
             if connection:
@@ -62,6 +73,12 @@ class Node:
         with suppress(IndexError):
             while True:
                 self._idle.pop().close()
+
+    def _leave(self, failed: Connection | None) -> None:
+        """Make the next try begin with a new connection, at another address if the name has one."""
+        if failed:
+            self._addresses.avoid(failed.address)
+        self.disconnect()
 
     def _take_idle(self) -> Connection | None:
         with suppress(IndexError):

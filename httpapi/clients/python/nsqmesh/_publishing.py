@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Literal, TypeAlias, cast
 
 from ._request import Request, Response
-from ._values import Duration, encode, milliseconds, seconds
+from ._values import Duration, JobId, encode, id_text, milliseconds, seconds
 
 CancelResult: TypeAlias = Literal["cancelled", "running", "unknown"]
 
@@ -48,8 +48,14 @@ def batch_request(topic: str, bodies: Iterable[object]) -> Request | None:
     return Request("mpub", {"topic": check_name("topic", topic), "binary": "true"}, batch)
 
 
-def cancel_request(topic: str, job_id: str | int) -> Request:
-    return Request("cancel", {"topic": check_name("topic", topic), "id": str(job_id)}, result_field="result")
+def cancel_request(topic: str, job_id: JobId) -> Request:
+    try:
+        text = id_text(job_id)
+    except (
+        TypeError
+    ):  # Programs publish str(key) for the keys of their database, and cancel by the key itself.
+        text = str(job_id)
+    return Request("cancel", {"topic": check_name("topic", topic), "id": text}, result_field="result")
 
 
 def publish_result(response: Response) -> Published:

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from ._connection import Cancellation
+from ._epochs import Epoch
 
 
 @dataclass
@@ -18,6 +19,7 @@ class Request:
         timeout: The seconds for one try, if not the client's.
         retry_for: The seconds in which further tries begin, if not the client's.
         idempotent: Whether repeating it is harmless, so that it may try each node even after `retry_for`.
+            The transport gives all other requests an `epoch`.
     """
 
     route: str
@@ -29,6 +31,7 @@ class Request:
     retry_for: float | None = None
     idempotent: bool = False
     cancellation: Cancellation | None = None
+    epoch: Epoch | None = None
 
 
 @dataclass

@@ -3,10 +3,10 @@
 import os
 import ssl
 from collections.abc import Iterable, Iterator
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
-from threading import Lock
-from time import monotonic
+from threading import Lock, Thread
+from time import monotonic, sleep
 from typing import Final
 
 from ._request import Request, Response
@@ -17,13 +17,17 @@ from ._worker import Consumer, uncancellable_future
 
 _MAX_ASYNC_REQUESTS: Final = 32
 
+# The seconds for which a process may go on after stuck handlers have ended its `run`.
+_EXIT_GRACE: Final = 10
+
 
 class Session:
     """Holds the connections, threads and workers of a client.
 
     Attributes:
         submitted: The requests of an AsyncClient that are under way.
-        closing: Is done from the beginning of a close until the next worker starts.
+        closing: Is done from the beginning of a close until the next worker starts. Its result is the
+            error that `run` must raise, if any.
     """
 
     def __init__(self, settings: Settings) -> None:
@@ -31,9 +35,31 @@ class Session:
         self.transport = Transport(settings)
         self.submitted: set[Future[Response]] = set()
         self._executor = _new_executor()
-        self._lock = Lock()  # It guards the two fields below.
-        self.closing = uncancellable_future()
+        self._lock = Lock()  # It guards the three fields below.
+        self.closing: Future[TimeoutError | None] = uncancellable_future()
         self._consumers: list[Consumer] = []
+        self._runs = 0
+
+    @contextmanager
+    def running(self) -> Iterator[Future[TimeoutError | None]]:
+        """Enclose a `run`, which must wait for the future and then close. Raise the error of `end_run`."""
+        with self._lock:
+            closing = self.closing
+            self._runs += 1
+        try:
+            yield closing
+        finally:
+            with self._lock:
+                self._runs -= 1
+        if error := closing.result():
+            raise error
+
+    def end_run(self, error: TimeoutError) -> None:
+        """End the process for its supervisor, but only if it waits in `run`. A web server must go on."""
+        if self._runs and not self.closing.done():
+            Thread(
+                target=_exit_after, args=[self.begin_close(error)], name="nsqmesh exit", daemon=True
+            ).start()
 
     @contextmanager
     def starting(self, consumer: Consumer) -> Iterator[None]:
@@ -50,12 +76,12 @@ class Session:
             consumer.begin_stop()
             raise
 
-    def begin_close(self) -> list[Future[None]]:
+    def begin_close(self, error: TimeoutError | None = None) -> list[Future[None]]:
         """Begin to stop all workers, and return the stops that the caller can wait for."""
         with self._lock:
             running = [consumer for consumer in self._consumers if not consumer.stopped.done()]
             if not self.closing.done():
-                self.closing.set_result(None)
+                self.closing.set_result(error)
             can_wait = [consumer.begin_stop() for consumer in running]
         # A handler waits for none, or those of two workers could wait for each other.
         return [consumer.stopped for consumer in running] if all(can_wait) else []
@@ -71,6 +97,13 @@ class Session:
         executor, self._executor = self._executor, _new_executor()
         executor.shutdown(wait=False)
         self.transport.disconnect()
+
+
+def _exit_after(stops: list[Future[None]]) -> None:
+    """An exception does not end a process whose event loop or thread pool is stuck."""
+    wait(stops)
+    sleep(_EXIT_GRACE)
+    os._exit(1)
 
 
 def _new_executor() -> ThreadPoolExecutor:
@@ -97,7 +130,7 @@ class BaseClient:
                 is $NSQMESH_ADDRESS, and then 127.0.0.1:4151. With `ca_file` or `tls`, an address
                 without a scheme means HTTPS.
             token: A user's token. The default is $NSQMESH_TOKEN.
-            ca_file: A PEM file with the CA of the nodes, instead of the system's CAs.
+            ca_file: A PEM or DER file with the CA of the nodes, instead of the system's CAs.
             tls: All TLS settings, such as a client certificate, instead of `ca_file`.
             timeout: How long a node may take to accept a connection, and to respond.
             retry_for: How long a request is repeated while nodes fail.

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from typing import TypeAlias
 from urllib.parse import SplitResult, urlsplit
 
-from ._values import Duration, seconds
+from ._values import Duration, timer_seconds
 
 Path: TypeAlias = str | os.PathLike[str]
 
@@ -53,14 +53,29 @@ def settings_of(
     token = (os.environ.get("NSQMESH_TOKEN", "") if token is None else token).strip()
     if not re.fullmatch("[ -~]*", token):
         raise ValueError("token must be one line of ASCII characters")
-    return Settings(urls, token, tls, seconds("timeout", timeout, 0.001), seconds("retry_for", retry_for))
+    timeout, retry_for = timer_seconds("timeout", timeout, 0.001), timer_seconds("retry_for", retry_for)
+    return Settings(urls, token, tls, timeout, retry_for)
 
 
 def _trusting(ca_file: Path) -> ssl.SSLContext:
     try:
-        return ssl.create_default_context(cafile=ca_file)
+        context = _load(ca_file)
     except OSError as error:  # Its text lacks the file's name.
         raise ValueError(f"cannot read a certificate from ca_file {ca_file}: {error}") from None
+    # From Python 3.13 on, this flag refuses hand-made CAs that the commands and Node.js trust.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
+
+
+def _load(ca_file: Path) -> ssl.SSLContext:
+    try:
+        return ssl.create_default_context(cafile=ca_file)
+    except ssl.SSLError:  # It is not PEM, but may be DER.
+        with open(ca_file, "rb") as file:
+            der = file.read()
+        if not der:  # Without any data, the context would trust the system's CAs.
+            raise
+        return ssl.create_default_context(cadata=der)
 
 
 def _url_of(address: str, *, secure: bool) -> SplitResult:

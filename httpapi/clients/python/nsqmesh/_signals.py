@@ -1,7 +1,9 @@
 """Handles SIGTERM and SIGINT while a client's `run` waits."""
 
+import _thread
 import os
 import signal
+import sys
 import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
@@ -30,7 +32,7 @@ class _StopSignals:
     @contextmanager
     def calling(self, callback: Callable[[], object]) -> Iterator[None]:
         """Call `callback` at the first signal. Outside the main thread this does nothing."""
-        if threading.current_thread() is not threading.main_thread():
+        if not _is_main_thread():
             yield
             return
         self._callbacks.append(callback)
@@ -47,6 +49,14 @@ class _StopSignals:
             if not self._callbacks:
                 self._restore()
 
+    def are_awaited(self) -> bool:
+        """Report whether a `run` waits for a signal that has not come yet."""
+        return bool(self._previous_handlers) and self._received_at is None
+
+    def have_come(self) -> bool:
+        """Report whether a `run` is closing because of a signal."""
+        return bool(self._previous_handlers) and self._received_at is not None
+
     def _restore(self) -> None:
         while self._previous_handlers:
             number, handler = self._previous_handlers.popitem()
@@ -59,7 +69,17 @@ class _StopSignals:
             return
         self._received_at = monotonic()
         for callback in self._callbacks:
-            threading.Thread(target=callback).start()  # The interrupted code may hold a lock that it needs.
+            # The interrupted code may hold a lock that it needs. Thread.start waits, which gevent forbids.
+            _thread.start_new_thread(callback, ())
+
+
+def _is_main_thread() -> bool:
+    if threading.current_thread() is threading.main_thread():
+        return True
+    # Under eventlet, threading does not know. Only the first greenlet of the first thread has no parent.
+    if "eventlet" not in sys.modules or sys.modules["greenlet"].getcurrent().parent is not None:
+        return False
+    return threading.get_native_id() == os.getpid()  # This holds on Linux.
 
 
 stop_signals: Final = _StopSignals()

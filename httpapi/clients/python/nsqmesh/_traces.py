@@ -4,7 +4,7 @@ import os
 import traceback
 from typing import Final
 
-from ._errors import Reject, Retry
+from ._errors import verdict_of
 
 # The short error travels in the URL, where it can triple. nginx takes URLs of up to 8 KiB.
 _MAX_ERROR_BYTES: Final = 2000
@@ -21,11 +21,14 @@ def short_error(error: BaseException) -> str:
 
     Both begin with the innermost, because lists of errors show only the first 256 bytes.
     """
-    causes = _causes(error)
-    lines = ["; then ".join(map(_summary, causes))]
-    for cause in causes:
-        if not isinstance(cause, Retry | Reject):  # Their reason says all.
-            lines += reversed(_frames(cause))
+    try:
+        causes = causes_of(error)
+        lines = ["; then ".join(map(_summary, causes))]
+        for cause in causes:
+            if not _is_deliberate(cause):
+                lines += reversed(_frames(cause))
+    except BaseException:  # An exception that cannot be examined must not leave its job unanswered.
+        lines = [type(error).__name__]
     return _to_utf8("\n".join(lines))[:_MAX_ERROR_BYTES].decode(errors="ignore")
 
 
@@ -33,15 +36,15 @@ def whole_trace(error: BaseException) -> bytes:
     """Return the traceback as Python prints it."""
     try:
         text = "".join(traceback.format_exception(error)).rstrip()
-    except Exception:  # Early releases of Python 3.11 fail if the exception's __getattr__ raises KeyError.
-        text = "\n".join([*_frames(error), _summary(error)])
+    except BaseException:  # Early releases of Python 3.11 fail if its __getattr__ raises KeyError.
+        text = short_error(error)
     if len(text) > _MAX_TRACE_LENGTH:
         half = _MAX_TRACE_LENGTH // 2
         text = f"{text[:half]}\n...\n{text[-half:]}"
     return _to_utf8(text)
 
 
-def _causes(error: BaseException | None) -> list[BaseException]:
+def causes_of(error: BaseException | None) -> list[BaseException]:
     """Return an exception and those that led to it, the innermost first."""
     chain: dict[int, BaseException] = {}
     while error is not None and id(error) not in chain:
@@ -57,11 +60,16 @@ def _summary(error: BaseException) -> str:
     name = type(error).__name__
     try:
         text = " ".join(str(error)[:_MAX_CAUSE_LENGTH].split())
-    except Exception:  # A broken __str__ must not leave the job unanswered.
+    except Exception:  # Its __str__ is broken.
         return name
-    if isinstance(error, Retry | Reject):
+    if _is_deliberate(error):
         return text or name
     return f"{name}: {text}" if text else name
+
+
+def _is_deliberate(error: BaseException) -> bool:
+    """Report whether a handler has chosen the outcome, so that its reason says all."""
+    return verdict_of(error) in ("Retry", "Reject")
 
 
 def _frames(error: BaseException) -> list[str]:

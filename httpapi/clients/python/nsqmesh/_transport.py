@@ -1,18 +1,16 @@
 """Repeats a request at one node after another, until one carries it out."""
 
-import logging
 import random
 from collections.abc import Iterator
 from threading import Event
 from time import monotonic
-from typing import Final
 
+from . import _log as log
+from ._epochs import Epochs
 from ._errors import RequestError
 from ._node import Node
 from ._request import FailedTry, Misconfigured, Refused, Request, Response
 from ._settings import Settings
-
-log: Final = logging.getLogger("nsqmesh")
 
 
 def backoff() -> Iterator[float]:
@@ -31,16 +29,19 @@ class Transport:
         self._retry_for = settings.retry_for
         self._nodes = [Node(url, settings) for url in settings.nodes]
         self._preferred = self._nodes[0]
-        # When a request last ran out of tries, or 0 if one has succeeded since.
-        self._unreachable_at = 0.0
+        self._epochs = Epochs()
+        # When a request last succeeded, and when one last ran out of tries while no other succeeded.
+        self._succeeded_at = self._unreachable_at = 0.0
 
     def send_queued(self, request: Request, made_at: float) -> Response:
         """Send a request that has waited for a thread.
 
-        That time counts towards `retry_for`, so that requests do not pile up during an outage.
+        That time counts towards `retry_for` while no request succeeds, so that they do not pile up during
+        an outage.
         """
-        request.retry_for = made_at + self._retry_for - monotonic()
-        if request.retry_for <= 0 and self._unreachable_at > made_at:
+        waiting_since = max(made_at, self._succeeded_at)
+        request.retry_for = waiting_since + self._retry_for - monotonic()
+        if request.retry_for <= 0 and self._unreachable_at > waiting_since:
             raise RequestError(
                 f"/{request.route} was not sent, because the requests ahead of it have found no working node"
             )
@@ -48,8 +49,22 @@ class Transport:
 
     def send(self, request: Request) -> Response:
         """Return the first result that a node gives. Raises RequestError."""
+        if request.idempotent:
+            return self._try_nodes(request)
+        topic = str(request.query["topic"])
+        request.epoch = epoch = self._epochs.take(topic)
+        try:
+            return self._try_nodes(request)
+        except BaseException as error:
+            if not isinstance(error, RequestError):  # A signal or a caller's timeout has cut a try short.
+                epoch.number += 1
+            self._epochs.pass_on(topic, epoch)
+            raise
+
+    def _try_nodes(self, request: Request) -> Response:
+        began = monotonic()
         retry_for = self._retry_for if request.retry_for is None else request.retry_for
-        tries = _Tries(request, len(self._nodes), monotonic() + retry_for)
+        tries = _Tries(request, len(self._nodes), began + retry_for)
         first = node = self._preferred
         try:
             while True:
@@ -64,12 +79,13 @@ class Transport:
                         log.warning(
                             "failed over from %s to %s: %s", first, node, tries.failures[first].reason
                         )
-                    self._unreachable_at = 0
+                    self._succeeded_at = monotonic()
                     response.resent = tries.unconfirmed
                     return response
                 node = self._nodes[(self._nodes.index(node) + 1) % len(self._nodes)]
                 if not tries.await_next():
-                    self._unreachable_at = monotonic()
+                    if self._succeeded_at < began:
+                        self._unreachable_at = monotonic()
                     raise tries.error()
         finally:
             if self._preferred is first:  # Otherwise another request has failed over meanwhile.
@@ -98,6 +114,8 @@ class _Tries:
         self.failures.pop(node, None)
         self.failures[node] = failure
         self.unconfirmed |= failure.unconfirmed
+        if failure.unconfirmed and self._request.epoch:
+            self._request.epoch.number += 1
 
     def is_cancelled(self) -> bool:
         return self._request.cancellation is not None and self._request.cancellation.is_set()

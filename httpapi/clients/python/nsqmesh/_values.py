@@ -2,10 +2,16 @@
 
 import json
 import math
-from datetime import timedelta
-from typing import TypeAlias
+from datetime import date, time, timedelta
+from decimal import Decimal
+from typing import Final, TypeAlias
+from uuid import UUID
 
 Duration: TypeAlias = float | timedelta
+JobId: TypeAlias = str | int | UUID | Decimal | date | time
+
+# Locks and sockets raise OverflowError for a wait much longer than these 23 days.
+_LONGEST_WAIT: Final = 2_000_000
 
 
 def seconds(name: str, value: Duration, least: float = 0) -> float:
@@ -19,6 +25,11 @@ def seconds(name: str, value: Duration, least: float = 0) -> float:
     return value
 
 
+def timer_seconds(name: str, value: Duration, least: float = 0) -> float:
+    """Is like `seconds`, for a duration that a thread or socket waits."""
+    return min(seconds(name, value, least), _LONGEST_WAIT)
+
+
 def milliseconds(duration: float) -> int:
     """Convert seconds, and round up so that no job is due early."""
     return math.ceil(duration * 1000)
@@ -30,5 +41,23 @@ def encode(body: object) -> bytes:
         return bytes(body)
     if isinstance(body, str):
         return body.encode()
-    # NaN is not JSON, so workers in other languages could not read it.
-    return json.dumps(body, allow_nan=False, ensure_ascii=False, separators=(",", ":")).encode()
+    return _JSON.encode(body).encode()
+
+
+def id_text(job_id: JobId) -> str:
+    """Spell a job's id as `encode` does inside JSON, or raise TypeError."""
+    if isinstance(job_id, str):
+        return str.__str__(job_id)  # For a member of an Enum, str() would give its name instead of its value.
+    return _JSON.encode(job_id) if isinstance(job_id, int | float) else _text_of(job_id)
+
+
+def _text_of(value: object) -> str:
+    if isinstance(value, UUID | Decimal):
+        return str(value)
+    if isinstance(value, date | time):
+        return value.isoformat()
+    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+
+
+# NaN is not JSON, so workers in other languages could not read it.
+_JSON: Final = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"), default=_text_of)

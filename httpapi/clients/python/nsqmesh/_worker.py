@@ -3,7 +3,6 @@
 import asyncio
 import atexit
 import itertools
-import logging
 import os
 import socket
 from collections.abc import Callable
@@ -11,17 +10,19 @@ from concurrent.futures import Future
 from threading import Event, Thread
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
-from ._answer import FINISH, GIVE_BACK, MAX_BATCH, answer_to
+from . import _log as log
+from ._answer import FINISH, GIVE_BACK, MAX_BATCH
 from ._connection import Cancellation
-from ._errors import Postpone, Reject, RequestError, Retry
+from ._delivery import Delivery
+from ._errors import RequestError
+from ._failures import Failures
 from ._handlers import Handler, Handlers
-from ._in_flight import Delivery, InFlight
-from ._job import Job
+from ._in_flight import InFlight
 from ._publishing import check_name
 from ._request import Request
-from ._traces import short_error
-from ._transport import Transport, backoff, log
-from ._values import Duration, milliseconds, seconds
+from ._time_limit import TimeLimit
+from ._transport import Transport, backoff
+from ._values import Duration, milliseconds, timer_seconds
 
 if TYPE_CHECKING:
     import typing_extensions
@@ -75,16 +76,18 @@ class Consumer:
         msg_timeout: Duration,
         stop_timeout: Duration,
         name: str | None,
+        time_limit: Duration | None,
+        on_all_stuck: Callable[[TimeoutError], None],
         loop: asyncio.AbstractEventLoop | None = None,
     ) -> None:
         if not isinstance(concurrency, int) or concurrency < 1:
             raise ValueError(f"concurrency must be a whole number of at least 1, not {concurrency!r}")
         topic, channel = check_name("topic", topic), check_name("channel", channel)
-        msg_timeout = seconds("msg_timeout", msg_timeout, least=1)
+        msg_timeout = timer_seconds("msg_timeout", msg_timeout, least=1)
         self._transport = transport
         self._label = f"{topic}/{channel}"
         self._concurrency = concurrency
-        self._stop_timeout = seconds("stop_timeout", stop_timeout)
+        self._stop_timeout = timer_seconds("stop_timeout", stop_timeout)
         self._pid = os.getpid()
         self._query: dict[str, str | int] = {
             "topic": topic,
@@ -92,13 +95,17 @@ class Consumer:
             "timeout": f"{milliseconds(msg_timeout)}ms",
             "client_id": name or f"{socket.gethostname()[:64]}-{self._pid}-{next(_numbers)}",
         }
-        self._in_flight = InFlight(transport, self._label, msg_timeout)
-        self._handlers = Handlers(handler, concurrency, loop, self._answer)
+        self._handlers = handlers = Handlers(handler, concurrency, loop, self._end)
+        self._in_flight = in_flight = InFlight(transport, self._label, msg_timeout, handlers.locate)
+        self._failures = Failures(self._label, in_flight)
+        self._time_limit: TimeLimit | None = None
+        if time_limit is not None:
+            limit = timer_seconds("time_limit", time_limit, least=0.001)
+            self._time_limit = TimeLimit(limit, self._label, concurrency, in_flight, handlers, on_all_stuck)
         self._stopping = Cancellation()
         self._polls_ended = Event()
-        self._is_exiting = False  # An interpreter that shuts down makes good jobs fail.
-        self.started = uncancellable_future()
-        self.stopped = uncancellable_future()
+        self.started: Future[None] = uncancellable_future()
+        self.stopped: Future[None] = uncancellable_future()
 
     def start(self) -> None:
         """Start the threads. They are daemons, so that an abandoned job cannot keep the process alive."""
@@ -106,6 +113,7 @@ class Consumer:
             "stop": self._await_stop,
             **self._in_flight.loops(),
             **self._handlers.loops(),
+            **({"limit": self._time_limit.keep_watching} if self._time_limit else {}),
             "poll": self._run,
         }
         atexit.register(self._stop_at_exit)
@@ -134,16 +142,20 @@ class Consumer:
             await asyncio.wrap_future(self.stopped)
 
     def _stop_at_exit(self) -> None:
-        self._is_exiting = True
+        self._failures.is_exiting = True
         self.stop()
 
     def _run(self) -> None:
         try:
-            self._poll(self._concurrency, wait=0, retry_for=None)
+            deliveries = self._poll(self._concurrency, wait=0, retry_for=None)
         except Exception as error:
             self.started.set_exception(error)
         else:
+            # The caller goes on first, so that it can reach `run` before a job blocks its event loop.
+            # The first jobs still run if it stops at once.
+            is_stopping = self._stopping.is_set()
             self.started.set_result(None)
+            self._start(deliveries, is_stopping)
             self._keep_polling()
         finally:
             self._polls_ended.set()
@@ -152,15 +164,15 @@ class Consumer:
         pauses, logged_error = backoff(), ""
         while free := self._await_free_handlers():
             try:
-                self._poll(free, wait=0 if logged_error else _POLL_WAIT, retry_for=0)
+                deliveries = self._poll(free, wait=0 if logged_error else _POLL_WAIT, retry_for=0)
             except Exception as error:  # A worker that has started never gives up.
                 if str(error) != logged_error and not self._stopping.is_set():
                     logged_error = str(error)
-                    log.warning(
-                        "%s; the worker keeps trying", error, exc_info=not isinstance(error, RequestError)
-                    )
+                    unexpected = None if isinstance(error, RequestError) else error
+                    log.warning("%s; the worker keeps trying", error, error=unexpected)
                 self._stopping.wait(next(pauses))
             else:
+                self._start(deliveries, self._stopping.is_set())
                 if logged_error:
                     log.warning("the worker of %s receives jobs again", self._label)
                     pauses, logged_error = backoff(), ""
@@ -169,12 +181,13 @@ class Consumer:
         """Return how many jobs the worker can start, or 0 once it stops."""
         with self._in_flight.changed:
             while not self._stopping.is_set():
-                if free := self._concurrency - len(self._in_flight):
+                stuck = self._time_limit.stuck_places() if self._time_limit else 0
+                if (free := self._concurrency - len(self._in_flight) - stuck) > 0:
                     return free
                 self._in_flight.changed.wait()
         return 0
 
-    def _poll(self, free: int, *, wait: int, retry_for: float | None) -> None:
+    def _poll(self, free: int, *, wait: int, retry_for: float | None) -> list[Delivery]:
         request = Request(
             "receive",
             {**self._query, "max": min(free, MAX_BATCH), "wait": f"{wait}s"},
@@ -184,60 +197,70 @@ class Consumer:
             idempotent=True,
             cancellation=self._stopping,
         )
-        deliveries = self._in_flight.add(self._transport.send(request).result)
-        if self._stopping.is_set() or not self._handlers.start(deliveries):
+        return self._in_flight.add(self._transport.send(request).result)
+
+    def _start(self, deliveries: list[Delivery], is_stopping: bool) -> None:
+        if is_stopping or not self._handlers.start(deliveries):
             self.begin_stop()
             for delivery in deliveries:
-                self._in_flight.answer(delivery, GIVE_BACK)
+                self._end(delivery, None)
 
-    def _answer(self, delivery: Delivery, error: BaseException | None) -> None:
-        job = delivery.job
-        if error is None:
-            answer = FINISH
-        elif isinstance(error, Postpone):
-            answer = answer_to(error)
-        elif job.interrupted.is_set() or self._is_exiting:
-            answer = GIVE_BACK
-            self._log_failure(logging.WARNING, job, "was interrupted, and goes back", error)
+    def _end(self, delivery: Delivery, error: BaseException | None) -> None:
+        """Answer a job whose handler has ended, or will never begin."""
+        state = delivery.advance("end")
+        if state is None:
+            return
+        if state == "stuck":
+            if self._time_limit:
+                self._time_limit.release(delivery)
+        elif error is not None:
+            self._failures.answer(delivery, state, error)
         else:
-            answer = answer_to(error)
-            level = logging.WARNING if isinstance(error, Retry | Reject) else logging.ERROR
-            self._log_failure(level, job, f"failed in attempt {job.attempts}", error)
-        self._in_flight.answer(delivery, answer)
-
-    def _log_failure(self, level: int, job: Job, event: str, error: BaseException) -> None:
-        try:
-            log.log(level, "job %s of %s %s", job.id, self._label, event, exc_info=error)
-        except Exception:  # Python cannot print every exception; see whole_trace.
-            log.log(level, "job %s of %s %s: %s", job.id, self._label, event, short_error(error))
+            self._in_flight.answer(delivery, GIVE_BACK if state == "waiting" else FINISH)
 
     def _await_stop(self) -> None:
         """Carry out the stop, on a thread of its own so that it goes on if its caller does not wait."""
         self._stopping.wait()
+        if self._handlers.has_closed_loop():
+            self._give_back_tasks()
         if not self._in_flight.await_empty(self._stop_timeout):
-            for delivery in self._in_flight.deliveries():
-                delivery.job.interrupted.set()
-            self._handlers.cancel_tasks()
+            self._interrupt()
         self._polls_ended.wait()  # The last poll may still bring jobs, which go back.
         self._in_flight.await_empty(_INTERRUPT_GRACE)
 
-        abandoned = ", ".join(delivery.job.id for delivery in self._in_flight.deliveries())
+        abandoned = self._in_flight.deliveries()
         self._in_flight.close()
         self._handlers.close()
         atexit.unregister(self._stop_at_exit)
         if abandoned:
+            for delivery in abandoned:
+                delivery.lose()
+            ids = ", ".join(str(delivery.job.id) for delivery in abandoned)
             message = (
                 f"abandoned jobs of {self._label}, because their handlers or the nodes did not answer within "
-                f"stop_timeout; they will run again: {abandoned}"
+                f"stop_timeout; they will run again: {ids}"
             )
-            log.error(message)  # Perhaps nobody waits for the stop.
+            log.error("%s", message)  # Perhaps nobody waits for the stop.
             self.stopped.set_exception(TimeoutError(message))
         else:
             self.stopped.set_result(None)
 
+    def _interrupt(self) -> None:
+        for delivery in self._in_flight.deliveries():
+            match delivery.advance("stop"):
+                case "waiting":
+                    self._in_flight.answer(delivery, GIVE_BACK)
+                case "running":
+                    self._handlers.interrupt(delivery)
 
-def uncancellable_future() -> Future[None]:
+    def _give_back_tasks(self) -> None:
+        for delivery in self._in_flight.deliveries():
+            if delivery.is_on_loop and delivery.advance("give up"):
+                self._in_flight.answer(delivery, GIVE_BACK)
+
+
+def uncancellable_future() -> Future[Any]:
     """Return a future that stays pending when a task that awaits it is cancelled."""
-    future: Future[None] = Future()
+    future: Future[Any] = Future()
     future.set_running_or_notify_cancel()
     return future

@@ -43,7 +43,8 @@ def test_methods_of_clients(kind):
         "publish": "(topic, body, *, delay=None)",
         "publish_many": "(topic, bodies)",
         "cancel": "(topic, id)",
-        "work": "(topic, channel, handler, *, concurrency=1, msg_timeout=60, stop_timeout=25, name=None)",
+        "work": "(topic, channel, handler, *, concurrency=1, msg_timeout=60, stop_timeout=25, name=None, "
+        "time_limit=None)",
         "run": "()",
         "close": "()",
     }
@@ -58,6 +59,7 @@ def test_members_of_other_classes():
         "attempts",
         "timestamp",
         "interrupted",
+        "lost",
     }
     assert public(Worker) == {"stop"}
     assert public(Published()) == {"resent", "duplicates"}

@@ -1,0 +1,86 @@
+"""The states through which a job and its handler go.
+
+    state        the handler                            if it returns   if it raises
+    waiting      has not begun
+    running      has begun                              finish          what the exception says
+    interrupted  has outlasted a stop's timeout         finish          give the job back
+    overdue      has outlasted the time limit           finish          fail with the limit as the error
+    stuck        goes on, although its job is answered  nothing         nothing
+    ended        has ended, or will never begin
+
+A job can also be lost in any state, which means that the mesh has taken it back. A lost job is not begun,
+but neither is its handler interrupted, because it may be running the only copy that is left.
+"""
+
+from asyncio import Task
+from collections.abc import Callable
+from threading import Lock
+from time import monotonic
+from types import FrameType
+from typing import Any, Final, Literal, TypeAlias
+
+from ._job import Job
+
+State: TypeAlias = Literal["waiting", "running", "interrupted", "overdue", "stuck", "ended"]
+Event: TypeAlias = Literal["begin", "stop", "limit", "give up", "end"]
+
+# An event that a state does not list changes nothing. So the first interruption decides, and each job gets
+# exactly one answer: from whoever moves it to "stuck", or from another state to "ended".
+_NEXT: Final[dict[State, dict[Event, State]]] = {
+    "waiting": {"begin": "running", "stop": "ended", "give up": "ended", "end": "ended"},
+    "running": {"stop": "interrupted", "limit": "overdue", "give up": "stuck", "end": "ended"},
+    "interrupted": {"give up": "stuck", "end": "ended"},
+    "overdue": {"give up": "stuck", "end": "ended"},
+    "stuck": {"end": "ended"},
+    "ended": {},
+}
+
+
+class Delivery:
+    """A job with its receipt and its state. The times are on the monotonic clock.
+
+    Attributes:
+        since: When the job entered its state.
+        held_up: For how long other code has blocked the job's event loop since then.
+        limit_error: The error with which an overdue job fails.
+        is_on_loop: Whether the handler needs the event loop to go on.
+        task: The handler's task, once that has begun.
+        top_frame: Returns the innermost frame of the handler's thread, while it has one.
+    """
+
+    state: State = "waiting"
+    since = 0.0
+    held_up = 0.0
+    is_answered = False
+    is_lost = False
+    limit_error: TimeoutError | None = None
+    is_on_loop = False
+    task: Task[Any] | None = None
+    top_frame: Callable[[], FrameType | None] | None = None
+
+    def __init__(self, job: Job, receipt: str, now: float) -> None:
+        self.job = job
+        self.receipt = receipt
+        self.received_at = self.touched_at = now
+        self._lock = Lock()
+
+    def advance(self, event: Event) -> State | None:
+        """Apply an event. Return the state that the job has left, or None if nothing has changed."""
+        with self._lock:
+            before = self.state
+            if not (after := _NEXT[before].get(event)):
+                return None
+            self.since, self.held_up = monotonic(), 0
+            self.state = after
+        return before
+
+    def begin(self) -> bool:
+        """Report whether the handler may begin. The caller must end the delivery in either case."""
+        return not self.is_lost and self.advance("begin") is not None
+
+    def lose(self) -> bool:
+        """Tell the handler that its job may run elsewhere. Report whether that is news."""
+        with self._lock:
+            was_lost, self.is_lost = self.is_lost, True
+        self.job.lost = True
+        return not was_lost
