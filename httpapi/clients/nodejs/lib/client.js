@@ -1,6 +1,7 @@
 'use strict'
 
 const {Consumer} = require('./consumer.js')
+const {ReceivedJob} = require('./delivery.js')
 const {settingsOf} = require('./settings.js')
 const {listenForStop} = require('./signals.js')
 const {Transport} = require('./transport.js')
@@ -113,7 +114,21 @@ class Client {
    */
   async cancel(topic, id) {
     const query = {topic: checkString('topic', topic), id: idText(id)}
-    return (await this.#send({route: 'cancel', query, resultField: 'result'})).result
+    return (await this.#send({route: 'cancel', query, resultField: 'result'})).document.result
+  }
+
+  /**
+   * Returns the unfinished job that has `id` in the field which the topic's `replace` policy names, or null.
+   * The result includes every publish that was acknowledged before. It is a copy, whose `attempts` is 0.
+   * @param {string} topic
+   * @param {string | number | bigint | Date} id
+   * @returns {Promise<import('./job.js').Job | null>}
+   * @throws {RequestError} The mesh cannot tell, as without a majority, or the topic has no such policy.
+   */
+  async find(topic, id) {
+    const query = {topic: checkString('topic', topic), id: idText(id)}
+    const {document} = await this.#send({route: 'find', query, resultField: 'job', idempotent: true})
+    return document.job ? new ReceivedJob(document.job) : null
   }
 
   /**

@@ -139,7 +139,7 @@ class Consumer {
    */
   async #poll(waitMs, retryForMs) {
     const free = Math.min(this.#freePlaces(), MAX_BATCH)
-    const {result} = await this.#transport.send({
+    const {document} = await this.#transport.send({
       route: 'receive',
       query: {...this.#query, max: `${free}`, wait: `${waitMs / 1000}s`},
       resultField: 'messages',
@@ -148,7 +148,7 @@ class Consumer {
       idempotent: true,
       signal: this.#stopping.signal,
     })
-    return this.#inFlight.add(result)
+    return this.#inFlight.add(document)
   }
 
   /** @param {Delivery[]} deliveries */

@@ -15,7 +15,7 @@
 const {Job} = require('./job.js')
 
 /**
- * A message in the response to a poll.
+ * A message in a response.
  * @typedef {object} Message
  * @property {string} id
  * @property {string} receipt
@@ -62,10 +62,12 @@ class Delivery {
 
   /**
    * @param {Message} message
+   * @param {number} maxAttempts 0 means no limit.
    * @param {number} now
    */
-  constructor(message, now) {
+  constructor(message, maxAttempts, now) {
     this.job = new ReceivedJob(message, this)
+    this.job.lastAttempt = maxAttempts > 0 && message.attempts >= maxAttempts
     // These are copies, because the handler may change its job.
     this.id = message.id
     this.attempts = message.attempts
@@ -106,7 +108,7 @@ class ReceivedJob extends Job {
 
   /**
    * @param {Message} message
-   * @param {Delivery} delivery
+   * @param {Delivery} [delivery] A job that was only looked up has none.
    */
   constructor(message, delivery) {
     super(message.body ?? Buffer.from(message.body_base64 ?? '', 'base64'), message.attempts)
@@ -117,8 +119,8 @@ class ReceivedJob extends Job {
 
   /** @returns {AbortSignal} */
   get signal() {
-    return this.#delivery.interruption.signal
+    return this.#delivery?.interruption.signal ?? super.signal
   }
 }
 
-module.exports = {Delivery}
+module.exports = {Delivery, ReceivedJob}

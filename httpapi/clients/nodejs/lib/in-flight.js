@@ -60,10 +60,13 @@ class InFlight {
     this.#touchTimer = setInterval(() => this.#touchAll(), this.#touchIntervalMs)
   }
 
-  /** @param {import('./delivery.js').Message[]} messages */
-  add(messages) {
+  /**
+   * Takes the messages of a poll.
+   * @param {{messages?: import('./delivery.js').Message[], max_attempts?: number}} document
+   */
+  add({messages = [], max_attempts = 0}) {
     const now = performance.now()
-    const added = messages.map(message => new Delivery(message, now))
+    const added = messages.map(message => new Delivery(message, max_attempts, now))
     for (const delivery of added) this.deliveries.add(delivery)
     return added
   }
@@ -224,9 +227,9 @@ class InFlight {
   }
 }
 
-/** @param {{result: {receipt: string, cause: string}[]}} response */
-function staleReceipts({result}) {
-  return new Map(result.map(({receipt, cause}) => [receipt, cause]))
+/** @param {{document: {stale: {receipt: string, cause: string}[]}}} response */
+function staleReceipts({document}) {
+  return new Map(document.stale.map(({receipt, cause}) => [receipt, cause]))
 }
 
 module.exports = {InFlight}

@@ -21,6 +21,11 @@ class Job {
     this.id = '0000000000000000'
     /** The number of this attempt, from 1. */
     this.attempts = typeof attempts === 'number' ? attempts : (attempts.attempts ?? 1)
+    /**
+     * Whether the policy's max-attempts allows no retry if this attempt fails. Nodes of 1.0.0 do not say, so
+     * there it is false.
+     */
+    this.lastAttempt = false
     /** When the message was published. */
     this.timestamp = new Date()
     /**

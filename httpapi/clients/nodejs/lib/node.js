@@ -4,7 +4,7 @@ const {setImmediate: nextTurn} = require('node:timers/promises')
 const {version} = require('../package.json')
 const {Addresses} = require('./addresses.js')
 const {Connection} = require('./connection.js')
-const {failureOf, resultOf} = require('./request.js')
+const {documentOf, failureOf} = require('./request.js')
 
 /** @import {Request, Response} from './request.js' */
 
@@ -69,7 +69,7 @@ class Node {
     if (status >= 500 && this.#addresses.areSeveral) this.#leave(connection)
     else if (connection.isReusable) this.#idle.push(connection)
     else connection.close()
-    return {result: resultOf(request, status, body), headers, resent: false}
+    return {document: documentOf(request, status, body), headers, resent: false}
   }
 
   /** Closes the idle connections. */

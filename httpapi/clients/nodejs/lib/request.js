@@ -20,7 +20,7 @@
 
 /**
  * @typedef {object} Response
- * @property {any} result
+ * @property {any} document The JSON, which is empty for "OK".
  * @property {Map<string, string>} headers
  * @property {boolean} resent Whether an earlier try may have taken effect too.
  */
@@ -53,17 +53,17 @@ const ADVICE = new Map([
 ])
 
 /**
- * Returns the result in a response.
+ * Returns the JSON of a response that has the request's result.
  * @param {Request} request
  * @param {number} status
  * @param {string} body
  * @throws {FailedTry}
  */
-function resultOf({route, resultField}, status, body) {
-  if (status === 200 && !resultField && body === 'OK') return undefined
+function documentOf({route, resultField}, status, body) {
+  if (status === 200 && !resultField && body === 'OK') return {}
   const document = parse(body)
   const mayHaveResult = status === 200 || status === 410 // 410 lists stale receipts.
-  if (mayHaveResult && resultField && resultField in document) return document[resultField]
+  if (mayHaveResult && resultField && resultField in document) return document
 
   const message = String(document.message ?? '')
   const code = message.split(':')[0] || undefined
@@ -74,7 +74,8 @@ function resultOf({route, resultField}, status, body) {
     throw new Misconfigured('this port needs an address with https://', {status})
   }
   if (status < 400 || ([404, 405].includes(status) && code !== 'TOPIC_NOT_FOUND')) {
-    throw new Misconfigured(`this port does not serve /${route} (${status}); ${PORTS}`, {code, status})
+    const advice = route === 'find' ? `upgrade the node to 1.1 or later, and ${PORTS}` : PORTS
+    throw new Misconfigured(`this port does not serve /${route} (${status}); ${advice}`, {code, status})
   }
 
   const parts = [
@@ -119,4 +120,4 @@ function parse(body) {
   }
 }
 
-module.exports = {FailedTry, Misconfigured, Refused, failureOf, resultOf}
+module.exports = {FailedTry, Misconfigured, Refused, documentOf, failureOf}

@@ -24,8 +24,8 @@ test('import and require have the same exports', async () => {
 })
 
 test('the classes keep their members', () => {
-  assert.equal(members(new Client()), 'cancel close publish publishMany run work')
-  assert.equal(members(new Job('x')), 'attempts body id json lost signal text timestamp')
+  assert.equal(members(new Client()), 'cancel close find publish publishMany run work')
+  assert.equal(members(new Job('x')), 'attempts body id json lastAttempt lost signal text timestamp')
   assert.equal(members(new Worker()), 'stop')
   assert.equal(members(new RequestError('')), 'code status unconfirmed')
   assert.deepEqual([new Retry('', 1), new Postpone(1), new Reject('')].map(members), [

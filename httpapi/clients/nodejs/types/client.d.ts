@@ -133,6 +133,15 @@ export class Client {
      */
     cancel(topic: string, id: string | number | bigint | Date): Promise<"cancelled" | "running" | "unknown">;
     /**
+     * Returns the unfinished job that has `id` in the field which the topic's `replace` policy names, or null.
+     * The result includes every publish that was acknowledged before. It is a copy, whose `attempts` is 0.
+     * @param {string} topic
+     * @param {string | number | bigint | Date} id
+     * @returns {Promise<import('./job.js').Job | null>}
+     * @throws {RequestError} The mesh cannot tell, as without a majority, or the topic has no such policy.
+     */
+    find(topic: string, id: string | number | bigint | Date): Promise<import("./job.js").Job | null>;
+    /**
      * Starts a worker in the background, and returns once a node has accepted it.
      * @param {string} topic
      * @param {string} channel

@@ -17,6 +17,11 @@ export class Job {
     id: string;
     /** The number of this attempt, from 1. */
     attempts: number;
+    /**
+     * Whether the policy's max-attempts allows no retry if this attempt fails. Nodes of 1.0.0 do not say, so
+     * there it is false.
+     */
+    lastAttempt: boolean;
     /** When the message was published. */
     timestamp: Date;
     /**

@@ -8,6 +8,7 @@ from typing import Any, Self
 from . import _publishing
 from ._connection import Cancellation
 from ._handlers import Handler
+from ._job import Job
 from ._publishing import CancelResult, Published
 from ._request import Request, Response
 from ._session import BaseClient
@@ -37,6 +38,11 @@ class AsyncClient(BaseClient):
         """Cancel a job as `Client.cancel` does. Raises RequestError."""
         request = _publishing.cancel_request(topic, id)
         return _publishing.cancel_result(await self._send(request))
+
+    async def find(self, topic: str, id: JobId) -> Job | None:
+        """Look a job up as `Client.find` does. Raises RequestError or TypeError."""
+        request = _publishing.find_request(topic, id)
+        return _publishing.find_result(await self._send(request))
 
     async def work(
         self,

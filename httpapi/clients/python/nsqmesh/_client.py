@@ -6,6 +6,7 @@ from typing import Self
 
 from . import _publishing
 from ._handlers import Handler
+from ._job import Job
 from ._publishing import CancelResult, Published
 from ._session import BaseClient
 from ._signals import WAKE_INTERVAL, stop_signals
@@ -47,6 +48,18 @@ class Client(BaseClient):
         """
         request = _publishing.cancel_request(topic, id)
         return _publishing.cancel_result(self._session.transport.send(request))
+
+    def find(self, topic: str, id: JobId) -> Job | None:
+        """Return the unfinished job that has `id` in the field which the topic's `replace` policy names.
+
+        The result includes every publish that was acknowledged before. It is a copy, whose `attempts` is 0.
+
+        Raises:
+            RequestError: The mesh cannot tell, as without a majority, or the topic has no such policy.
+            TypeError: JSON has no spelling for the id.
+        """
+        request = _publishing.find_request(topic, id)
+        return _publishing.find_result(self._session.transport.send(request))
 
     def work(
         self,

@@ -6,7 +6,7 @@ from functools import partial
 from queue import SimpleQueue
 from threading import Condition
 from time import monotonic
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from . import _log as log
 from ._answer import FINISH, MAX_BATCH, TOUCH, Answer
@@ -67,10 +67,9 @@ class InFlight:
             "answer": partial(self._keep_answering, self._other_answers),
         }
 
-    def add(self, messages: list[dict[str, Any]]) -> list[Delivery]:
+    def add(self, response: Response) -> list[Delivery]:
         """Take the messages of a poll."""
-        now = monotonic()
-        deliveries = [Delivery(job_of(message), message["receipt"], now) for message in messages]
+        deliveries = _deliveries_in(response)
         with self.changed:
             self._deliveries.update(deliveries)
         return deliveries
@@ -192,5 +191,11 @@ def _batches(deliveries: list[Delivery]) -> Iterator[list[Delivery]]:
     return (deliveries[start : start + MAX_BATCH] for start in range(0, len(deliveries), MAX_BATCH))
 
 
+def _deliveries_in(response: Response) -> list[Delivery]:
+    now, max_attempts = monotonic(), response.document.get("max_attempts", 0)
+    messages = response.document.get("messages", ())
+    return [Delivery(job_of(message, max_attempts), message["receipt"], now) for message in messages]
+
+
 def _stale_receipts(response: Response) -> dict[str, str]:
-    return {stale["receipt"]: stale["cause"] for stale in response.result}
+    return {stale["receipt"]: stale["cause"] for stale in response.document["stale"]}

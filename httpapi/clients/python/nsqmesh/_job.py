@@ -18,11 +18,14 @@ class Job:
         body: The bytes that were published.
         id: The message's id, which stays the same when the job is retried.
         attempts: The number of this attempt, from 1.
+        last_attempt: Whether the policy's max-attempts allows no retry if this attempt fails. Nodes of
+            1.0.0 do not say, so there it is False.
         timestamp: When the message was published.
         lost: Whether this delivery is known to be over, so that the job may be running elsewhere. A worker
             learns that within a quarter of `msg_timeout`, if it reaches a node.
     """
 
+    last_attempt: bool = False
     lost: bool = False
 
     def __init__(self, body: object, attempts: int = 1) -> None:
@@ -54,11 +57,12 @@ class Job:
         return f"<Job {self.id}, attempt {self.attempts}>"
 
 
-def job_of(message: dict[str, Any]) -> Job:
-    """Return the job for a message in the response to a poll."""
+def job_of(message: dict[str, Any], max_attempts: int = 0) -> Job:
+    """Return the job for a message in a response. A `max_attempts` of 0 means no limit."""
     job = Job.__new__(Job)  # The constructor's defaults would only cost time.
     job.body = message["body"].encode() if "body" in message else b64decode(message["body_base64"])
     job.attempts = message["attempts"]
+    job.last_attempt = 0 < max_attempts <= job.attempts
     job.id = message["id"]
     job.timestamp = datetime.fromisoformat(message["timestamp"])
     return job

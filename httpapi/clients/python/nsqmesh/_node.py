@@ -8,7 +8,7 @@ from urllib.parse import SplitResult, urlencode
 
 from ._addresses import Addresses
 from ._connection import Connection
-from ._request import Request, Response, failure_of, result_of
+from ._request import Request, Response, document_of, failure_of
 from ._settings import Settings
 from ._version import VERSION
 
@@ -66,7 +66,7 @@ class Node:
         finally:
             if connection:
                 connection.close()
-        return Response(result_of(request, response.status, response.body), response.headers)
+        return Response(document_of(request, response.status, response.body), response.headers)
 
     def disconnect(self) -> None:
         """Close the idle connections."""

@@ -1,9 +1,10 @@
-"""The requests that publish and cancel, and their results."""
+"""The requests that publish, cancel and find, and their results."""
 
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Literal, TypeAlias, cast
 
+from ._job import Job, job_of
 from ._request import Request, Response
 from ._values import Duration, JobId, encode, id_text, milliseconds, seconds
 
@@ -58,9 +59,18 @@ def cancel_request(topic: str, job_id: JobId) -> Request:
     return Request("cancel", {"topic": check_name("topic", topic), "id": text}, result_field="result")
 
 
+def find_request(topic: str, job_id: JobId) -> Request:
+    query: dict[str, str | int] = {"topic": check_name("topic", topic), "id": id_text(job_id)}
+    return Request("find", query, result_field="job", idempotent=True)
+
+
 def publish_result(response: Response) -> Published:
     return Published(response.resent, int(response.headers.get("x-nsqmesh-duplicates", 0)))
 
 
 def cancel_result(response: Response) -> CancelResult:
-    return cast(CancelResult, response.result)
+    return cast(CancelResult, response.document["result"])
+
+
+def find_result(response: Response) -> Job | None:
+    return job_of(message) if (message := response.document["job"]) else None

@@ -36,9 +36,9 @@ class Request:
 
 @dataclass
 class Response:
-    """A node's result. `resent` says that an earlier try may have taken effect too."""
+    """A node's JSON, which is empty for "OK". `resent` says that an earlier try may have taken effect too."""
 
-    result: Any
+    document: dict[str, Any]
     headers: dict[str, str]
     resent: bool = False
 
@@ -78,13 +78,13 @@ _ADVICE: Final = {
 }
 
 
-def result_of(request: Request, status: int, body: bytes) -> Any:
-    """Return the result in a response, or raise FailedTry."""
+def document_of(request: Request, status: int, body: bytes) -> dict[str, Any]:
+    """Return the JSON of a response that has the request's result, or raise FailedTry."""
     if status == 200 and request.result_field is None and body == b"OK":
-        return None
+        return {}
     document = _parse(body)
     if status in (200, 410) and request.result_field in document:  # 410 lists stale receipts.
-        return document[request.result_field]
+        return document
 
     message = str(document.get("message", ""))
     code = message.partition(":")[0] or None
@@ -93,7 +93,8 @@ def result_of(request: Request, status: int, body: bytes) -> Any:
     if status == 400 and code is None and b"HTTPS" in body:
         raise Misconfigured("this port needs an address with https://", code, status)
     if status < 400 or (status in (404, 405) and code != "TOPIC_NOT_FOUND"):
-        raise Misconfigured(f"this port does not serve /{request.route} ({status}); {_PORTS}", code, status)
+        advice = f"upgrade the node to 1.1 or later, and {_PORTS}" if request.route == "find" else _PORTS
+        raise Misconfigured(f"this port does not serve /{request.route} ({status}); {advice}", code, status)
 
     details = [document.get("reason"), *(document.get("reasons") or ()), _ADVICE.get(code or "")]
     reason = "; ".join(str(part) for part in [message or f"HTTP status {status}", *details] if part)

@@ -197,7 +197,7 @@ class Consumer:
             idempotent=True,
             cancellation=self._stopping,
         )
-        return self._in_flight.add(self._transport.send(request).result)
+        return self._in_flight.add(self._transport.send(request))
 
     def _start(self, deliveries: list[Delivery], is_stopping: bool) -> None:
         if is_stopping or not self._handlers.start(deliveries):

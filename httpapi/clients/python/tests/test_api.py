@@ -43,6 +43,7 @@ def test_methods_of_clients(kind):
         "publish": "(topic, body, *, delay=None)",
         "publish_many": "(topic, bodies)",
         "cancel": "(topic, id)",
+        "find": "(topic, id)",
         "work": "(topic, channel, handler, *, concurrency=1, msg_timeout=60, stop_timeout=25, name=None, "
         "time_limit=None)",
         "run": "()",
@@ -60,6 +61,7 @@ def test_members_of_other_classes():
         "timestamp",
         "interrupted",
         "lost",
+        "last_attempt",
     }
     assert public(Worker) == {"stop"}
     assert public(Published()) == {"resent", "duplicates"}
