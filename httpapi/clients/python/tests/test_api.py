@@ -87,6 +87,7 @@ def test_the_installed_package_has_a_licence_and_no_dependencies():
 
 
 def test_users_get_types(tmp_path):
+    pytest.importorskip("mypy")
     program = """
 from nsqmesh import AsyncClient, Client, Job, Worker
 async def bill(job: Job) -> None: ...
