@@ -144,7 +144,7 @@ func (e *era) mayHaveOverlooked(msg *message) bool {
 // that begins in the history.
 func (msg *message) isRemoved(channel string) bool {
 	r, d := msg.removedBy, msg.debts[channel]
-	if r == nil || msg.mayHaveLeftTopic || msg.mayBeLost || msg.lastLogLoss >= r.began {
+	if r == nil || msg.removalMayBeUndone() {
 		return false
 	}
 	c := msg.topic.channel(channel)
@@ -152,6 +152,11 @@ func (msg *message) isRemoved(channel string) bool {
 		return false
 	}
 	return c.replaying == 0 && c.replayed < r.began
+}
+
+// removalMayBeUndone reports whether a message that was removed may be back, as a dead letter or after a crash.
+func (msg *message) removalMayBeUndone() bool {
+	return msg.mayHaveLeftTopic || msg.mayBeLost || msg.lastLogLoss >= msg.removedBy.began
 }
 
 // checkRemoved checks that a node does not deliver or dead-letter a message that was replaced or cancelled.

@@ -58,7 +58,8 @@ var cancelling = one("cancel node=NODE TOPIC count={1,3,8} by={http,tcp}")
 // addReplace is addKeys for a topic with replace.
 func (p *planner) addReplace() string {
 	p.keying = p.choose("replace=/job {,,,dedupe=/id} {,,,,,,,,,,,require-fields=true}")
-	p.moves = append(append(p.moves, keyed.moves...), deferring, failing, cancelling, (*planner).cancelAndCrash, (*planner).toggleReplace)
+	p.moves = append(append(p.moves, keyed.moves...), deferring, failing, cancelling, (*planner).cancelAndCrash, (*planner).toggleReplace,
+		finding, one("find node=NODE TOPIC count=40 every={100ms,1s}"), (*planner).findDuringFault)
 	return "keys=2 jobs={4,16,61} {,retries=2}"
 }
 

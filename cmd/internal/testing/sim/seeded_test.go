@@ -171,6 +171,7 @@ var controls = map[string][]control{
 		{"a stop moves what its disk refuses", seeded.SkipRescue, missing, "stop-moves-what-its-disk-refuses"},
 		{"a full channel repeats no job of another", fillStopRoom, "again",
 			"mesh nodes=2 disk-size=1000000 mem-queue-size=3; create; create channel=audit; consume work=1ms; wait; pile-up"},
+		{"a find is current", ignoring("POST /find"), "find", "mesh keys=2 jobs=1; policy replace=/job; create; wait for=6s; publish count=2; find count=2"},
 		{"max-depth", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-depth=2; wait for=6s; publish count=3"},
 		{"max-attempts", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-attempts=1; wait for=6s; publish; consume answer=requeue; wait for=1s"},
 		{"a release drops nothing", seeded.DropReleased, "dropped",

@@ -40,6 +40,7 @@ var verbs = map[string]verb{
 	"hum":     {(*world).hum, "node=N every=D"},
 	"repeat":  {(*world).repeat, "node=N"},
 	"cancel":  {(*world).cancel, "node=N topic=S count=N by=http|tcp"},
+	"find":    {(*world).find, "node=N topic=S count=N every=D"},
 	"race":    {(*world).race, "node=N also=N topic=S after=D"},
 	"fill":    {(*world).fill, "node=N topic=S bytes=N"},
 	"consume": {(*world).consume, queueArgs + consumeArgs + workerArgs + pollArgs},
