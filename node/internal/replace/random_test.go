@@ -160,6 +160,9 @@ func (h *history) disturbNextWrite() {
 		for range h.IntN(4) {
 			h.consumeOrPause()
 		}
+		for id, body := range h.latest() { // a find for another id may wait for this write
+			h.wantFound(id, body)
+		}
 	}))
 }
 
@@ -267,4 +270,6 @@ func (h *history) compare() {
 			h.t.Fatalf("channel %s has %q, want %q", c.name, got, want)
 		}
 	}
+	id := h.id()
+	h.wantFound(id, h.latest()[id])
 }
