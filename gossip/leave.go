@@ -13,6 +13,7 @@ import (
 const goodbyeForever = 1
 
 // leave says goodbye over links and by gossip, allows a moment for that to be sent, and then ends the membership.
+// The members keep their status, because a node that has left learns of no death, and its ports may still be open.
 func (m *Mesh) leave(ms *membership) {
 	ms.leaving.Store(true)
 	var goodbye []byte
@@ -32,7 +33,6 @@ func (m *Mesh) leave(ms *membership) {
 	ms.cancel() // which ends the links as well
 	ms.group.wait()
 	m.membersFile.save(m.node)
-	m.table.unlistAll()
 }
 
 // handleGoodbye handles the goodbye of a link's peer and forwards it. In a large mesh not every member has a link to the peer, and

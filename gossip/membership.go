@@ -127,7 +127,8 @@ func (m *Mesh) runMembership(ctx context.Context) error {
 	<-ctx.Done()
 	m.leave(ms)
 	if rival, ok := errors.AsType[*rivalError](context.Cause(ctx)); ok {
-		m.lastPeers = nil // disables SayLastWord, because the state under this node's id may be the rival's
+		m.lastPeers = nil   // disables SayLastWord, because the state under this node's id may be the rival's
+		m.table.unlistAll() // a later membership has a new memberlist, which reports all members again
 		return rival
 	}
 	return nil

@@ -14,6 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -144,13 +145,16 @@ var errNodeNotFound = &apiError{http.StatusNotFound, "NODE_NOT_FOUND"}
 
 // forget removes a member that is permanently gone, given by its name, id or gossip address. If several share a name, it picks one
 // that is not alive.
-func (a *lookupdAPI) forget(_ *http.Request, q *params, act admin.Action) (any, error) {
+func (a *lookupdAPI) forget(req *http.Request, q *params, act admin.Action) (any, error) {
 	node := act.Nodes[0]
 	if node == "" {
 		q.fail(missingArg("node"))
 	}
 	if q.err != nil {
 		return nil, q.err
+	}
+	if !a.awaitSync(req) { // until then no member counts as alive
+		return nil, queue.ErrExiting
 	}
 	members, _ := a.Mesh.Members()
 	_, documents := a.Mesh.Registry()

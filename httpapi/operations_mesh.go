@@ -81,7 +81,7 @@ var (
 		ID: "forgetMember", Route: "POST /mesh/forget", Tag: openapi.Members,
 		Summary: "Forget a member that is gone for good",
 		Args:    []openapi.Arg{openapi.Text("node", "name, id or gossip address").Required()},
-		Errors:  openapi.Errors{404: "NODE_NOT_FOUND", 409: "NODE_ALIVE"},
+		Errors:  openapi.Errors{404: "NODE_NOT_FOUND", 409: "NODE_ALIVE", 503: "EXITING"},
 	}
 	opGetRaft = openapi.Operation{
 		ID: "getRaft", Route: "GET /raft", Tag: openapi.Members,

@@ -34,11 +34,13 @@ var (
 
 // Find returns a page of the messages that match, from all nodes. It changes nothing.
 func (n *Node) Find(ctx context.Context, s Search) (*api.Found, error) {
+	n.intents.AwaitMembers(ctx)
 	return n.inspector.Find(ctx, s, intents.IsAlone(ctx))
 }
 
 // Replay moves a channel's position in the retained messages on all nodes. Errors of single nodes are in the result.
 func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
+	n.intents.AwaitMembers(ctx)
 	release, err := n.twins.Reserve(r.Topic, r.Channel)
 	if err != nil {
 		return nil, err
@@ -49,6 +51,7 @@ func (n *Node) Replay(ctx context.Context, r Replay) (*api.Replay, error) {
 
 // History reads a page of a topic's retained messages from all nodes.
 func (n *Node) History(ctx context.Context, topic string, r Reading) (Page, error) {
+	n.intents.AwaitMembers(ctx)
 	return n.inspector.History(ctx, topic, r, intents.IsAlone(ctx))
 }
 

@@ -183,6 +183,13 @@ func (s *Server) liveNodes() int {
 	return s.mesh.Stats().Alive
 }
 
+// knowsMembers reports whether this node has heard which members are up, or has none. The first sync alone does not
+// show that, because it gives up on silent seeds after a few seconds.
+func (s *Server) knowsMembers() bool {
+	hasHeard := !s.hasOthers || (s.ready.joined.Load() && s.mesh.Arrived() == nil)
+	return hasHeard && !s.ready.refused.Load()
+}
+
 // onRefused is called when the node is kept out of the mesh because a live node has the same name or id, and with nil when that ends.
 // Publishes are rejected meanwhile, because no consumer would find them.
 func (s *Server) onRefused(why error) {

@@ -79,6 +79,14 @@ type virtualNode struct {
 // start starts the node with a number, on the data of its last run, and gives it time to join node 1.
 func (m virtualMesh) start(number int, changes ...func(*Options)) virtualNode {
 	m.t.Helper()
+	n := m.launch(number, changes...)
+	time.Sleep(10 * time.Second)
+	return n
+}
+
+// launch is like start, but returns as soon as the node's ports are open.
+func (m virtualMesh) launch(number int, changes ...func(*Options)) virtualNode {
+	m.t.Helper()
 	ip, o := fmt.Sprint("192.0.2.", number), Defaults()
 	n := virtualNode{testNode: testNode{log: new(locked.Buffer)}, t: m.t, host: m.net.Host(ip), disk: new(faultyDisk)}
 	n.disk.free.Store(faultyDiskSize)
@@ -114,7 +122,6 @@ func (m virtualMesh) start(number int, changes ...func(*Options)) virtualNode {
 			m.t.Logf("%s ended with %v:\n%s", o.NodeName, err, n.log)
 		}
 	})
-	time.Sleep(10 * time.Second)
 	return n
 }
 

@@ -20,7 +20,7 @@ func TestWorkersBehindHAProxyLoseNoJob(t *testing.T) {
 	dir := t.TempDir()
 	mesh := startReplicas(t, "--stop-grace=2s")
 	succeed(t, mesh.nodes[0], "channel", "create", "orders/billing")
-	proxy := startHAProxy(t, mesh.nodes)
+	proxy := startHAProxy(t, mesh.nodes, "mode tcp")
 	database := startOrderDatabase(t)
 	var orders orderBook
 	publish := func(url string, n int) {
@@ -71,8 +71,54 @@ func TestWorkersBehindHAProxyLoseNoJob(t *testing.T) {
 	strike(mesh.nodes[0], syscall.SIGKILL, 60)
 	awaitBilled("the kill")
 	awaitWorkers()
+	awaitAllFinished(t, mesh.nodes[1:])
+}
+
+// In mode http, any request may go to a node that is just starting or stopping, also the answer to another node's job.
+func TestRestartsAndDeploysBehindHAProxyRepeatNoJob(t *testing.T) {
+	long(t)
+	needTools(t, "haproxy")
+	mesh := startReplicas(t, "--stop-grace=30s")
+	succeed(t, mesh.nodes[0], "channel", "create", "orders/billing")
+	shop := newPackageShop(t, startHAProxy(t, mesh.nodes, "mode http\n    option abortonclose"))
+	shop.start("publish")
+	workers := shop.start("work")
+	for turn := range 6 {
+		// The health check takes seconds to notice a restart, so the proxy goes on sending requests to the node.
+		node := mesh.nodes[turn%3]
+		next := shop.start("work")
+		node.Signal(syscall.SIGTERM)
+		for _, old := range workers {
+			old.awaitSignalHandler()
+			old.signal(syscall.SIGTERM)
+		}
+		node.Await()
+		node.start()
+		shop.awaitExit(workers)
+		workers = next
+		mesh.awaitFullGroups()
+	}
+	shop.awaitAllJobs("the restarts", workers)
+
+	// A job whose answer was dropped stays in flight until it runs again.
+	for _, publisher := range shop.byMode["publish"] {
+		publisher.signal(syscall.SIGKILL)
+		publisher.wait()
+	}
+	awaitAllFinished(t, mesh.nodes)
+	ran := shop.printed("work")
+	for body := range shop.printed("publish") {
+		if ran[body] > 1 {
+			t.Errorf("%s has run %d times", body, ran[body])
+		}
+	}
+}
+
+// awaitAllFinished waits until some nodes have no unfinished job in the channel orders/billing.
+func awaitAllFinished(t *testing.T, nodes []*process) {
+	t.Helper()
 	testkit.Wait(t, "the workers to finish all jobs", func() bool {
-		return !slices.ContainsFunc(mesh.nodes[1:], func(p *process) bool {
+		return !slices.ContainsFunc(nodes, func(p *process) bool {
 			c := p.topic("orders").channel("billing")
 			return c.Depth+c.InFlight+c.Deferred > 0
 		})
@@ -80,11 +126,12 @@ func TestWorkersBehindHAProxyLoseNoJob(t *testing.T) {
 }
 
 // startHAProxy runs the configuration of docs/proxies.md in front of three nodes, and returns its URL for HTTP clients.
-func startHAProxy(t *testing.T, nodes []*process) (url string) {
+// mode holds the settings of the mode for those clients.
+func startHAProxy(t *testing.T, nodes []*process, mode string) (url string) {
 	_, config, _ := strings.Cut(readManual(t, "proxies.md"), "```haproxy\n")
 	config, _, _ = strings.Cut(config, "```")
 	address := fmt.Sprint("127.0.0.1:", freePort(t))
-	replacements := []string{"bind :4150", fmt.Sprint("bind 127.0.0.1:", freePort(t)), "bind :4151", "bind " + address, " port 4151", ""}
+	replacements := []string{"bind :4150", fmt.Sprint("bind 127.0.0.1:", freePort(t)), "bind :4151", "bind " + address + "\n    " + mode, " port 4151", ""}
 	for i, node := range nodes {
 		host := fmt.Sprint("10.0.0.", i+1)
 		_, checked, _ := net.SplitHostPort(node.addr.HTTP) // here each node has another port for health checks

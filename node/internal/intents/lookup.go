@@ -53,6 +53,7 @@ func (l Lookup) DeleteChannel(ctx context.Context, topic, channel string) error 
 // apply a following delete to the whole mesh.
 func (l Lookup) Tombstone(topic, address string) error {
 	in := l.intents
+	in.AwaitMembers(context.Background())
 	in.neighbours.catchUp(in.peers.Others(), topic) // a tombstone is for one registration, which may be on its way
 	in.registry.TombstoneProducer(topic, address)
 	silent := in.neighbours.notify(in.peers.Others(), changedQueue{}) // empty: they need only update their registries

@@ -46,6 +46,7 @@ func IsAlone(ctx context.Context) bool { return ctx.Value(scopeKey{}) == thisNod
 // is tombstoned for the topic.
 func (in *Intents) DeleteTopic(ctx context.Context, topic string) error {
 	i := registry.Intent{Kind: registry.Delete, Topic: topic, ByNsqd: true}
+	in.AwaitMembers(ctx)
 	catchUpErr := in.catchUp(ctx, i) // first, because a tombstone may be on its way
 	if IsAlone(ctx) || (ctx.Value(scopeKey{}) != wholeMesh && in.tombstoned(ctx, topic)) {
 		return in.deleteTopicLocally(ctx, topic)

@@ -41,7 +41,7 @@ type Answer struct {
 	// Error is the worker's reason for Fail or Reject.
 	Error string `json:"error,omitempty"`
 
-	// Trace is the whole text of that error, or empty. A node of protocol 14 ignores it.
+	// Trace is the whole text of that error, or empty.
 	Trace string `json:"trace,omitempty"`
 
 	// Delay is the time until the next delivery after Fail or Postpone, or nil if the worker has named
@@ -81,7 +81,7 @@ const (
 	NodeRestarted Cause = "node_restarted"
 	NodeGone      Cause = "node_gone"
 
-	// Unanswered means that the delivering node counts as alive but did not reply, so the answer may
+	// Unanswered means that the delivering node may be alive but did not reply, so the answer may
 	// have had its effect.
 	Unanswered Cause = "unanswered"
 )
@@ -146,7 +146,7 @@ func (s *Service) answerAt(ctx context.Context, node nodeID, a Answer, receipts 
 		return s.AnswerHere(a, receipts)
 	}
 	id, cause := hex.EncodeToString(node[:]), NodeGone
-	if s.o.Mesh.Alive(id) {
+	if !s.o.Mesh.IsGone(id) {
 		if causes, err := s.o.Mesh.Answer(ctx, id, a, receipts); err == nil && len(causes) == len(receipts) {
 			return causes
 		}

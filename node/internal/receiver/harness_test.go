@@ -37,8 +37,8 @@ type testMesh struct {
 	calls  atomic.Int32
 }
 
-func (m *testMesh) HasOthers() bool        { return len(m.nodes) > 1 }
-func (m *testMesh) Alive(node string) bool { return m.nodes[node] != nil }
+func (m *testMesh) HasOthers() bool         { return len(m.nodes) > 1 }
+func (m *testMesh) IsGone(node string) bool { return m.nodes[node] == nil }
 
 func (m *testMesh) Answer(_ context.Context, node string, a Answer, receipts []Receipt) ([]Cause, error) {
 	m.calls.Add(1)

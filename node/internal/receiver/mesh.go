@@ -16,7 +16,8 @@ type Mesh interface {
 	// HasOthers reports whether messages may come from other nodes.
 	HasOthers() bool
 
-	Alive(node string) bool
+	// IsGone reports whether the node with an id is known to be down, or to be no member.
+	IsGone(node string) bool
 
 	// Answer calls AnswerHere on the node with an id.
 	Answer(ctx context.Context, node string, a Answer, receipts []Receipt) ([]Cause, error)
@@ -28,6 +29,9 @@ type Links struct {
 
 	// LiveNodes returns the number of other nodes that are up.
 	LiveNodes func() int
+
+	// KnowsMembers reports whether this node has heard who is up. It may be nil, which means yes.
+	KnowsMembers func() bool
 }
 
 // answerTimeout is far above the time of a call, and below that for which HTTP clients and proxies usually wait.
@@ -47,6 +51,11 @@ func (l Links) Serve(s *Service) {
 
 // HasOthers implements Mesh.
 func (l Links) HasOthers() bool { return l.LiveNodes() > 0 }
+
+// IsGone implements Mesh. A worker drops its answer to a node that is gone, so a mistake here repeats the job.
+func (l Links) IsGone(node string) bool {
+	return (l.KnowsMembers == nil || l.KnowsMembers()) && !l.Alive(node)
+}
 
 // Answer implements Mesh.
 func (l Links) Answer(ctx context.Context, node string, a Answer, receipts []Receipt) ([]Cause, error) {
