@@ -50,12 +50,6 @@ func (c *ChannelRow) hasFailed() bool { return c.Requeues+c.Timeouts > 0 }
 // connections tell apart the processes that share a name. Over several, one process has many.
 func talliesOf(answer *api.Failures) []api.FailureTally {
 	all := slices.Clone(answer.Tallies)
-	if all == nil { // release 0.14.0 has an entry for each connection instead
-		for _, f := range answer.Errors {
-			all = append(all, api.FailureTally{Failure: f, ByConnection: map[string]int64{plaintext.ConnectionName(f.Worker): f.Count}})
-		}
-		all = sumByError(all)
-	}
 	for i, t := range all {
 		all[i].TopWorker, all[i].TopWorkerCount = outstanding(t.ByConnection)
 	}

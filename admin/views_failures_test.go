@@ -9,12 +9,21 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
+// talliesFor returns the tallies of a node on which each of some failures is that of one connection.
+func talliesFor(failures []api.Failure) []api.FailureTally {
+	var all []api.FailureTally
+	for _, f := range failures {
+		all = append(all, api.FailureTally{Failure: f, ByConnection: map[string]int64{f.Worker: f.Count}})
+	}
+	return talliesOf(&api.Failures{Tallies: sumByError(all)})
+}
+
 func TestMergedFailuresIgnoreIDsAndKeepARareError(t *testing.T) {
 	all := []api.Failure{{Error: "rare", AgoMs: 1000}}
-	for i := range int64(40) { // two nodes of the previous release report each worker
+	for i := range int64(40) { // each worker has two connections
 		all = append(all, api.Failure{Worker: fmt.Sprintf("w%d (h:%d)", i/2, i), Error: fmt.Sprint("order ", i), Count: 10, AgoMs: i})
 	}
-	tallies := talliesOf(&api.Failures{Errors: all})
+	tallies := talliesFor(all)
 	got := mergeFailures(tallies)
 	if len(got) != 2 || got[0].Count != 400 || got[0].Worker+DescribeOtherWorkers(got[0]) != "w0 (h:0) and 19 more (40 connections)" || got[1].Error != "rare" {
 		t.Errorf("got %+v", got)
@@ -37,11 +46,11 @@ func TestABrokenWorkerStandsOutWhateverItsName(t *testing.T) {
 	} {
 		var all []api.FailureTally
 		for _, counts := range nodes {
-			var answer api.Failures
+			var failures []api.Failure
 			for _, name := range slices.Sorted(maps.Keys(counts)) {
-				answer.Errors = append(answer.Errors, api.Failure{Worker: name, Count: counts[name]})
+				failures = append(failures, api.Failure{Worker: name, Count: counts[name]})
 			}
-			all = append(all, talliesOf(&answer)...)
+			all = append(all, talliesFor(failures)...)
 		}
 		if got := DescribeOtherWorkers(mergeFailures(all)[0]); got != want {
 			t.Errorf("got %q, want %q", got, want)

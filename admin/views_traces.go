@@ -2,7 +2,6 @@ package admin
 
 import (
 	"context"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -34,10 +33,8 @@ func mergeTraces(answers replies[api.Traces]) *TraceList {
 		switch {
 		case r.err == nil:
 			all = append(all, r.value.Traces...)
-		case !hasStatus(r.err, http.StatusNotFound):
-			list.Missing = append(list.Missing, api.Unsearched{Node: r.member.Name, Reason: r.err.Error()})
 		case !lacksQueue(r.err):
-			list.Missing = append(list.Missing, api.Unsearched{Node: r.member.Name, Reason: "runs a release that keeps no traces"})
+			list.Missing = append(list.Missing, api.Unsearched{Node: r.member.Name, Reason: r.err.Error()})
 		}
 	}
 	slices.SortStableFunc(all, func(x, y api.Trace) int { return y.Time.Compare(x.Time) })
@@ -54,7 +51,7 @@ func mergeTraces(answers replies[api.Traces]) *TraceList {
 	return list
 }
 
-// lacksQueue tells the 404 for an unknown topic or channel from that for an unknown route.
+// lacksQueue reports whether a node has answered that it does not have the topic or channel.
 func lacksQueue(err error) bool {
 	return strings.Contains(err.Error(), errNoTopic.text) || strings.Contains(err.Error(), errNoChannel.text)
 }

@@ -15,9 +15,10 @@ import (
 
 func TestErrorsAreTextAndOnlyForThoseWhoMayConsume(t *testing.T) {
 	failure := api.Failure{Worker: "pod-7", Reason: "requeued", Error: "<b>secret</b>\x1b", Count: 20, ID: "00000000000000a1", Attempt: 2, AgoMs: 3000}
+	tally := api.FailureTally{Failure: failure, ByConnection: map[string]int64{failure.Worker: failure.Count}}
 	node := singleNode(fakeNode{
 		"GET /stats":          api.Stats{Health: "OK", Topics: []api.Topic{{Name: "orders", Channels: []api.Channel{{Name: "billing", RequeueCount: 40}}}}},
-		"GET /channel/errors": api.Failures{Errors: []api.Failure{failure, failure}},
+		"GET /channel/errors": api.Failures{Tallies: []api.FailureTally{tally, tally}},
 		"GET /channel/traces": api.Traces{Traces: []api.Trace{
 			{Fingerprint: "a", Reason: "requeued", Error: failure.Error, Text: "older"},
 			{Fingerprint: "a", Reason: "requeued", Error: failure.Error, Text: "<b>secret\x07", Time: time.Unix(1, 0)},
@@ -43,7 +44,7 @@ func TestARowNamesTheNodesWhoseTracesAreMissing(t *testing.T) {
 		found.Messages[0].Letter.Topic = "orders"
 		node["GET /messages/find"] = found
 		text, _ := read(t, site(t, node, admin.AdminRole), "/dead-letters")
-		if !strings.Contains(text, "may be missing: n1 runs a release that keeps no traces") || !strings.Contains(text, "may be missing: n2") {
+		if !strings.Contains(text, "may be missing: n2") {
 			t.Errorf("n2 is %s, and the page says %s", status, text)
 		}
 	}

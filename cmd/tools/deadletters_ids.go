@@ -55,11 +55,8 @@ func (s *finder) useLetters(ctx context.Context, c *cluster.Cluster, std cli.Std
 	return nil
 }
 
-// errIDsIgnored ends a search in which a node of release 0.14.0 sends all its letters.
-var errIDsIgnored = errors.New("a node cannot search for several ids")
-
 // findTogether returns the letters of several ids of messages by id, for which the nodes read all letters only once.
-// It returns none if that would save nothing, or if a node cannot do it.
+// It returns none if that would save nothing.
 func (s *finder) findTogether(ctx context.Context, c *cluster.Cluster, std cli.Stdio, ids []string) (map[string][]*api.FoundMessage, error) {
 	ids = slices.DeleteFunc(unique(cli.Map(ids, asMessageID)), func(id string) bool { return id == "" })
 	if len(ids) < 2 || s.next != "" {
@@ -71,20 +68,13 @@ func (s *finder) findTogether(ctx context.Context, c *cluster.Cluster, std cli.S
 
 	found := map[string][]*api.FoundMessage{}
 	_, err := s.each(ctx, c, std, func(m *api.FoundMessage) error {
-		isWanted := false
 		for _, id := range ids {
 			if m.ID == id || (m.Letter != nil && m.Letter.OriginalID == id) {
-				found[id], isWanted = append(found[id], m), true
+				found[id] = append(found[id], m)
 			}
-		}
-		if !isWanted {
-			return errIDsIgnored
 		}
 		return nil
 	})
-	if errors.Is(err, errIDsIgnored) {
-		return nil, nil
-	}
 	return found, err
 }
 

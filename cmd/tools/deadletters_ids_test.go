@@ -12,15 +12,12 @@ func TestSeveralIDsShareOneSearch(t *testing.T) {
 	const a, b, c = "000000000000000a", "000000000000000b", "000000000000000c"
 	twoOfB := lettersOn("n", a, b, c)
 	twoOfB.Messages[2].Letter.OriginalID = b
-	unfiltered := lettersOn("n", c)
-	unfiltered.Next = "more"
 	for name, test := range map[string]struct {
 		args     string
 		searches []any
 		taken    []string
 	}{
 		"all are found":         {"", []any{twoOfB}, []string{a, b, c}},
-		"a node ignores them":   {"", []any{unfiltered, lettersOn("n", a), lettersOn("n", b)}, []string{a, b}},
 		"one is a job's":        {"--id=cart-17", []any{lettersOn("n", a, b), lettersOn("n", c)}, []string{a, b, c}},
 		"the limit is for each": {"-n 1", []any{twoOfB, lettersOn("n", b)}, []string{a, b}},
 		"one is missing":        {"", []any{lettersOn("n", a), api.Found{}}, nil},

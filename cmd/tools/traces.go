@@ -2,7 +2,6 @@ package tools
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"net/url"
 	"strings"
@@ -22,9 +21,6 @@ func channelPath(topic, channel string) string {
 // fetchTraces returns the traces of a channel on all nodes.
 func fetchTraces(ctx context.Context, c *cluster.Cluster, topic, channel string) (list admin.TraceList, err error) {
 	err = c.View(ctx, channelPath(topic, channel)+"/traces", nil, &list)
-	if cluster.IsNotFound(err) {
-		err = errors.New("this node's release knows no traces; give --address a node that is upgraded")
-	}
 	return list, err
 }
 

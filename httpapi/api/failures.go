@@ -5,7 +5,7 @@ type Failures struct {
 	// Errors lists the latest failures, the newest first.
 	Errors []Failure `json:"errors"`
 
-	// Tallies has those and some earlier ones, for sums over several nodes. Release 0.14.0 lacks it.
+	// Tallies has those and some earlier ones, for sums over several nodes.
 	Tallies []FailureTally `json:"tallies,omitempty"`
 }
 

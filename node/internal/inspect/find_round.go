@@ -27,9 +27,6 @@ const (
 	// or handover.
 	takeoverWait = 5 * time.Second
 
-	// forecastProtocol is the first protocol in which nodes answer with a search.Forecast.
-	forecastProtocol = 15
-
 	maxSearchQuestion = 16 << 20
 
 	// maxSearchAnswer limits the bytes of an answer. Room for the largest message is added to it.
@@ -176,9 +173,6 @@ func (in *Inspector) newPageSearch(nodes []string, alone bool) (*pageSearch, err
 // handover. It records in a.missing the nodes whose messages were not all searched.
 func (a *pageSearch) round(ctx context.Context, q search.Question) (all []search.Answer) {
 	p := a.in.o.Peers
-	if p.Protocol() < forecastProtocol {
-		q.Ahead = 0 // the forecasts of only some nodes are of no use
-	}
 	var answers []peers.Answer[roundAnswer]
 	covered := peers.Cover(ctx, a.retryUntil, func(c *peers.Coverage) bool {
 		members := p.Members().Where(func(m peers.Member) bool { return a.only == nil || slices.Contains(a.only, m.ID) })

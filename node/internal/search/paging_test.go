@@ -20,7 +20,7 @@ type pager struct {
 	roundSize int
 	cursor    Cursor
 
-	// unhinted is the number of nodes that use neither indexes nor forecasts, like release 0.14.0.
+	// unhinted is the number of nodes that use neither indexes nor forecasts.
 	unhinted int
 
 	sentHits, sentBytes int

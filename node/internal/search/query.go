@@ -17,7 +17,7 @@ type Query struct {
 	// ID is the id of the message or, for a dead letter, of its original.
 	ID message.ID `json:"id,omitempty"`
 
-	// IDs is like ID for any of several. Release 0.14.0 ignores it.
+	// IDs is like ID for any of several.
 	IDs []message.ID `json:"ids,omitempty"`
 
 	// Text must be a part of the body in any spelling, or an id that matches as ID does.
@@ -31,7 +31,7 @@ type Query struct {
 	// OwnFields keeps a JSON field in Text from matching JSON that is quoted inside a string.
 	OwnFields bool `json:"own_fields,omitempty"`
 
-	// NoBodies leaves the bodies out of the hits. Release 0.14.0 ignores it.
+	// NoBodies leaves the bodies out of the hits.
 	NoBodies bool `json:"no_bodies,omitempty"`
 }
 

@@ -59,7 +59,7 @@ type Answer struct {
 	// page.
 	Through message.ID `json:"through"`
 
-	// Forecast is nil unless the question has asked for one. Release 0.14.0 sends none.
+	// Forecast is nil unless the question has asked for one.
 	Forecast *Forecast `json:"forecast,omitempty"`
 
 	// Stores says how far each store was read, by Store.Name.
