@@ -2,7 +2,11 @@
 
 const assert = require('node:assert/strict')
 const {test} = require('node:test')
+const {execFileSync} = require('node:child_process')
+const dns = require('node:dns')
+const {once} = require('node:events')
 const {readFileSync} = require('node:fs')
+const http = require('node:http')
 const {Client} = require('nsqmesh')
 const {Rig} = require('./harness.js')
 
@@ -41,6 +45,37 @@ test('a wrong setting gives one clear error', async t => {
     await assert.rejects(mesh.publish(topic, 'x'), {message, unconfirmed: false})
   }
   assert.deepEqual(rig.logs, [])
+})
+
+for (const [name, serve] of Object.entries({
+  frozen() {},
+  draining: (_, response) => response.writeHead(503).end(),
+})) {
+  test(`a name with several addresses gets past a ${name} one`, async t => {
+    const rig = await Rig.withNode(t)
+    const port = rig.addresses.http.split(':')[1]
+    const first = http.createServer(serve)
+    await once(first.listen(port, '127.0.0.2'), 'listening')
+    t.after(() => first.close().closeAllConnections())
+    resolveTo(t, '127.0.0.2', '127.0.0.1')
+    const mesh = rig.client(`mq.test:${port}`, {timeoutMs: 1000, retryForMs: 30_000})
+    assert.equal((await mesh.publish('t', 'x')).resent, true)
+  })
+}
+
+function resolveTo(t, ...addresses) {
+  const found = addresses.map(address => ({address, family: 4}))
+  t.mock.method(dns, 'lookup', (_host, _options, done) => process.nextTick(done, null, found))
+}
+
+test('a CA is trusted in DER too, but only for the name that it has signed', async t => {
+  const {login, folder, addresses} = await Rig.withSecuredNode(t)
+  execFileSync('openssl', 'x509 -in tls.pem -outform der -out ca.der'.split(' '), {cwd: folder})
+  const options = {...login, caFile: `${folder}/ca.der`, timeoutMs: 600_000}
+  await new Client(addresses.https, options).publish('t', 'x')
+  resolveTo(t, '127.0.0.1')
+  const byName = new Client(addresses.https.replace('127.0.0.1', 'mq.test'), options)
+  await assert.rejects(byName.publish('t', 'x'), /not trusted/)
 })
 
 test('the success of another server is no publish', async t => {

@@ -164,6 +164,8 @@ class FaultyProxy {
     const exchange = {
       route,
       url,
+      body,
+      askNode,
       query: Object.fromEntries(searchParams),
       socket,
       response,

@@ -36,6 +36,59 @@ test('a delayed job can be cancelled', async t => {
   assert.deepEqual([await mesh.cancel('t', 'a&b'), await mesh.cancel('t', 'a&b')], ['cancelled', 'unknown'])
 })
 
+for (const route of ['/pub', '/mpub', '/cancel']) {
+  test(`a try of ${route} that was given up cannot undo a later call`, async t => {
+    for (const retryForMs of [0, 600_000]) {
+      const rig = await Rig.withNode(t)
+      const proxy = await rig.proxy()
+      const mesh = rig.client(proxy.address, {retryForMs})
+      const calls = {
+        '/pub': () => mesh.publish('t', {id: 1}),
+        '/mpub': () => mesh.publishMany('t', [{id: 1}]),
+        '/cancel': () => mesh.cancel('t', 1),
+      }
+      await rig.setPolicy({replace: '/id'})
+      proxy.faults[route] = ({respond}) => respond(504)
+      await Promise.allSettled([calls[route]()])
+      await calls[route === '/cancel' ? '/pub' : '/cancel']()
+      assert.equal((await proxy.seen[0].askNode()).status, 409)
+      assert.equal(await mesh.cancel('t', 1), route === '/cancel' ? 'cancelled' : 'unknown')
+    }
+  })
+}
+
+test('each call is a producer of its own', async t => {
+  const rig = await Rig.withNode(t)
+  const proxy = await rig.proxy()
+  const mesh = rig.client(proxy.address)
+  for (const body of 'xy') await mesh.publish('t', body)
+  assert.notEqual(...proxy.seen.map(({query}) => query.producer_epoch))
+})
+
+test('one failure does not fail the publishes that wait behind it', async t => {
+  const rig = await Rig.withNode(t)
+  const proxy = await rig.proxy()
+  const mesh = rig.client(proxy.address, {retryForMs: 600_000})
+  const published = Array.from({length: 300}, (_, i) => mesh.publish('t', i))
+  const now = performance.now.bind(performance)
+  t.mock.method(performance, 'now', () => now() + 700_000) // The import has taken longer than retryForMs.
+  await Promise.all(published.slice(0, 64))
+  proxy.faults['/pub'] = ({respond}) => respond(502)
+  const results = await Promise.allSettled(published)
+  assert.deepEqual(
+    results.filter(result => result.reason),
+    [],
+  )
+})
+
+test('a publish that has failed frees its place for others', async t => {
+  const mesh = (await Rig.withNode(t)).client()
+  let failures = 0
+  for (let i = 0; i < 200; i++) mesh.publish('no spaces', 'x').catch(() => failures++)
+  await wait(() => failures === 200)
+  assert.deepEqual(await mesh.publish('t', 'x'), CLEAN)
+})
+
 test('duplicates are counted', async t => {
   const rig = await Rig.withNode(t)
   await rig.setPolicy({dedupe: '/id'})

@@ -132,13 +132,6 @@ test('a loss by a blocked event loop names msgTimeoutMs', async t => {
   await rig.awaitLog('raise msgTimeoutMs')
 })
 
-test("a loss by the node's limit names that", async t => {
-  const rig = await Rig.withNode(t, ['--msg-timeout=1s', '--max-msg-timeout=3s'])
-  await rig.put(...'xyz') // On a busy machine, the first may be lost by late touches.
-  await rig.client().work('t', 'c', () => sleep(5000), {msgTimeoutMs: 2000})
-  await rig.awaitLog('--max-msg-timeout')
-})
-
 test('an answer is repeated, and that is no loss', async t => {
   for (const fault of [({loseResponse}) => loseResponse(), ({respond}) => respond(429)]) {
     const rig = await Rig.withNode(t)

@@ -20,6 +20,13 @@ LAST_RELEASE = os.environ["NSQMESH_TEST_LAST_RELEASE"]
 PORTS = ["tcp", "http", "https", "lookup-tcp", "lookup-http", "admin-http", "gossip", "cluster"]
 
 
+def raising(error):
+    def handler(_):
+        raise error
+
+    return handler
+
+
 def wait(condition):
     deadline = time.monotonic() + PATIENCE
     while not (result := condition()):
@@ -99,9 +106,11 @@ class Queue:
     def next_attempt(self):
         return self.call("POST", "/receive", "wait=30s")["messages"][0]["attempts"]
 
-    def run_program(self, source):
+    def run_program(self, source, before=""):
         """Run Python code that finds the node by the environment, and the topic in TOPIC."""
-        prologue = f"import faulthandler; faulthandler.dump_traceback_later({PATIENCE}, exit=True)\n"
+        prologue = (
+            f"{before}\nimport faulthandler; faulthandler.dump_traceback_later({PATIENCE}, exit=True)\n"
+        )
         prologue += f"import asyncio, os, sys\nfrom nsqmesh import *\nTOPIC = {self.topic!r}\n"
         env = {**os.environ, "NSQMESH_ADDRESS": self.node.address}
         pipes = {"stdin": subprocess.PIPE, "stdout": subprocess.PIPE, "text": True}

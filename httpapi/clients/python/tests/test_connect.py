@@ -1,6 +1,10 @@
+import os
+import socket
 import ssl
+import subprocess
 
 import pytest
+from harness import Exchange, start_node
 
 from nsqmesh import Client, RequestError
 
@@ -38,6 +42,44 @@ def test_a_wrong_setting_gives_one_clear_error(node, secured, refusing, caplog):
     assert not caplog.records
 
 
+@pytest.mark.parametrize("fault", [Exchange.await_hangup, lambda exchange: exchange.respond(503, b"")])
+def test_a_name_with_several_addresses_gets_past_one_that_fails(node, proxy, queue, monkeypatch, fault):
+    def always(exchange):
+        proxy.faults["/pub"] = always
+        fault(exchange)
+
+    proxy.faults["/pub"] = always
+    resolve_to(monkeypatch, proxy.address, node.address)
+    with Client("mq.test", timeout=1, retry_for=30) as mesh:
+        assert mesh.publish(queue.topic, "x").resent
+
+
+def resolve_to(monkeypatch, *addresses):
+    resolve = socket.getaddrinfo
+    found = [resolve(*address.split(":"), type=socket.SOCK_STREAM)[0] for address in addresses]
+    monkeypatch.setattr(
+        socket, "getaddrinfo", lambda *args: found if args[0] == "mq.test" else resolve(*args)
+    )
+
+
+def test_a_hand_made_ca_is_trusted_in_pem_and_der_but_only_for_the_name(tmp_path, monkeypatch):
+    (tmp_path / "names").write_text("subjectAltName=DNS:mq.test")
+    for words in (
+        "req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.pem",
+        "req -newkey rsa:2048 -nodes -subj /CN=mq -keyout tls.key -out tls.csr",
+        "x509 -req -in tls.csr -CA ca.pem -CAkey ca.key -CAcreateserial -extfile names -out tls.pem",
+        "x509 -in ca.pem -outform der -out ca.der",
+    ):
+        subprocess.run(["openssl", *words.split()], cwd=tmp_path, check=True, capture_output=True)
+    with start_node(tmp_path, f"--tls-cert={tmp_path}/tls.pem", f"--tls-key={tmp_path}/tls.key") as node:
+        resolve_to(monkeypatch, node.addresses["https"])
+        for file in "ca.pem", "ca.der":
+            with Client("mq.test", ca_file=tmp_path / file, timeout=600) as mesh:
+                mesh.publish("t", "x")
+        with pytest.raises(RequestError, match="not trusted"):
+            Client(node.addresses["https"], ca_file=tmp_path / "ca.pem", timeout=600).publish("t", "x")
+
+
 def test_the_success_of_another_server_is_no_publish(proxied, proxy):
     proxy.faults["/pub"] = lambda exchange: exchange.respond(200, b"<html>Welcome</html>")
     with pytest.raises(RequestError, match="does not serve /pub"):
@@ -55,6 +97,7 @@ def test_the_success_of_another_server_is_no_publish(proxied, proxy):
         {"nodes": "https://anna:secret@mq1"},
         {"token": "secret\r\nX: y"},
         {"ca_file": __file__},
+        {"ca_file": os.devnull},
         {"timeout": 0},
     ],
 )

@@ -2,12 +2,15 @@ import asyncio
 import socket
 import threading
 import time
-from datetime import UTC, datetime, timedelta
+from contextlib import suppress
+from datetime import UTC, date, datetime, timedelta
+from decimal import Decimal
+from uuid import UUID
 
 import pytest
 from harness import PATIENCE, Exchange, wait
 
-from nsqmesh import AsyncClient, Client, Published, RequestError
+from nsqmesh import AsyncClient, Client, Job, Published, RequestError, _session, _transport
 
 
 def test_bodies_arrive_unchanged(mesh, queue):
@@ -28,6 +31,52 @@ def test_a_delayed_job_can_be_cancelled(proxied, proxy, queue):
     proxied.publish(queue.topic, {"id": "a&b"}, delay=timedelta(minutes=30))
     assert proxy.seen[-1].query["defer"] == "1800000"
     assert [proxied.cancel(queue.topic, "a&b") for _ in range(2)] == ["cancelled", "unknown"]
+
+
+def test_json_has_the_types_of_a_database():
+    body = [UUID(int=1), Decimal("12.50"), datetime(2030, 1, 2, 3, 4, tzinfo=UTC), date(2030, 1, 2)]
+    assert Job(body).json() == [str(UUID(int=1)), "12.50", "2030-01-02T03:04:00+00:00", "2030-01-02"]
+
+
+@pytest.mark.parametrize("retry_for", [0, 600])
+@pytest.mark.parametrize("route", ["/pub", "/mpub", "/cancel"])
+def test_a_try_that_was_given_up_cannot_undo_a_later_call(proxy, queue, route, retry_for):
+    queue.set_policy({"replace": "/id"})
+    proxy.faults[route] = lambda exchange: exchange.respond(504, b"")
+    with Client(proxy.address, timeout=600, retry_for=retry_for) as mesh:
+        calls = {
+            "/pub": lambda: mesh.publish(queue.topic, {"id": 1}),
+            "/mpub": lambda: mesh.publish_many(queue.topic, [{"id": 1}]),
+            "/cancel": lambda: mesh.cancel(queue.topic, 1),
+        }
+        with suppress(RequestError):
+            calls[route]()
+        calls["/pub" if route == "/cancel" else "/cancel"]()
+        assert proxy.seen[0].ask_node()[0] == 409
+        assert mesh.cancel(queue.topic, 1) == ("cancelled" if route == "/cancel" else "unknown")
+
+
+def test_each_call_is_a_producer_of_its_own(proxied, proxy, queue):
+    for body in "xy":
+        proxied.publish(queue.topic, body)
+    assert len({exchange.query["producer_epoch"] for exchange in proxy.seen}) == 2
+
+
+def test_one_failure_does_not_fail_the_publishes_that_wait_behind_it(proxy, queue, monkeypatch):
+    monkeypatch.setattr(_session, "_MAX_ASYNC_REQUESTS", 1)
+
+    def succeed_after_retry_for(exchange):
+        monkeypatch.setattr(_transport, "monotonic", lambda: time.monotonic() + 700)
+        proxy.faults["/pub"] = lambda exchange: exchange.respond(502, b"")
+        exchange.pass_on()
+
+    async def main():
+        async with AsyncClient(proxy.address, timeout=600, retry_for=600) as mesh:
+            await asyncio.gather(*(mesh.publish(queue.topic, number) for number in range(5)))
+
+    proxy.faults["/pub"] = succeed_after_retry_for
+    asyncio.run(main())
+    queue.await_count("message", 5)
 
 
 def test_duplicates_are_counted(mesh, queue):

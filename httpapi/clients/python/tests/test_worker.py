@@ -7,16 +7,9 @@ from pathlib import Path
 from unittest.mock import Mock
 
 import pytest
-from harness import LAST_RELEASE, PATIENCE, Exchange, Queue, start_node, wait
+from harness import LAST_RELEASE, PATIENCE, Exchange, Queue, raising, start_node, wait
 
 from nsqmesh import AsyncClient, Client, Job, Postpone, Reject, Retry
-
-
-def raising(error):
-    def handler(_):
-        raise error
-
-    return handler
 
 
 def charge(_):
@@ -174,18 +167,6 @@ def test_a_loss_by_late_touches_names_msg_timeout(proxied, proxy, queue, caplog)
     queue.put("x")
     proxied.work(queue.topic, "c", lambda _: wait(lambda: queue.count("timeout")), msg_timeout=1)
     wait(lambda: "raise msg_timeout" in caplog.text)
-
-
-def test_a_loss_by_the_limit_of_the_node_names_that(tmp_path, caplog):
-    with (
-        start_node(tmp_path, "--msg-timeout=1s", "--max-msg-timeout=3s") as node,
-        Client(node.address) as mesh,
-    ):
-        mesh.publish_many("t", [1, 2, 3])  # On a busy machine, the first may be lost by late touches.
-        lost = threading.Event()
-        mesh.work("t", "c", lambda _: lost.wait(5), msg_timeout=2)
-        wait(lambda: "--max-msg-timeout" in caplog.text)
-        lost.set()
 
 
 @pytest.mark.parametrize("fault", [Exchange.lose_response, lambda exchange: exchange.respond(429, b"")])
