@@ -264,7 +264,7 @@ def test_green_threads_stop_cleanly_and_show_where_a_handler_hangs(queue, patch)
         print("closed")
     """
     with queue.run_program(source, before=patch) as process:
-        assert "in call_partner" in queue.await_error()["error"]
+        assert "in call_partner" in queue.await_trace().partition("TimeoutError")[0]
         queue.await_poll()
         process.terminate()
         assert (process.stdout.read(), process.wait()) == ("closed\n", 0)
