@@ -351,7 +351,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "Nobody consumes {{ $labels.topic }}/{{ $labels.channel }}, and messages wait"
-          description: "Start its consumers, or delete the channel if nobody needs its messages."
+          description: "Start its consumers, or restart them if their handlers are stuck. If nobody needs its messages, delete the channel."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-channel-is-behind
       - alert: NsqmeshChannelGrows
         expr: |

@@ -16,7 +16,7 @@ func TestStatusAndTheChecksAgreeOnRefusedPublishes(t *testing.T) {
 	o.must("policy change orders max-depth=2")
 	o.must("channel create orders billing")
 	o.must("pub orders --message=one")
-	o.await(cli.ExitOK, "status", "UPTIME DEPTH", "warning channel orders/billing", "Start its consumers")
+	o.await(cli.ExitOK, "status", "UPTIME DEPTH", "warning channel orders/billing", "Start its consumers", "handlers may be stuck")
 	o.await(cli.ExitFault, "status --strict", "0 problems")
 
 	o.must("pub orders --message=two")

@@ -44,7 +44,7 @@ func (w httpWorker) save(t *testing.T, urls ...string) []string {
 	needTools(t, w.interpreter)
 	dir := t.TempDir()
 	// A shorter timeout spares the tests long waits for a touch, and for a job whose answer was lost.
-	hurried := strings.NewReplacer("{concurrency: 10}", "{concurrency: 10, msgTimeoutMs: 12000}", "concurrency=10", "concurrency=10, msg_timeout=12")
+	hurried := strings.NewReplacer("concurrency: 10", "concurrency: 10, msgTimeoutMs: 12000", "concurrency=10", "concurrency=10, msg_timeout=12")
 	saveListings(t, withWork(hurried.Replace(readManual(t, w.page)), w.work), dir)
 	return append([]string{w.interpreter, filepath.Join(dir, w.file)}, urls...)
 }

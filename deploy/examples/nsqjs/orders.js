@@ -32,7 +32,7 @@ async function consume() {
     running++
     const keepAlive = setInterval(() => message.touch(), 10_000)
     try {
-      await bill(message)
+      await bill(message, AbortSignal.timeout(300_000)) // the job's time limit
       message.finish()
     } catch (error) {
       console.error(`message ${message.id} failed:`, error)
@@ -51,8 +51,8 @@ async function consume() {
   reader.close()
 }
 
-async function bill(message) {
-  await sleep(3000) // stands for your work
+async function bill(message, signal) {
+  await sleep(3000, null, {signal}) // stands for your work
   console.log(`billed ${message.body}`)
 }
 

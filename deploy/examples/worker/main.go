@@ -33,8 +33,10 @@ func run(node string) error {
 	return worker.Run(ctx, 1, handle) // one job at a time; after a signal, it lets the running job end
 }
 
-func handle(_ context.Context, m *nsq.Message) error {
-	if err := work(string(m.Body), m.Attempts); err != nil {
+func handle(ctx context.Context, m *nsq.Message) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute) // so that a job that hangs fails, and frees its handler
+	defer cancel()
+	if err := work(ctx, string(m.Body), m.Attempts); err != nil {
 		return fmt.Errorf("%q, attempt %d: %w", m.Body, m.Attempts, err) // which is logged here, and shown by the mesh
 	}
 	fmt.Printf("%q, attempt %d: done\n", m.Body, m.Attempts)
@@ -42,8 +44,12 @@ func handle(_ context.Context, m *nsq.Message) error {
 }
 
 // work stands for your own code. The file printer.jam plays an outage, in which every job fails.
-func work(job string, attempt uint16) error {
-	time.Sleep(200 * time.Millisecond)
+func work(ctx context.Context, job string, attempt uint16) error {
+	select {
+	case <-time.After(200 * time.Millisecond):
+	case <-ctx.Done():
+		return ctx.Err()
+	}
 	if _, err := os.Stat("printer.jam"); err == nil {
 		return errors.New("the printer is jammed")
 	}
