@@ -21,6 +21,7 @@ def signature(function):
 
 
 def test_exports():
+    """The subpackage for Django appears only once another test has imported it."""
     names = {
         "AsyncClient",
         "Client",
@@ -32,7 +33,7 @@ def test_exports():
         "Retry",
         "Worker",
     }
-    assert public(nsqmesh) == set(nsqmesh.__all__) == names
+    assert public(nsqmesh) - {"django"} == set(nsqmesh.__all__) == names
 
 
 @pytest.mark.parametrize("kind", [nsqmesh.Client, nsqmesh.AsyncClient])
@@ -84,6 +85,11 @@ def test_a_job_for_a_test_needs_no_node():
 def test_the_installed_package_has_a_licence_and_no_dependencies():
     assert "LICENSE" in [file.name for file in importlib.metadata.files("nsqmesh")]
     assert not importlib.metadata.requires("nsqmesh")
+
+
+def test_the_package_imports_no_django():
+    program = "import nsqmesh, sys; assert not [name for name in sys.modules if 'django' in name]"
+    subprocess.run([sys.executable, "-c", program], check=True)
 
 
 def test_users_get_types(tmp_path):

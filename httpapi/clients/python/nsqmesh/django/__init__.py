@@ -1,0 +1,5 @@
+"""A backend for Django's tasks. With this app in INSTALLED_APPS, `manage.py nsqmesh_worker` runs them."""
+
+from ._backend import Backend
+
+__all__ = ["Backend"]

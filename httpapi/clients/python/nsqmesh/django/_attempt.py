@@ -1,0 +1,163 @@
+"""Runs the task that a job names, and reports the outcome to its record and to Django's signals."""
+
+import logging
+import math
+import os
+import socket
+import time
+from dataclasses import replace
+from typing import Any, Final
+
+from django import db
+from django.core.exceptions import ImproperlyConfigured
+from django.dispatch import Signal
+from django.tasks import Task, TaskContext
+from django.tasks.signals import task_finished, task_started
+from django.utils.json import normalize_json
+
+from .. import Job, Postpone, Reject, RequestError
+from ._backend import Backend
+from ._declared import task_named
+from ._message import is_result_id, record_of
+from ._record import Record
+from ._results import is_too_big
+
+_log: Final = logging.getLogger("nsqmesh")
+
+# The seconds for which a rolling deploy may leave old workers beside new publishers.
+_DEPLOY_TIME: Final = 15 * 60
+
+# The seconds after which a task that could not begin comes again, and a refused success is written again.
+_POSTPONEMENT: Final = 10
+_WRITE_PAUSE: Final = 1
+
+
+def handle(backend: Backend, queue: str, time_limit: float | None, job: Job) -> None:
+    """Treat a job as Django treats a request, which gets no stale connection and leaves none open."""
+    db.close_old_connections()
+    try:
+        _Attempt(backend, queue, time_limit, job).run()
+    finally:
+        db.reset_queries()
+        db.close_old_connections()
+
+
+class _Attempt:
+    """Each write comes before the job's answer, so a crash in between only repeats the attempt."""
+
+    def __init__(self, backend: Backend, queue: str, time_limit: float | None, job: Job) -> None:
+        self._backend = backend
+        self._job = job
+        self._deadline = time.monotonic() + (time_limit or math.inf)
+        self._record = record_of(job, queue)
+        self._task: Task | None = task_named(self._record.task)
+        self._results = backend._results if is_result_id(self._record.id) else None
+
+    def run(self) -> None:
+        if not self._task and time.time() < self._job.timestamp.timestamp() + _DEPLOY_TIME:
+            _log.warning("the unknown task %.200r waits for a newer worker", self._record.task)
+            raise Postpone(_POSTPONEMENT)
+        if not self._begin():
+            return
+        try:
+            self._send(task_started)
+            self._succeed(self._call())
+        except BaseException as error:
+            self._fail(error)
+            raise
+        self._send(task_finished)
+
+    def _begin(self) -> bool:
+        """Mark the task as running. Return False if it has already succeeded."""
+        try:
+            self._continue_record()
+            if self._record.status == "SUCCESSFUL":
+                return False
+            worker = f"{socket.gethostname()[:40]}-{os.getpid()}"
+            self._record.begin_attempt(self._job.attempts, worker, time.time())
+            self._record.published_at = self._job.timestamp.timestamp()
+            if self._results:
+                self._results.write(self._record)
+        except (RequestError, ImproperlyConfigured) as error:
+            _log.error("task %s waits until its result can be stored: %s", self._record.id, error)
+            raise Postpone(_POSTPONEMENT) from None
+        return True
+
+    def _continue_record(self) -> None:
+        if not (self._results and (earlier := self._results.read(self._record.id))):
+            return
+        asked = self._record
+        if earlier.is_same_call(asked):  # Only the message says what to run.
+            self._record = replace(earlier, queue=asked.queue, args=asked.args, kwargs=asked.kwargs)
+        else:
+            _log.warning("task %s keeps no result, because another call has its id", asked.id)
+            self._results = None
+
+    def _call(self) -> Any:
+        if not self._task:
+            raise LookupError(
+                f"no task is named {self._record.task[:200]!r}; import it in the tasks.py of an installed app"
+            )
+        result = self._record.to_result(self._task, self._backend.alias)
+        context = [TaskContext(task_result=result)] if self._task.takes_context else []
+        return self._task.call(*context, *result.args, **result.kwargs)
+
+    def _succeed(self, value: Any) -> None:
+        """A retry would repeat the task's effects, and most likely return the same. So this rejects."""
+        try:
+            success = replace(
+                self._record, status="SUCCESSFUL", return_value=normalize_json(value), finished_at=time.time()
+            )
+            self._keep_writing(success)
+        except (TypeError, ValueError, RecursionError, RequestError) as error:
+            if isinstance(error, RequestError) and not is_too_big(error):
+                raise
+            raise Reject(f"the task has run, but its return value cannot be kept: {error}") from None
+        self._record = success
+
+    def _keep_writing(self, success: Record) -> None:
+        """Hold the job while the mesh refuses its success, since giving it back would run the task again."""
+        is_logged = False
+        while self._results:
+            try:
+                self._results.write(success)
+                return
+            except RequestError as error:
+                if not is_too_big(error) and not is_logged:
+                    _log.error("task %s has run, and waits until its result is stored: %s", success.id, error)
+                    is_logged = True
+                if is_too_big(error) or self._job.lost or self._job.interrupted.wait(_WRITE_PAUSE):
+                    raise
+
+    def _fail(self, error: BaseException) -> None:
+        """Record what the worker will make of an exception."""
+        if self._job.lost:  # The record belongs to the next attempt.
+            return
+        if not self._job.interrupted.is_set():
+            is_postponed = _is_all(error, Postpone)
+            is_final = not is_postponed and (self._job.last_attempt or _is_all(error, Reject))
+        else:  # A stop gives the job back and the time limit fails it, whatever the exception is.
+            is_postponed = time.monotonic() < self._deadline
+            is_final = not is_postponed and self._job.last_attempt
+        if not is_postponed:
+            self._record.add_exception(error)
+        self._record.status = "FAILED" if is_final else "READY"
+        self._record.finished_at = time.time() if is_final else None
+        try:
+            if self._results:
+                self._results.write(self._record)
+        except RequestError as refusal:  # The next attempt or the dead letter will tell.
+            _log.error("the failure of task %s is not stored: %s", self._record.id, refusal)
+        if is_final:
+            self._send(task_finished)
+
+    def _send(self, signal: Signal) -> None:
+        """Django logs a receiver's exception, which must not change the task's outcome."""
+        if self._task:
+            result = self._record.to_result(self._task, self._backend.alias)
+            signal.send_robust(type(self._backend), task_result=result)
+
+
+def _is_all(error: BaseException, kind: type[Exception]) -> bool:
+    """A worker also obeys a group that holds nothing else, as from a TaskGroup."""
+    return error.split(kind)[1] is None if isinstance(error, BaseExceptionGroup) else isinstance(error, kind)

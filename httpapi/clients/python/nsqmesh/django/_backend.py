@@ -1,0 +1,128 @@
+"""Enqueues tasks, and reads their results."""
+
+import time
+import uuid
+from collections.abc import Mapping, Sequence
+from datetime import timedelta
+from functools import cache
+from typing import Any
+
+from django.core.exceptions import ImproperlyConfigured
+from django.tasks import Task, TaskResult
+from django.tasks.backends.base import BaseTaskBackend
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist
+from django.tasks.signals import task_enqueued
+from django.utils import timezone
+from django.utils.json import normalize_json
+
+from .. import Client, RequestError
+from ._declared import import_tasks, task_named
+from ._message import is_result_id, message_of
+from ._record import Record
+from ._results import Results
+from ._topics import Topics, is_topic
+
+
+class Backend(BaseTaskBackend):
+    """Publishes each task to the topic PREFIX.QUEUE, where `manage.py nsqmesh_worker` runs it.
+
+    Its OPTIONS are those of `Client`, `prefix="tasks"` and `results=False`. An invalid one raises
+    ImproperlyConfigured.
+    """
+
+    supports_defer = True
+    supports_async_task = True
+
+    def __init__(self, alias: str, params: Mapping[str, Any]) -> None:
+        super().__init__(alias, params)
+        options = dict(self.options)
+        self.supports_get_result = options.pop("results", False)
+        try:
+            if not isinstance(self.supports_get_result, bool):
+                raise TypeError(f"results must be True or False, not {self.supports_get_result!r}")
+            self._topics = Topics(options.pop("prefix", "tasks"))
+            if not isinstance(options.get("nodes"), str | None):
+                options["nodes"] = tuple(options["nodes"])
+            self._mesh = _shared_client(**options)
+        except (TypeError, ValueError) as error:
+            raise ImproperlyConfigured(f"TASKS[{alias!r}]['OPTIONS']: {error}") from None
+        self._results = Results(self._mesh, self._topics) if self.supports_get_result else None
+
+    def validate_task(self, task: Task) -> None:
+        """Raise InvalidTask if this backend cannot run a task."""
+        super().validate_task(_with_fixed_time(task))
+        if not is_topic(topic := self._topics.of_queue(task.queue_name)):
+            raise InvalidTask(f"{topic!r} must be at most 64 letters, digits, dots, hyphens or underscores.")
+
+    def enqueue(self, task: Task, args: Sequence[Any], kwargs: Mapping[str, Any]) -> TaskResult:
+        """Publish a task at once, also inside a transaction.
+
+        Raises:
+            RequestError: The mesh has not accepted the task. If `unconfirmed` is set, it may still run.
+            InvalidTask: No worker could run the task.
+            TypeError, ValueError: The arguments are not JSON.
+        """
+        task = _with_fixed_time(task)
+        self.validate_task(task)
+        if not task_named(task.module_path):
+            raise InvalidTask(f"Workers cannot find {task.module_path}. Make @task its outermost decorator.")
+        record = Record(
+            id=uuid.uuid4().hex,
+            task=task.module_path,
+            queue=task.queue_name,
+            args=normalize_json(args),
+            kwargs=normalize_json(kwargs),
+            enqueued_at=time.time(),
+            run_after=task.run_after and task.run_after.timestamp(),
+        )
+        message = message_of(record)
+        if self._results:
+            self._results.write(record)  # Afterwards, it could replace what a quick worker has written.
+        self._publish(record, message)
+        result = record.to_result(task, self.alias)
+        task_enqueued.send(type(self), task_result=result)
+        return result
+
+    def get_result(self, result_id: str) -> TaskResult:
+        """Return the current state of a task that any process has enqueued.
+
+        Raises:
+            TaskResultDoesNotExist: The id is unknown or has expired, or this program lacks the task.
+            RequestError: The mesh cannot tell.
+            ImproperlyConfigured: The policy for results is missing.
+            NotImplementedError: The option `results` is off.
+        """
+        if not self._results:
+            raise NotImplementedError(f"To keep results, set TASKS[{self.alias!r}]['OPTIONS']['results'].")
+        if not (is_result_id(result_id) and (record := self._results.read_outcome(result_id))):
+            raise TaskResultDoesNotExist(result_id)
+        try:
+            if not task_named(record.task):
+                import_tasks()
+            if task := task_named(record.task):
+                return record.to_result(task, self.alias)
+        except InvalidTask as error:  # Its queue has been removed.
+            raise TaskResultDoesNotExist(result_id) from error
+        raise TaskResultDoesNotExist(result_id)
+
+    def _publish(self, record: Record, message: bytes) -> None:
+        delay = max(0, record.run_after - time.time()) if record.run_after else 0
+        try:
+            self._mesh.publish(self._topics.of_queue(record.queue), message, delay=delay or None)
+        except RequestError as error:
+            if error.code == "INVALID_DEFER":
+                command = f"nsqmesh policy change '{self._topics.prefix}.*' max-defer=30d"
+                error.add_note(f"To allow a later run_after, raise the limit, as with: {command}")
+            raise
+
+
+@cache  # Django makes a backend for each thread, and under ASGI for each request.
+def _shared_client(**options: Any) -> Client:
+    return Client(**options)
+
+
+def _with_fixed_time(task: Task) -> Task:
+    """Django documents a timedelta for run_after, but its own validation takes only a datetime."""
+    if not isinstance(task.run_after, timedelta):
+        return task
+    return task.using(run_after=timezone.now().astimezone() + task.run_after)

@@ -1,0 +1,102 @@
+"""Finds what the mesh's policies lack for tasks. Only an admin may set them, so a worker only advises."""
+
+import json
+import shlex
+from collections.abc import Iterator
+from contextlib import closing
+from dataclasses import dataclass
+from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from typing import Any, Final
+from urllib.parse import urlencode
+
+from .. import Client
+from ._topics import CHANNEL, Topics
+
+# Each of these makes a topic durable.
+_DURABLE: Final = ("durability", "replicas", "retain", "dedupe", "replace", "schedule")
+
+
+@dataclass(frozen=True)
+class _Setting:
+    value: str
+    pattern: str
+
+    def is_on(self) -> bool:
+        return self.value not in ("", "0", "0s", "off")
+
+
+def warnings_for(mesh: Client, topics: Topics, queues: list[str], *, has_results: bool) -> list[str]:
+    """Return each trouble once, with the topics that have it and the command that mends it."""
+    affected: dict[str, list[str]] = {}
+    try:
+        for topic in map(topics.of_queue, queues):
+            for trouble in _troubles_of_queue(_policy_of(mesh, topic), topics, has_results):
+                affected.setdefault(trouble, []).append(topic)
+        if has_results and "message-ttl" not in _policy_of(mesh, topics.results):
+            command = _command(topics.results, "message-ttl=7d alert-depth=0")
+            affected[f"results never expire. Run:\n{command}"] = [topics.results]
+    except OSError as error:
+        return [f"the policies of {topics.prefix}* could not be checked: {error}"]
+    return [f"in {', '.join(names)}, {trouble}" for trouble, names in affected.items()]
+
+
+def _troubles_of_queue(policy: dict[str, _Setting], topics: Topics, has_results: bool) -> Iterator[str]:
+    """A setting that was turned off on purpose is no trouble, unless failed tasks would vanish."""
+    if not any(name in policy for name in _DURABLE):
+        command = _command(f"{topics.prefix}*", "replicas=3  # or durability=disk, with a single node")
+        yield f"tasks are kept in memory, where a node's crash loses them. Run:\n{command}"
+
+    limit, dead = policy.get("max-attempts"), policy.get("dead-letter-topic")
+    if not (dead and dead.is_on()):
+        if limit and limit.is_on():
+            trouble = f"a task is dropped when its attempt {limit.value} fails"
+        else:
+            trouble = "a failing task is retried forever, and a rejected one is dropped"
+    elif has_results and dead.value != topics.dead:
+        trouble = f"a task that keeps crashing will seem to keep running, as it goes to {dead.value}"
+    elif not limit:
+        trouble = "a failing task is retried forever"
+    else:
+        return
+    advice = {"retry-delay": "10s..1h", "max-attempts": "10"}
+    settings = [f"{name}={value}" for name, value in advice.items() if name not in policy]
+    pattern = f"{topics.prefix}.*"
+    if not (dead and dead.is_on()) or (has_results and dead.value != topics.dead):
+        settings.append(f"dead-letter-topic={topics.dead}")
+        pattern = dead.pattern if dead and dead.pattern.startswith(f"{topics.prefix}.") else pattern
+    yield f"{trouble}. Run:\n{_command(pattern, ' '.join(settings))}"
+
+
+def _command(pattern: str, settings: str) -> str:
+    return f"  nsqmesh policy change {shlex.quote(pattern)} {settings}"
+
+
+def _policy_of(mesh: Client, topic: str) -> dict[str, _Setting]:
+    """Return the settings in force for the workers' channel. A node lists the most general rule first."""
+    rules = _rules(mesh, urlencode({"topic": topic, "channel": CHANNEL}))
+    return {
+        name: _Setting(value, rule["pattern"]) for rule in rules for name, value in rule["policy"].items()
+    }
+
+
+def _rules(mesh: Client, query: str) -> Any:
+    """Ask one node after another, or raise OSError. A client has no call for this, but has the addresses."""
+    settings, failures = mesh._settings, []
+    headers = {"Authorization": f"Bearer {settings.token}"} if settings.token else {}
+    for node in settings.nodes:
+        if node.scheme == "https":
+            connection: HTTPConnection = HTTPSConnection(
+                node.netloc, timeout=settings.timeout, context=settings.tls
+            )
+        else:
+            connection = HTTPConnection(node.netloc, timeout=settings.timeout)
+        try:
+            with closing(connection):
+                connection.request("GET", f"{node.path}/policy?{query}", headers=headers)
+                response = connection.getresponse()
+                if response.status != 200:
+                    raise HTTPException(f"HTTP status {response.status}")
+                return json.load(response)["rules"]
+        except (OSError, HTTPException, ValueError, LookupError) as error:
+            failures.append(f"at {node.geturl()}: {error}")
+    raise OSError("; and ".join(failures))

@@ -1,0 +1,156 @@
+"""The state of one call of a task, as it is stored and as Django shows it."""
+
+import json
+import traceback
+from dataclasses import dataclass, field, fields, replace
+from datetime import UTC, datetime
+from typing import Any, Final, Literal, Self
+
+from django.conf import settings
+from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks.base import DEFAULT_TASK_PRIORITY, TaskError
+
+from ._declared import exception_named
+
+# A task may be retried forever, so a record keeps the errors and workers of only the latest attempts.
+_MAX_HISTORY: Final = 10
+_MAX_TRACEBACK: Final = 16_000
+_SHORT_TRACEBACK: Final = 500
+
+# A node counts attempts in 16 bits.
+_MAX_ATTEMPTS: Final = 65_535
+
+_NO_OUTCOME: Final = (
+    "builtins.RuntimeError",
+    "RuntimeError: the attempt left no outcome, as after a crash of its worker or its time limit\n",
+)
+
+
+@dataclass(kw_only=True)
+class Record:
+    """Times are seconds since 1970, so that processes with different time zones agree on them.
+
+    Attributes:
+        task: The task's dotted path.
+        args, kwargs: None if they were left out to make the record fit into a message.
+        published_at: When a node accepted the message of the latest attempt. A send-back makes a new one.
+        errors: The dotted path of each exception's class, and its traceback.
+    """
+
+    id: str
+    task: str
+    queue: str
+    args: list[Any] | None
+    kwargs: dict[str, Any] | None
+    status: Literal["READY", "RUNNING", "FAILED", "SUCCESSFUL"] = "READY"
+    return_value: Any = None
+    enqueued_at: float
+    run_after: float | None = None
+    published_at: float | None = None
+    started_at: float | None = None
+    last_attempted_at: float | None = None
+    finished_at: float | None = None
+    attempts: int = 0
+    workers: list[str] = field(default_factory=list)
+    errors: list[tuple[str, str]] = field(default_factory=list)
+
+    @classmethod
+    def decode(cls, body: bytes, id: str) -> Self:
+        """Fields of later releases are ignored. Raises some exception unless the body is a record."""
+        stored = json.loads(body)
+        record = cls(**{one.name: stored[one.name] for one in fields(cls) if one.name in stored} | {"id": id})
+        record._check()
+        return record
+
+    def encode(self, key: str) -> bytes:
+        """Return a message whose id is `key`. Raises ValueError if the return value is not JSON."""
+        return to_json(vars(self) | {"id": key})
+
+    def shortened(self) -> Self:
+        errors = [(path, trace[-_SHORT_TRACEBACK:]) for path, trace in self.errors]
+        return replace(self, args=None, kwargs=None, errors=errors)
+
+    def is_same_call(self, other: Self) -> bool:
+        has_same_arguments = self.args is None or (self.args, self.kwargs) == (other.args, other.kwargs)
+        return self.task == other.task and has_same_arguments
+
+    def begin_attempt(self, number: int, worker: str, now: float) -> None:
+        if self.status == "RUNNING" and number != self.attempts:
+            self._add_error(_NO_OUTCOME)
+        self.workers = [*self._worker_ids(number - 1), worker][-_MAX_HISTORY:]
+        self.status, self.attempts, self.finished_at = "RUNNING", number, None
+        self.started_at, self.last_attempted_at = self.started_at or now, now
+
+    def add_exception(self, error: BaseException) -> None:
+        trace = "".join(traceback.format_exception(error))
+        if len(trace) > _MAX_TRACEBACK:
+            trace = f"{trace[: _MAX_TRACEBACK // 2]}\n...\n{trace[-_MAX_TRACEBACK // 2 :]}"
+        self._add_error((f"{type(error).__module__}.{type(error).__qualname__}", trace))
+
+    def fail_as_dead_letter(self, died_at: float) -> None:
+        if self.status == "RUNNING" or not self.errors:
+            self._add_error(_NO_OUTCOME)
+        self.status, self.finished_at = "FAILED", died_at
+
+    def to_result(self, task: Task, backend: str) -> TaskResult:
+        """Return a copy for Django. Raises InvalidTask if the backend does not have the record's queue."""
+        task = task.using(
+            backend=backend,
+            queue_name=self.queue,
+            priority=DEFAULT_TASK_PRIORITY,  # The task may be declared for another backend.
+            run_after=_datetime_of(self.run_after),
+        )
+        result = TaskResult(
+            task=task,
+            id=self.id,
+            status=TaskResultStatus(self.status),
+            enqueued_at=_datetime_of(self.enqueued_at),
+            started_at=_datetime_of(self.started_at),
+            last_attempted_at=_datetime_of(self.last_attempted_at),
+            finished_at=_datetime_of(self.finished_at),
+            args=self.args or [],
+            kwargs=self.kwargs or {},
+            backend=backend,
+            errors=[_Error(exception_class_path=path, traceback=trace) for path, trace in self.errors],
+            worker_ids=self._worker_ids(self.attempts),
+        )
+        object.__setattr__(result, "_return_value", self.return_value)  # Django's own backends do the same.
+        return result
+
+    def _check(self) -> None:
+        """Whoever may publish could have written the record, which must not keep a task from running."""
+        TaskResultStatus(self.status)
+        to_json(vars(self))
+        for name, value in vars(self).items():
+            if name.endswith(("_at", "_after")):
+                _datetime_of(value)
+        texts = [self.task, self.queue, *self.workers, *(path + trace for path, trace in self.errors)]
+        is_count = type(self.attempts) is int and 0 <= self.attempts <= _MAX_ATTEMPTS
+        if not (is_count and type(self.workers) is list and all(isinstance(text, str) for text in texts)):
+            raise ValueError("a field has the wrong type")
+
+    def _add_error(self, error: tuple[str, str]) -> None:
+        self.errors = [*self.errors, error][-_MAX_HISTORY:]
+
+    def _worker_ids(self, count: int) -> list[str]:
+        """Return a worker for each of the first `count` attempts, since Django counts attempts by those."""
+        known = ["unknown"] * (self.attempts - len(self.workers)) + self.workers
+        return (known + ["unknown"] * count)[:count]
+
+
+class _Error(TaskError):
+    @property
+    def exception_class(self) -> type[BaseException]:
+        """Django's own property would import any module that a publisher has named."""
+        return exception_named(self.exception_class_path) or Exception
+
+
+def to_json(value: object) -> bytes:
+    """Raises TypeError or ValueError. The escape of a lone surrogate is the same in Python and JSON."""
+    text = json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
+    return text.encode(errors="backslashreplace")
+
+
+def _datetime_of(seconds: float | None) -> datetime | None:
+    """Convert as timezone.now does, which gives naive local time without USE_TZ."""
+    return None if seconds is None else datetime.fromtimestamp(seconds, UTC if settings.USE_TZ else None)

@@ -1,0 +1,124 @@
+"""The command that runs tasks."""
+
+import signal
+import sys
+import threading
+from argparse import ArgumentParser
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from functools import partial
+from typing import Any
+
+from django.core.exceptions import ImproperlyConfigured
+from django.core.management.base import BaseCommand, CommandError
+from django.tasks import DEFAULT_TASK_BACKEND_ALIAS, task_backends
+from django.utils import autoreload
+
+from .... import RequestError
+from ..._attempt import handle
+from ..._backend import Backend
+from ..._declared import import_tasks
+from ..._policies import warnings_for
+from ..._topics import CHANNEL
+
+
+class Command(BaseCommand):
+    help = "Runs the tasks of nsqmesh's queues until SIGTERM or Ctrl-C."
+
+    def add_arguments(self, parser: ArgumentParser) -> None:
+        add = parser.add_argument
+        add("queues", nargs="*", metavar="QUEUE", help="The queues to work on. The default is all of QUEUES.")
+        add("--backend", default=DEFAULT_TASK_BACKEND_ALIAS, help="The backend's alias in TASKS.")
+        add("--reload", action="store_true", help="Restart when the code changes, as runserver does.")
+        add(
+            "--concurrency",
+            type=int,
+            default=1,
+            help="How many tasks of each queue run at a time, on threads. The default is 1.",
+        )
+        for name, default, text in (
+            ("--time-limit", 600, "How long a task may run before it fails, or 0 for no limit."),
+            ("--msg-timeout", 60, "How long after a crash of this worker its tasks run again."),
+            ("--stop-timeout", 25, "How long a stop waits for running tasks, besides five last seconds."),
+        ):
+            add(
+                name, type=float, default=default, metavar="SECONDS", help=f"{text} The default is {default}."
+            )
+
+    def execute(self, *args: Any, **options: Any) -> None:
+        # Django's checks must run under the reloader too, or a syntax error in a task would end it.
+        run = partial(super().execute, *args, **options)
+        if options["reload"]:
+            autoreload.run_with_reloader(run)
+        else:
+            run()
+
+    def handle(self, *args: Any, **options: Any) -> None:
+        backend = _backend_named(options["backend"])
+        queues = _queues_of(backend, options["queues"])
+        import_tasks()
+        try:
+            if backend._results:
+                backend._results.check()
+            self._warn_of_policies(backend, queues)
+            with _exiting_on_signals(), backend._mesh as mesh:
+                with ThreadPoolExecutor(len(queues)) as pool:  # A start takes up to a second.
+                    topics = list(pool.map(partial(_start_worker, backend, options), queues))
+                if options["verbosity"]:
+                    self.stdout.write(f"Running the tasks of {', '.join(topics)}.")
+                    self.stdout.flush()
+                mesh.run()
+        except (RequestError, ImproperlyConfigured, TimeoutError, ValueError) as error:
+            raise CommandError(error) from error
+
+    def _warn_of_policies(self, backend: Backend, queues: list[str]) -> None:
+        has_results = backend.supports_get_result
+        for warning in warnings_for(backend._mesh, backend._topics, queues, has_results=has_results):
+            self.stderr.write(f"Warning: {warning}", self.style.WARNING)
+
+
+def _backend_named(alias: str) -> Backend:
+    try:
+        backend = task_backends[alias]
+    except ImproperlyConfigured as error:
+        raise CommandError(error) from error
+    if not isinstance(backend, Backend):
+        raise CommandError(f"TASKS[{alias!r}]['BACKEND'] is not 'nsqmesh.django.Backend'")
+    return backend
+
+
+def _queues_of(backend: Backend, named: list[str]) -> list[str]:
+    queues = sorted(set(named) or backend.queues)
+    if not queues:
+        raise CommandError("name the queues to work on, because QUEUES is empty")
+    if backend.queues and (unknown := [queue for queue in queues if queue not in backend.queues]):
+        raise CommandError(f"QUEUES has {', '.join(sorted(backend.queues))}, but not {', '.join(unknown)}")
+    return queues
+
+
+def _start_worker(backend: Backend, options: dict[str, Any], queue: str) -> str:
+    topic, time_limit = backend._topics.of_queue(queue), options["time_limit"] or None
+    backend._mesh.work(
+        topic,
+        CHANNEL,
+        partial(handle, backend, queue, time_limit),
+        concurrency=options["concurrency"],
+        msg_timeout=options["msg_timeout"],
+        stop_timeout=options["stop_timeout"],
+        time_limit=time_limit,
+    )
+    return topic
+
+
+@contextmanager
+def _exiting_on_signals() -> Iterator[None]:
+    """Until `run` takes over, SIGTERM would kill the tasks that the first workers have begun."""
+    if threading.current_thread() is not threading.main_thread():  # The reloader has the signals.
+        yield
+        return
+    previous = signal.signal(signal.SIGTERM, lambda *_: sys.exit(0))
+    try:
+        yield
+    finally:
+        signal.signal(signal.SIGTERM, previous)

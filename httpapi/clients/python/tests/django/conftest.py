@@ -1,0 +1,40 @@
+"""Runs the tests in a Django project whose only app is `shop`. Each test has topics of its own."""
+
+import itertools
+import time
+
+import pytest
+
+pytest.importorskip("django.tasks", reason="needs Django 6")
+
+import django
+from django.conf import settings
+from project import SETTINGS, Project
+
+settings.configure(**SETTINGS, TASKS={"default": {"BACKEND": "nsqmesh.django.Backend"}})
+django.setup()
+
+numbers = itertools.count()
+
+
+@pytest.fixture
+def bare(node, tmp_path):
+    """A project without policies and results."""
+    with Project(node, f"p{next(numbers)}x", tmp_path) as project:
+        yield project
+
+
+@pytest.fixture
+def project(bare):
+    bare.set_up()
+    return bare
+
+
+@pytest.fixture
+def far_from_utc():
+    """Django gives the process the zone in TIME_ZONE. This one is three and a half hours behind UTC."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("TZ", "NST3:30")
+        time.tzset()
+        yield
+    time.tzset()

@@ -1,0 +1,109 @@
+import asyncio
+import os
+import threading
+import time
+from functools import wraps
+
+from django.tasks import task
+from django.utils.functional import SimpleLazyObject
+
+from nsqmesh import Postpone, Reject
+
+calls = []
+release = threading.Event()
+
+
+class Order:
+    class Missing(LookupError):
+        pass
+
+
+def plain():
+    calls.append("plain")
+
+
+lazy = SimpleLazyObject(plain)
+
+
+def __getattr__(name):
+    if name == "computed":
+        plain()
+    raise AttributeError(name)
+
+
+def wrapped(inner):
+    return wraps(inner.func)(lambda: inner.enqueue())
+
+
+@wrapped
+@task
+def hidden():
+    pass
+
+
+@task
+def echo(*args, **kwargs):
+    calls.append([args, kwargs])
+    return [args, kwargs]
+
+
+@task
+async def echo_async(word):
+    await asyncio.sleep(0)
+    return word
+
+
+@task(takes_context=True)
+def note_context(context):
+    calls.append(context)
+    return time.time()
+
+
+@task(takes_context=True)
+def flaky(context, failures, padding=""):
+    calls.append(context.attempt)
+    if len(calls) <= failures:
+        raise Order.Missing(f"\ud800 {padding} not yet")
+    return context.attempt
+
+
+@task(takes_context=True)
+def raise_once(context, name):
+    calls.append(context.attempt)
+    if len(calls) == 1:
+        raise {
+            "Reject": Reject("never"),
+            "Postpone": Postpone(0),
+            "group": ExceptionGroup("all", [Reject("never")]),
+            "SystemExit": SystemExit(1),
+        }[name]
+
+
+@task
+def produce(kind, padding=""):
+    calls.append(kind)
+    return {"object": object(), "nan": float("nan"), "huge": "x" * 2_000_000, "large": "é" * 400_000}[kind]
+
+
+@task(takes_context=True)
+def hold(context, fails=False):
+    calls.append(context.attempt)
+    release.wait()
+    if fails:
+        raise OSError("too late")
+    return "released"
+
+
+@task
+def slow(seconds, fails=False):
+    print("began")
+    time.sleep(seconds)
+    if fails:
+        raise OSError("too late")
+
+
+@task
+def crash():
+    if not calls:  # Only the process of the tests has any.
+        os._exit(9)
+    release.wait()

@@ -1,0 +1,222 @@
+"""The worker's start and stop: its arguments, the policies and rights that it needs, and signals."""
+
+import os
+import re
+import select
+import shlex
+import signal
+import subprocess
+import threading
+
+import pytest
+from django.core.management import CommandError
+from django.test import override_settings
+from harness import LAST_RELEASE, PATIENCE, PROGRAM, start_node, wait
+from project import Project, output_of, reach
+from shop import tasks
+
+from nsqmesh import Client, RequestError
+
+
+def follow_advice(project, text):
+    commands = re.findall(r"^  nsqmesh (.*)", text.replace("replicas=3", "durability=disk"), re.MULTILINE)
+    assert commands
+    for command in commands:
+        project.tool(*shlex.split(command, comments=True))
+
+
+def test_the_advice_at_the_start_leads_to_a_silent_one(bare):
+    bare.configure(results=True)
+    with pytest.raises(CommandError, match="replace") as refusal:
+        bare.start_worker()
+    follow_advice(bare, str(refusal.value))
+    warnings = bare.start_worker()
+    assert all(words in warnings for words in ("in memory", "retried forever", "results never expire"))
+    assert warnings.count("in memory") == 1 and f"{bare.prefix}.default, {bare.prefix}.mail" in warnings
+    bare.stop_worker()
+    follow_advice(bare, warnings)
+    assert bare.start_worker() == ""
+
+
+@pytest.mark.parametrize(
+    ("pattern", "settings", "words"),
+    [
+        (".mail", "dead-letter-topic=off", "mail, a task is dropped when its attempt 3 fails"),
+        (".mail:django", "dead-letter-topic=off", "mail, a task is dropped when its attempt 3 fails"),
+        (".m*", "dead-letter-topic=elsewhere", "will seem to keep running"),
+    ],
+)
+def test_the_policy_of_one_queue_is_checked_too(project, pattern, settings, words):
+    project.set_policy(pattern, settings)
+    project.set_policy(".default:other", "dead-letter-topic=off")
+    warnings = project.start_worker()
+    assert words in warnings and ".default" not in warnings
+    assert "max-attempts" not in warnings
+    project.stop_worker()
+    follow_advice(project, warnings)
+    assert project.start_worker() == ""
+
+
+def test_results_need_replace_on_the_dead_letters_too(project):
+    project.set_policy("-dead", "replace=off")
+    with pytest.raises(CommandError, match=f"replace on {project.prefix}-dead"):
+        project.start_worker()
+
+
+def test_results_work_before_the_first_letter_where_topics_are_created_by_hand(project):
+    for suffix in ".default", "-results":
+        project.tool("topic", "create", project.prefix + suffix)
+    project.set_policy("*", "auto-create=false")
+    result = reach(tasks.echo.enqueue(), "READY")
+    project.start_worker("default")
+    reach(result, "SUCCESSFUL")
+
+
+def test_policies_that_cannot_be_read_stop_no_worker(bare, proxy):
+    bare.configure(nodes=[proxy.address])  # It passes on no GET.
+    assert "could not be checked" in bare.start_worker("default")
+
+
+def test_the_policies_are_read_at_any_node(project, refusing):
+    project.configure(results=True, nodes=[refusing, project.node.address])
+    assert project.start_worker("default") == ""
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        (["mial"], "QUEUES has default, mail, but not mial"),
+        (["--backend=other"], "'other' doesn't exist"),
+        (["--concurrency=0"], "concurrency must be"),
+        (["--time-limit=-1"], "time_limit must be"),
+    ],
+)
+def test_wrong_arguments(bare, words, error):
+    with pytest.raises(CommandError, match=error):
+        bare.start_worker(*words)
+
+
+def test_another_backend_or_no_queue_is_refused(bare):
+    bare.configure(queues=[])
+    with pytest.raises(CommandError, match="name the queues"):
+        bare.start_worker()
+    other = {"BACKEND": "django.tasks.backends.dummy.DummyBackend"}
+    with override_settings(TASKS={**bare.tasks, "other": other}), pytest.raises(CommandError, match="is not"):
+        bare.start_worker("--backend=other")
+
+
+@pytest.mark.parametrize(("words", "limit"), [([], 600), (["--time-limit=0"], None)])
+def test_queues_start_together_with_a_time_limit(bare, monkeypatch, words, limit):
+    both, limits, work = threading.Barrier(2, timeout=20), [], Client.work
+
+    def work_together(*args, **options):
+        both.wait()
+        limits.append(options["time_limit"])
+        return work(*args, **options)
+
+    monkeypatch.setattr(Client, "work", work_together)
+    bare.start_worker(*words)
+    assert limits == [limit] * 2
+
+
+def test_a_busy_queue_holds_up_no_other(project):
+    project.start_worker()
+    reach(tasks.hold.enqueue(), "RUNNING")
+    reach(tasks.echo.using(queue_name="mail").enqueue(), "SUCCESSFUL")
+
+
+def test_sigterm_lets_a_task_finish_even_while_another_queue_starts(project):
+    result = tasks.slow.enqueue(1)
+    worker = project.start_process()
+    assert "began\n" in iter(worker.stdout.readline, "")
+    worker.terminate()
+    assert "Traceback" not in output_of(worker) and worker.returncode == 0
+    assert tasks.slow.get_result(result.id).status == "SUCCESSFUL"
+
+
+def test_reload_outlasts_a_syntax_error(bare):
+    (app := bare.folder / "fresh").mkdir()
+    source = "from django.tasks import task\n@task\ndef touch(): open('ran', 'w')"
+    (app / "tasks.py").write_text(source + "+")
+    worker = bare.start_process("--reload", "default", INSTALLED_APPS=["fresh", "nsqmesh.django"])
+    bare.callback(os.killpg, worker.pid, signal.SIGKILL)
+    lines = iter(worker.stdout.readline, "")
+    assert any("SyntaxError" in line for line in lines)
+    bare.publish({"task": "fresh.tasks.touch"})
+    # The reloader misses a change before its first look, so the file is saved until the worker reacts.
+    for _ in range(PATIENCE // 3):
+        (app / "tasks.py").write_text(source)
+        if select.select([worker.stdout], [], [], 3)[0]:
+            break
+    wait((bare.folder / "ran").exists)
+
+
+def test_the_first_release_runs_tasks_without_results(tmp_path):
+    with start_node(tmp_path, program=LAST_RELEASE) as node, Project(node, "old", tmp_path) as project:
+        project.set_up()
+        if node.request("POST", "/find")[0] == 404:
+            with pytest.raises(CommandError, match="upgrade the node"):
+                project.start_worker()
+        project.configure()
+        assert project.start_worker("default") == ""
+        tasks.flaky.enqueue(1)
+        wait(lambda: "finished SUCCESSFUL" in project.signals)
+
+
+GRANTS = {
+    "all": ["--publish=t*", "--consume=t*"],
+    "web": ["--publish=t.*"],
+    "reader": ["--consume=t-results"],
+    "letters": ["--consume=t-*"],
+    "no-publish": ["--consume=t*"],
+    "one-queue": ["--publish=t-results", "--consume=t-results", "--consume=t.default:django"],
+}
+
+
+@pytest.fixture
+def guarded(tmp_path):
+    """A project on a node with logins. `log_in` configures the token of a user in GRANTS."""
+
+    def create(name, *grants):
+        command = [PROGRAM, "user", "create", f"--file={tmp_path}/users", "--token", name, *grants]
+        return subprocess.run(command, check=True, capture_output=True, text=True).stdout.strip()
+
+    tokens = {name: create(name, *grants) for name, grants in GRANTS.items()}
+    with start_node(tmp_path) as node, Project(node, "t", tmp_path) as project:
+        project.set_up()
+        project.set_policy(".*", "max-attempts=1")
+        project.tool("channel", "create", "t.default/django")
+    (tmp_path / "nsqmesh.addr").unlink()
+    flags = [f"--auth-file={tmp_path}/users", "--auth-clients"]
+    with start_node(tmp_path, *flags) as node, Project(node, "t", tmp_path) as project:
+        project.log_in = lambda name, results=True: project.configure(token=tokens[name], results=results)
+        yield project
+
+
+def test_each_process_needs_only_its_own_grants(guarded):
+    guarded.log_in("web", results=False)
+    tasks.echo.enqueue()
+    guarded.log_in("web")
+    with pytest.raises(RequestError, match="t-results"):
+        tasks.echo.enqueue()
+    for name, missing in ("no-publish", "t-results"), ("one-queue", "t.mail"):
+        guarded.log_in(name)
+        with pytest.raises(CommandError, match=missing):
+            guarded.start_worker()
+    assert guarded.start_worker("default") == ""
+    guarded.log_in("all")
+    reach(tasks.echo.enqueue(), "SUCCESSFUL")
+    guarded.log_in("web")
+    with pytest.raises(RequestError, match="FORBIDDEN"):
+        tasks.echo.get_result("a" * 32)
+
+
+def test_a_crash_is_seen_with_the_right_to_the_dead_letters(guarded, caplog):
+    guarded.log_in("all")
+    result = tasks.crash.enqueue()
+    output_of(guarded.start_process("default", "--msg-timeout=1"))
+    guarded.log_in("letters")
+    reach(result, "FAILED")
+    guarded.log_in("reader")
+    reach(result, "RUNNING")
+    assert "lacks --consume=t-dead" in caplog.text

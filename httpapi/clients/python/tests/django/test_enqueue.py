@@ -1,0 +1,152 @@
+import asyncio
+import threading
+from datetime import UTC, datetime, timedelta
+from zoneinfo import ZoneInfo
+
+import pytest
+from django.core.exceptions import ImproperlyConfigured
+from django.tasks import Task, default_task_backend, task_backends
+from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist, TaskResultMismatch
+from django.test import override_settings
+from django.utils import timezone
+from harness import wait
+from project import reach
+from shop import tasks
+
+import nsqmesh.django
+from nsqmesh import RequestError
+
+
+def test_the_backend_is_the_only_export_and_claims_no_priorities(bare):
+    assert nsqmesh.django.__all__ == ["Backend"]
+    assert default_task_backend.supports_defer and default_task_backend.supports_async_task
+    with pytest.raises(InvalidTask, match="priority"):
+        tasks.echo.using(priority=1)
+
+
+def test_a_task_needs_no_policy_and_waits_for_the_first_worker(bare):
+    result = tasks.echo.enqueue((1, 2), word=b"w")
+    assert (result.status, result.args, result.kwargs) == ("READY", [[1, 2]], {"word": "w"})
+    bare.start_worker()
+    wait(lambda: len(bare.signals) == 3)
+    assert tasks.calls == [[([1, 2],), {"word": "w"}]]
+    assert bare.signals == ["enqueued READY", "started RUNNING", "finished SUCCESSFUL"]
+    assert not default_task_backend.supports_get_result
+    with pytest.raises(NotImplementedError, match="results"):
+        result.refresh()
+
+
+def test_the_message_is_the_documented_one(bare):
+    jobs = []
+    result = tasks.echo.using(queue_name="mail").enqueue(1, a=2)
+    bare.mesh.work(f"{bare.prefix}.mail", "c", jobs.append)
+    expected = {"task": "shop.tasks.echo", "args": [1], "kwargs": {"a": 2}, "id": result.id}
+    assert wait(lambda: jobs)[0].json() == expected
+
+
+def test_async_callers_and_tasks(project):
+    async def call():
+        result = await tasks.echo_async.aenqueue("word")
+        while not result.is_finished:
+            await result.arefresh()
+        return await tasks.echo_async.aget_result(result.id)
+
+    project.start_worker()
+    assert asyncio.run(asyncio.wait_for(call(), 50)).return_value == "word"
+
+
+@pytest.mark.parametrize("argument", [datetime.now(UTC), float("nan"), b"\xff"])
+def test_arguments_that_are_not_json_publish_nothing(project, argument):
+    with pytest.raises((TypeError, ValueError)):
+        tasks.echo.enqueue(argument)
+    assert project.prefix.encode() not in project.node.request("GET", "/stats")[1]
+
+
+def test_a_task_that_no_worker_could_find_is_refused(bare):
+    with pytest.raises(InvalidTask, match="outermost"):
+        tasks.hidden()
+
+
+def test_a_queue_must_fit_into_a_topic(bare):
+    bare.configure(queues=[])
+    assert isinstance(tasks.echo.using(queue_name="any"), Task)
+    for queue in "a b", "a#ephemeral", "a" * 64:
+        with pytest.raises(InvalidTask, match="at most 64"):
+            tasks.echo.using(queue_name=queue)
+
+
+@pytest.mark.parametrize(
+    "options", [{"result": True}, {"results": "false"}, {"prefix": ""}, {"prefix": "a*"}, {"nodes": 7}]
+)
+def test_a_wrong_option_is_named_with_its_setting(bare, options):
+    bare.configure(**options)
+    with pytest.raises(ImproperlyConfigured, match=r"TASKS\['default'\]\['OPTIONS'\]"):
+        task_backends["default"]
+
+
+def test_the_backends_of_all_threads_share_their_connections(bare):
+    backends = [task_backends["default"]]
+    thread = threading.Thread(target=lambda: backends.append(task_backends["default"]))
+    thread.start()
+    thread.join()
+    assert backends[0] is not backends[1] and backends[0]._mesh is backends[1]._mesh
+
+
+@pytest.mark.parametrize(
+    ("use_tz", "kind"),
+    [(True, "aware"), (True, "timedelta"), (False, "naive"), (False, "aware"), (False, "timedelta")],
+)
+def test_run_after_is_kept_in_any_time_zone(far_from_utc, project, use_tz, kind):
+    project.enter_context(override_settings(USE_TZ=use_tz))
+    project.start_worker("default")
+    before, delay = timezone.now(), timedelta(seconds=0.5)
+    due = before + delay
+    run_after = {"naive": due, "aware": due.astimezone(ZoneInfo("Asia/Tokyo")), "timedelta": delay}[kind]
+    result = tasks.note_context.using(run_after=run_after).enqueue()
+    enqueued_at = result.enqueued_at
+    assert reach(result, "SUCCESSFUL").return_value >= due.timestamp()
+    assert before <= enqueued_at == result.enqueued_at <= result.started_at <= result.finished_at
+    assert result.finished_at <= timezone.now()
+    assert due <= tasks.calls[0].task_result.task.run_after == result.task.run_after <= result.started_at
+
+
+def test_a_run_after_in_the_past_runs_now(project):
+    project.start_worker("default")
+    reach(tasks.echo.using(run_after=datetime(2001, 1, 1, tzinfo=UTC)).enqueue(), "SUCCESSFUL")
+
+
+def test_a_run_after_beyond_the_limit_names_the_command(project):
+    later = tasks.echo.using(run_after=timezone.now() + timedelta(days=2))
+    with pytest.raises(RequestError, match=r"policy change 'p\d+x\.\*' max-defer="):
+        later.enqueue()
+    assert project.signals == []
+    project.set_policy(".*", "max-defer=30d")
+    later.enqueue()
+
+
+def test_a_refused_result_publishes_no_task(project):
+    project.set_policy("-results", "max-depth=1")
+    tasks.echo.enqueue()
+    project.configure(results=True, retry_for=0)
+    with pytest.raises(RequestError, match="FULL"):
+        tasks.echo.using(queue_name="mail").enqueue()
+    assert f"{project.prefix}.mail".encode() not in project.node.request("GET", "/stats")[1]
+
+
+def test_unknown_and_foreign_results(project):
+    result = tasks.echo.using(queue_name="mail").enqueue()
+    for unknown in "f" * 32, "", None, 7, result.id + ".ok", "x" * 10_000:
+        with pytest.raises(TaskResultDoesNotExist):
+            default_task_backend.get_result(unknown)
+    with pytest.raises(TaskResultMismatch):
+        tasks.flaky.get_result(result.id)
+    assert default_task_backend.get_result(result.id) == result
+    project.configure(queues=["default"], results=True)
+    with pytest.raises(TaskResultDoesNotExist):
+        tasks.echo.get_result(result.id)
+
+
+def test_a_mesh_that_cannot_tell_is_not_a_missing_result(project, refusing):
+    project.configure(results=True, nodes=refusing, retry_for=0)
+    with pytest.raises(RequestError):
+        tasks.echo.get_result("f" * 32)
