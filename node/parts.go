@@ -25,6 +25,9 @@ type (
 	LastBackup   = lastbackup.LastBackup
 
 	ScheduleStatus = schedule.Status
+
+	// ScheduleEntry describes an entry of a schedule as one node sees it.
+	ScheduleEntry = schedule.EntryStatus
 )
 
 // The types that Node.Workers takes and returns.

@@ -40,6 +40,9 @@ func (n *Node) SetFilePolicies(rules []policy.Rule) { n.policies.SetFile(rules) 
 // Schedules describes the schedule of each topic that has one, or that of one topic.
 func (n *Node) Schedules(topic string) map[string]ScheduleStatus { return n.scheduler.Status(topic) }
 
+// ScheduleEntries describes the entries of a topic's schedule. It returns nil if the topic has none.
+func (n *Node) ScheduleEntries(topic string) []ScheduleEntry { return n.scheduler.Entries(topic) }
+
 // mayCreate returns an error if a topic is being restored, or if no node has it and auto-create or max-topics forbids
 // it. It waits until this node has the policies of the mesh.
 func (n *Node) mayCreate(topic string) error {

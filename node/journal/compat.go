@@ -329,3 +329,10 @@ func (t *Topic) Move(batch []message.Message, ids []message.ID, from ...*Cursor)
 	}
 	return t.MoveEach(batch, slices.Repeat(ids, len(from)), each)
 }
+
+// PublishWithNote is like ReplaceWithNote without a Revoker.
+//
+// Deprecated: use ReplaceWithNote.
+func (t *Topic) PublishWithNote(batch []message.Message, name, text string) error {
+	return t.ReplaceWithNote(batch, nil, name, text)
+}

@@ -76,9 +76,9 @@ func (j *Journal) SetNote(topic, text string) {
 	}
 }
 
-// PublishWithNote publishes a batch and stores text under name, as SetNote does, in one write: both
-// are stored, or neither. Nobody else may set that note meanwhile.
-func (t *Topic) PublishWithNote(batch []message.Message, name, text string) error {
+// ReplaceWithNote is like Replace, and stores text under name, as SetNote does, in the same write: both
+// are stored, or neither. r may be nil. Nobody else may set that note meanwhile.
+func (t *Topic) ReplaceWithNote(batch []message.Message, r Revoker, name, text string) error {
 	defer t.excludePublishers()()
 	size, err := t.admit(batch)
 	if err != nil {
@@ -90,7 +90,7 @@ func (t *Topic) PublishWithNote(batch []message.Message, name, text string) erro
 	log.mu.Unlock()
 	note := cursorRecord{channel: text, whole: true, next: notePosition, created: version + 1}
 	err = t.journal.submit(func(e *entry) {
-		e.batches, e.bytes = append(e.batches, published{topic: t, batch: batch}), e.bytes+size
+		e.batches, e.bytes = append(e.batches, published{t, batch, r}), e.bytes+size
 		e.notes = appendRecord(e.notes, kindCursor, log.name, note.append)
 	})
 	if err == nil {

@@ -62,7 +62,7 @@ type entry struct {
 	// write.
 	revoking map[*Topic]*revoking
 
-	// notes has the encoded records of PublishWithNote.
+	// notes has the encoded records of ReplaceWithNote.
 	notes []byte
 
 	// done is closed when the write has ended. err is its result, and may be read only then.

@@ -72,13 +72,17 @@ func (l Limits) replaceIsOff() string {
 	return ""
 }
 
-// ticksFail returns why no tick of a schedule can be published, or "". A tick needs no id for dedupe or replace.
+// ticksFail returns why the ticks of some entry of a schedule cannot be published, or "". A tick needs no id for dedupe or replace.
 func (l Limits) ticksFail() string {
 	onlyKey := Limits{Schedule: l.Schedule, Key: l.Key, RequireFields: l.RequireFields, homeText: l.homeText}
-	if why := onlyKey.scheduleConflict(); why != "" {
+	switch why := onlyKey.scheduleConflict(); {
+	case why == "":
+		return ""
+	case l.homeText != NoHome && len(l.runningEntries()) > 1:
+		return "not all ticks come: " + why
+	default:
 		return "no ticks come: " + why
 	}
-	return ""
 }
 
 // skipsReschedules returns a warning if dedupe takes reschedules for duplicates, or "". That is accepted, because the

@@ -25,9 +25,9 @@ func (r Rules) Judge(c Change) (notes []string, err error) {
 		}
 	}
 	topics, _ := SplitPattern(c.Pattern)
-	switch {
-	case len(own.Encode()) > maxSize:
-		return refuse("it would be too long")
+	switch excess, tooLong := own.excess(); {
+	case tooLong && len(c.Set) > 0:
+		return refuse("it would be too long%s", excess)
 	case c.Set[DeadLetter] == topics:
 		return refuse("a topic cannot be its own dead-letter topic")
 	case names.Ephemeral(c.Pattern) && NewRules([]Rule{{Pattern: c.Pattern, Policy: c.Set}}).For(c.Pattern).Durable():
@@ -100,7 +100,7 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		}
 	}
 	l := r.ForPattern(c.Pattern)
-	all = slices.Concat(all, noEffectNotes(own, l), c.Set.separatorNotes())
+	all = slices.Concat(all, noEffectNotes(own, l), c.Set.separatorNotes(), l.tickNotes(c))
 	if n, err := strconv.Atoi(c.Set[retainBytes]); err == nil && n > 0 && n < 1e6 {
 		all = append(all, fmt.Sprintf("%s=%d has no unit, so it means bytes; write %[2]dMB or %[2]dGB for more", retainBytes, n))
 	}

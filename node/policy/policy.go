@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/timetable"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
@@ -33,10 +34,34 @@ func Check(pattern string, p Policy) error {
 			return fmt.Errorf("%w: %s: %w", ErrInvalid, pattern, err)
 		}
 	}
-	if len(p.Encode()) > maxSize {
-		return fmt.Errorf("%w: %s is too long", ErrInvalid, pattern)
+	if excess, tooLong := p.excess(); tooLong {
+		return fmt.Errorf("%w: %s is too long%s", ErrInvalid, pattern, excess)
 	}
 	return nil
+}
+
+// spareSize is the room that a schedule must leave for home and restoring. A policy that is full could otherwise
+// neither move its topic nor be restored.
+const spareSize = 160
+
+// excess reports whether the policy is too long to be stored. If a schedule may be the cause, advice says so, as the end
+// of a sentence.
+func (p Policy) excess() (advice string, tooLong bool) {
+	tooLong = len(p.Encode()) > maxSize
+	table := p.crontab()
+	if table == nil {
+		return "", tooLong
+	}
+	counted := maps.Clone(p)
+	delete(counted, HomeSetting)
+	delete(counted, Restoring)
+	counted[ScheduleSetting] = table.String()
+	// Entries that are off count like the others, so that they can be switched on.
+	over := len(counted.Encode()) + len(table.Entries)*timetable.StartSize + spareSize - maxSize
+	if over <= 0 {
+		return "", tooLong
+	}
+	return fmt.Sprintf(" by %s: spread the entries of its schedule over several topics, or shorten their bodies", typed.Plural(int64(over), "byte")), true
 }
 
 // Normal returns the policy in its canonical spelling: Message_TTL=7d becomes message-ttl=168h. A setting that is

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/internal/timetable"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/typed"
@@ -15,22 +15,54 @@ import (
 // ScheduleSetting makes the mesh publish a message to a topic at given times, its ticks.
 const ScheduleSetting = "schedule"
 
-// anyTick has the fields that each tick has.
-var anyTick = timetable.Body(time.Unix(0, 0).UTC())
+// protocolOfEntries is the first protocol whose nodes read more than a plain schedule, and replace ticks.
+const protocolOfEntries = 16
 
-// setSchedule is the setter of schedule, which is a cron line, an interval or "off".
+// setSchedule is the setter of schedule, which is a list of entries or "off".
 func setSchedule(l *Limits, text string) (string, error) {
 	if slices.Contains(offWords, typed.Name(text)) {
 		l.Schedule = ""
 		return offWords[0], nil
 	}
-	text, _ = timetable.CutStart(text) // an export or backup by a release without schedules has the stored form
-	text = strings.Join(strings.Fields(text), " ")
-	if _, err := timetable.Parse(text); err != nil {
+	table, err := timetable.Parse(text) // an export or backup by a release that ignores the value has its stored form
+	if err != nil {
 		return "", err
 	}
-	l.Schedule = text
-	return text, nil
+	l.Schedule = table.String()
+	return l.Schedule, nil
+}
+
+// ScheduleLines returns a value of schedule with each entry on its own line. It returns any other text as it is.
+func ScheduleLines(value string) string {
+	table, err := timetable.Parse(value)
+	if err != nil {
+		return value
+	}
+	return strings.Join(table.Lines(), "\n")
+}
+
+// runningEntries returns the entries of the schedule that are not off.
+func (l Limits) runningEntries() []timetable.Entry {
+	if l.Schedule == "" {
+		return nil
+	}
+	table, err := timetable.Parse(l.Schedule)
+	if err != nil {
+		return nil
+	}
+	return table.On()
+}
+
+// crontab returns the policy's schedule if that is more than a plain one, and otherwise nil.
+func (p Policy) crontab() *timetable.Table {
+	if p[ScheduleSetting] == "" {
+		return nil
+	}
+	table, err := timetable.Parse(p[ScheduleSetting])
+	if err != nil || table.IsPlain() {
+		return nil
+	}
+	return table
 }
 
 // checkScheduled returns an error if the topic part of a pattern cannot have a schedule.
@@ -46,20 +78,62 @@ func checkScheduled(topic string) error {
 
 // scheduleConflict returns why a schedule cannot work beside the other settings, or "".
 func (l Limits) scheduleConflict() string {
-	if l.Schedule == "" {
+	if l.Schedule != "" && l.homeText == NoHome {
+		return "schedule cannot go with home=off, because one journal must remember the last tick"
+	}
+	if !l.RequireFields {
 		return ""
 	}
-	missing, lacksField := l.MissingField(anyTick)
-	_, id := l.Replace.Value(anyTick)
-	switch {
-	case l.homeText == NoHome:
-		return "schedule cannot go with home=off, because one journal must remember the last tick"
-	case l.RequireFields && lacksField:
-		return fmt.Sprintf("schedule cannot go with %s, because a tick has only the field /at, and not %v", RequireFields, missing)
-	case id.Given():
-		return fmt.Sprintf("schedule cannot go with replace=%v, because ticks are neither replaced nor cancelled; message-ttl drops old ones", l.Replace)
+	for _, e := range l.runningEntries() {
+		switch missing, lacksField := l.MissingField(e.Example()); {
+		case !lacksField:
+		case e.Body == "":
+			return fmt.Sprintf("schedule cannot go with %s, because a tick of %#q has only the field /at, and not %v", RequireFields, e, missing)
+		default:
+			return fmt.Sprintf("schedule cannot go with %s, because the entry %#q lacks the field %v", RequireFields, e, missing)
+		}
 	}
 	return ""
+}
+
+// hasJobID reports whether the ticks of an entry have a value for replace.
+func (l Limits) hasJobID(e timetable.Entry) bool {
+	_, id := l.Replace.JobID(e.Example(), l.RequireFields)
+	return !l.Replace.IsZero() && id == field.Set
+}
+
+// replacesTicks reports whether replace applies to the ticks of some entry.
+func (l Limits) replacesTicks() bool { return slices.ContainsFunc(l.runningEntries(), l.hasJobID) }
+
+// CheckTicks returns an error if a change makes replace apply to ticks, which a node with this version of the protocol
+// would let pile up.
+func (r Rules) CheckTicks(c Change, protocol int) error {
+	if protocol >= protocolOfEntries || (c.Set[ScheduleSetting] == "" && c.Set[ReplaceSetting] == "") {
+		return nil
+	}
+	after := r.With(c.Pattern, r.Apply(c))
+	for _, topic := range after.topicsTouchedBy(c.Pattern) {
+		if after.For(topic).replacesTicks() && !r.For(topic).replacesTicks() {
+			return errNeedsUpgrade("replace for the ticks of " + topic)
+		}
+	}
+	return nil
+}
+
+// tickNotes tells the user what replace does to the ticks, if a change may have altered that.
+func (l Limits) tickNotes(c Change) (all []string) {
+	if l.Replace.IsZero() || (c.Set[ScheduleSetting]+c.Set[ReplaceSetting] == "" && !c.concernsRetries()) {
+		return nil
+	}
+	for _, e := range l.runningEntries() {
+		if e.Body != "" && !l.hasJobID(e) { // an entry without a body may share its topic with other jobs
+			all = append(all, fmt.Sprintf("%#q has no id for replace=%v, so its ticks can pile up", e, l.Replace))
+		}
+	}
+	if l.MaxAttempts > 1 && l.replacesTicks() {
+		all = append(all, "a tick also replaces one that waits for a retry, so a job whose attempts outlast its period never reaches "+maxAttempts)
+	}
+	return all
 }
 
 // endOfSchedule returns a warning if a policy change stops the ticks of a topic, or "".

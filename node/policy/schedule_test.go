@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestScheduleWorksBesideOtherSettingsOrSaysWhyNot(t *testing.T) {
@@ -18,7 +19,7 @@ func TestScheduleWorksBesideOtherSettingsOrSaysWhyNot(t *testing.T) {
 		{"key=/k require-fields=true", "a", "and not /k"},
 		{"dedupe=/at require-fields=true", "a", "<nil>"},
 		{"replace=/id", "a", "<nil>"},
-		{"replace=body", "a", "neither replaced nor cancelled"},
+		{"replace=body", "a", "<nil>"},
 	} {
 		c := Change{Verb: Merge, Pattern: tc.pattern, Set: settingsOf("schedule=@daily")}
 		_, err := rulesOf("* " + tc.others).Judge(c)
@@ -29,5 +30,71 @@ func TestScheduleWorksBesideOtherSettingsOrSaysWhyNot(t *testing.T) {
 	l := rulesOf("* idle-delete=1s", "a schedule=@daily").For("a")
 	if !l.Homed() || !l.Durable() || l.Retains() || !l.Dedupe.IsZero() || l.IdleDelete != 0 {
 		t.Errorf("got %+v", l)
+	}
+}
+
+func scheduleChange(value string) Change {
+	return Change{Verb: Merge, Pattern: "a", Set: Policy{ScheduleSetting: value}}
+}
+
+func TestEachEntryIsJudgedByItsBody(t *testing.T) {
+	const with, without = `@daily {"job":"x"};`, `@hourly {"name":"y"};`
+	for _, tc := range []struct{ others, value, want string }{
+		{"replace=/job require-fields=true", with, "[] <nil>"},
+		{"replace=/job require-fields=true", with + "off " + without, "[] <nil>"},
+		{"key=/job require-fields=true", with + without, "`@hourly {\"name\":\"y\"}` lacks the field /job"},
+		{"replace=/job", with + without, "`@hourly {\"name\":\"y\"}` has no id for replace=/job"},
+		{"replace=/job max-attempts=3", with, "never reaches max-attempts"},
+		{"replace=/job max-attempts=3", "@daily", "[] <nil>"},
+	} {
+		if got := fmt.Sprint(rulesOf("* " + tc.others).Judge(scheduleChange(tc.value))); !strings.Contains(got, tc.want) {
+			t.Errorf("%+v: got %s", tc, got)
+		}
+	}
+}
+
+func TestNewSchedulesWaitForAllNodes(t *testing.T) {
+	for _, tc := range []struct {
+		others string
+		c      Change
+		isNew  bool
+	}{
+		{"a replace=/id", scheduleChange("TZ=UTC\n@daily"), false},
+		{"a replace=/id", scheduleChange("off"), false},
+		{"a retain=1h", scheduleChange("off @daily"), true},
+		{"a retain=1h", scheduleChange("@daily; @hourly"), true},
+		{"a retain=1h", scheduleChange(`@daily {"a":1}`), true},
+		{"* replace=bytes:0-4", scheduleChange("@daily"), true},
+		{"a schedule=@daily", Change{Verb: Merge, Pattern: "*", Set: settingsOf("replace=bytes:0-4")}, true},
+	} {
+		for _, protocol := range []int{15, 16} {
+			err := cmp.Or(CheckProtocol(tc.c.Set, protocol), rulesOf(tc.others).CheckTicks(tc.c, protocol))
+			if refused := err != nil; refused != (tc.isNew && protocol == 15) {
+				t.Errorf("%+v with protocol %d: got %v", tc, protocol, err)
+			}
+		}
+	}
+}
+
+func TestLongestScheduleCanBeStoredSwitchedOnAndRestored(t *testing.T) {
+	var longest string
+	for i := 0; ; i++ {
+		value := longest + fmt.Sprintf(`off @every 1h {"job":"<%d>"};`, i)
+		if err := scheduleChange(value).Check(); err != nil {
+			if !strings.Contains(err.Error(), "is too long by") || i < 20 {
+				t.Errorf("entry %d is refused with %v", i+1, err)
+			}
+			break
+		}
+		longest = value
+	}
+	c := scheduleChange(strings.ReplaceAll(longest, "off ", ""))
+	c.Set[HomeSetting], c.Set[Restoring] = "journal3/"+strings.Repeat("f", 64), "20270104-030000.000-0123abcd/100"
+	if err := c.Check(); err != nil {
+		t.Fatal(err)
+	}
+	c.Set[ScheduleSetting] = c.Set.crontab().Stored(nil, time.Now())
+	if size := len(c.Set.Encode()); size > maxSize {
+		t.Errorf("the stored policy has %d bytes", size)
 	}
 }

@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/internal/timetable"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
@@ -123,8 +125,8 @@ type Limits struct {
 	// RequireFields refuses a publish whose body lacks the field of Key, Dedupe or Replace.
 	RequireFields bool
 
-	// Schedule is the cron line or interval by which the mesh publishes ticks to the topic. Empty
-	// means never.
+	// Schedule has the entries by which the mesh publishes ticks to the topic, in their normal form.
+	// Empty means never.
 	Schedule string
 
 	// Home stores all publishes. Rules give only one that a policy names; a node puts in the present one, and its HomeSafety.
@@ -341,8 +343,9 @@ var settings = []Setting{
 		orNoLimit(duration(func(l *Limits, d time.Duration) { l.ChannelIdleDelete = d }))},
 	{"max-defer", onLimits, harmless, "duration", "longest delay of a publish or a requeue; up to 366d on durable topics",
 		duration(func(l *Limits, d time.Duration) { l.MaxDefer = d })},
-	{ScheduleSetting, onDeliveries, kept | harmless, "cron line or interval, such as @every 10s",
-		`when the mesh publishes {"at":"TIME"} to the topic of this exact name, as in "CRON_TZ=Europe/Berlin 30 2 * * *"; UTC without a zone`,
+	{ScheduleSetting, onDeliveries, kept | harmless, "entries, each [off] TIMES [JSON object]",
+		`periodic jobs for the topic of this exact name, one on each line or between semicolons; each tick publishes the object with its time ` +
+			`as "at". TIMES is a cron line such as "CRON_TZ=Europe/Berlin 30 2 * * *", in UTC without a zone, or an interval such as "@every 10s"`,
 		setSchedule},
 	{"relay", onDeliveries, harmless, "true or false", "whether messages that wait on one node go to ready consumers on another; true if unset",
 		onOff(func(l *Limits, on bool) { l.NoRelay = !on })},
@@ -425,7 +428,10 @@ func (l *Limits) set(name, text string) error {
 	if err != nil {
 		return err
 	}
-	if _, err := s.set(l, text); err != nil {
+	_, err = s.set(l, text)
+	if _, namesEntry := errors.AsType[*timetable.Error](err); namesEntry {
+		return fmt.Errorf("%s: %w", name, err)
+	} else if err != nil {
 		return fmt.Errorf("%s: %q %w", name, text, err)
 	}
 	return nil

@@ -114,3 +114,10 @@ type Twins = Siblings
 //
 // Deprecated: Use SiblingsOf.
 func TwinsOf(c *Channel) Siblings { return SiblingsOf(c) }
+
+// PutTick is like PutTicks for one tick.
+//
+// Deprecated: use PutTicks.
+func (t *Topic) PutTick(body string, wrap func(Stream) Stream) error {
+	return t.PutTicks([]string{body}, wrap)
+}

@@ -205,7 +205,7 @@ func (t *Topic) storeDurably(r *route, sink Stream, batch []message.Message, req
 	switch {
 	case req.reschedules != nil:
 		err = req.reschedules.store(t, r, sink, batch)
-	case req.hasIDs() && r.comparesIDs():
+	case req.from == client && r.comparesIDs(): // messages that are published again would look like duplicates, or replace newer ones
 		batch, err = t.fields.publishOnce(sink, batch)
 		r.replaceInObservers(batch)
 	default:

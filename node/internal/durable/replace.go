@@ -48,16 +48,16 @@ func (s *stream) setIndex(f field.Field, required bool) {
 	s.index.Store(index)
 }
 
-// publishReplacing stores a client's batch, and adds to once what that has replaced.
-func (s *stream) publishReplacing(batch []message.Message, once *queue.Once) error {
+// publishReplacing stores a client's batch by store, and adds to once what that has replaced.
+func (s *stream) publishReplacing(batch []message.Message, store replace.Store, once *queue.Once) error {
 	index := s.index.Load()
 	switch {
 	case index == nil && s.topic.state.Load().replaces(): // the home has left since the publisher chose this stream
 		return queue.ErrAway
 	case index == nil:
-		return s.stored.Publish(batch)
+		return store(batch, nil)
 	}
-	revoked, withoutID, err := index.Publish(batch)
+	revoked, withoutID, err := index.Publish(batch, store)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package durable
 import (
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -12,7 +13,7 @@ import (
 
 const tickSuffix = "#ticks"
 
-// TickNote returns the text of the last SetTickNote or PutTick, or "".
+// TickNote returns the text of the last SetTickNote or PutTicks, or "".
 func (p Part) TickNote() string {
 	_, text := noteIn(p.host.Journal, p.topic+tickSuffix)
 	return text
@@ -25,26 +26,39 @@ func (p Part) SetTickNote(text string) {
 	}
 }
 
-// PutTick publishes a tick, and changes the TickNote from before to after: both are stored, or neither. It fails if
-// this part no longer takes the topic's publishes, or has another note. Calls for one topic must not overlap.
-func (p Part) PutTick(t *queue.Topic, body, before, after string) error {
-	return t.PutTick(body, func(sink queue.Stream) queue.Stream { return tickWriter{sink.(*stream), p, before, after} })
+// PutTicks publishes ticks, and changes the TickNote from before to after: all is stored, or nothing. It fails if this
+// part no longer takes the topic's publishes, or has another note. Calls for one topic must not overlap.
+func (p Part) PutTicks(t *queue.Topic, bodies []string, before, after string) error {
+	return t.PutTicks(bodies, func(sink queue.Stream) queue.Stream { return tickWriter{sink.(*stream), p, before, after} })
 }
 
-// tickWriter is a topic's sink for one PutTick.
+// tickWriter is a topic's sink for one PutTicks.
 type tickWriter struct {
 	*stream
 	part Part
 
-	// before is the TickNote that the journal must still have, and after is the one to store with the tick.
+	// before is the TickNote that the journal must still have, and after is the one to store with the ticks.
 	before, after string
 }
 
+// Publish stores the ticks of a topic without dedupe and replace.
 func (w tickWriter) Publish(batch []message.Message, _ queue.Replaced) error {
+	return w.write(batch, nil)
+}
+
+// PublishOnce stores those of any other topic. They obey replace, but none is a duplicate, and none is counted for
+// lacking an id.
+func (w tickWriter) PublishOnce(batch []message.Message) (queue.Once, error) {
+	var once queue.Once
+	err := w.publishReplacing(batch, w.write, &once)
+	return queue.Once{Stored: batch, Replaced: once.Replaced}, markUnstored(err)
+}
+
+func (w tickWriter) write(batch []message.Message, r journal.Revoker) error {
 	if w.journal != w.part.host || w.part.TickNote() != w.before {
 		return queue.ErrAway
 	}
-	return w.stored.PublishWithNote(batch, w.part.topic+tickSuffix, string(Shown)+w.after)
+	return w.stored.ReplaceWithNote(batch, r, w.part.topic+tickSuffix, string(Shown)+w.after)
 }
 
 // Ticked calls yield with each part that has had a TickNote, in the journals that this node leads.

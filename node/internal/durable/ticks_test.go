@@ -1,10 +1,12 @@
 package durable
 
 import (
+	"errors"
 	"math/rand/v2"
 	"testing"
 	"testing/synctest"
 
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
@@ -28,7 +30,7 @@ func TestTickAndItsNoteAreStoredTogether(t *testing.T) {
 			synctest.Wait()
 
 			disk.CutPower(changes)
-			err := home.PutTick(tp, "tick", "before", "after")
+			err := home.PutTicks(tp, []string{"tick"}, "before", "after")
 			_ = home.Sync()
 			crashed = disk.Off()
 			disk = disk.Restart(true)
@@ -39,10 +41,10 @@ func TestTickAndItsNoteAreStoredTogether(t *testing.T) {
 			both := ticks == 1 && note == "after"
 			neither := ticks == 0 && note == "before"
 			if !both && (err == nil || !neither) {
-				t.Errorf("a crash after %d changes of the disk has left %d ticks and the note %q; PutTick has returned %v", changes, ticks, note, err)
+				t.Errorf("a crash after %d changes of the disk has left %d ticks and the note %q; PutTicks has returned %v", changes, ticks, note, err)
 			}
 			if !crashed && err != nil {
-				t.Errorf("PutTick has failed without a crash: %v", err)
+				t.Errorf("PutTicks has failed without a crash: %v", err)
 			}
 		})
 	}
@@ -53,11 +55,29 @@ func TestTickIsNoDuplicateAndNeedsTheLatestNote(t *testing.T) {
 		sink, _ := Of(tp).Sink()
 		home, err := b.js.Part(sink, tp.Name())
 		must(t, err)
-		must(t, home.PutTick(tp, "tick", "", "first"))
-		if err := home.PutTick(tp, "stale", "", "second"); err != queue.ErrAway {
+		must(t, home.PutTicks(tp, []string{"tick"}, "", "first"))
+		if err := home.PutTicks(tp, []string{"stale"}, "", "second"); err != queue.ErrAway {
 			t.Errorf("a tick with an outdated note got %v, want %v", err, queue.ErrAway)
 		}
-		must(t, home.PutTick(tp, "tick", "first", "second"))
+		must(t, home.PutTicks(tp, []string{"tick"}, "first", "second"))
 		wantNow(t, subscribe(t, c, 10), "tick", "tick")
+	})
+}
+
+func TestTicksObeyReplace(t *testing.T) {
+	withKeys(t, replaceByLetter+"dedupe=body", func(t *testing.T, b *testBroker, tp *queue.Topic, c *queue.Channel) {
+		sink, _ := Of(tp).Sink()
+		home, err := b.js.Part(sink, tp.Name())
+		must(t, err)
+		must(t, home.PutTicks(tp, []string{"a1", "b1", "a2", "c1"}, "", "first"))
+		if err := home.PutTicks(tp, []string{"a3"}, "", "stale"); !errors.Is(err, queue.ErrAway) {
+			t.Errorf("a tick with an outdated note got %v, want %v", err, queue.ErrAway)
+		}
+		must(t, home.PutTicks(tp, []string{"b1"}, "first", "second"))
+		wantCancel(t, tp, "c", message.Cancelled)
+		wantNow(t, subscribe(t, c, 10), "a2", "b1")
+		if s := b.topicStats(tp); s.ReplacedCount != 2 {
+			t.Errorf("the topic counts %d replaced messages, want 2", s.ReplacedCount)
+		}
 	})
 }

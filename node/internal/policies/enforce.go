@@ -66,7 +66,7 @@ func (p *Store) enforce(newFile bool) {
 	p.started = true
 	stored, changed := p.decode(texts), map[string]policy.Policy{}
 	for pattern, settings := range stored {
-		changed[pattern] = withoutStart(settings)
+		changed[pattern] = withoutStarts(settings)
 	}
 	before, patterns := p.now.Load(), slices.Collect(maps.Keys(texts))
 	after := before.with(changed)

@@ -55,6 +55,9 @@ type Options struct {
 	Log *slog.Logger
 
 	MaxTopics, MaxTopicChannels int
+
+	// MaxMsgSize limits the ticks of a new schedule in bytes, unless it is 0.
+	MaxMsgSize int64
 }
 
 // Store holds the policies of this node's config file and those of the mesh.

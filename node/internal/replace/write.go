@@ -26,9 +26,12 @@ func (x *Index) idOf(m *message.Message) messageID {
 	return messageID{digestOf(value), presence == field.Set}
 }
 
+// Store writes a batch to the index's log, with the revocations that a Revoker chooses, as journal.Topic.Replace does.
+type Store func([]message.Message, journal.Revoker) error
+
 // Publish stores a batch, and revokes the earlier unfinished messages with its ids. It returns those, with some that
 // were finished already, and counts the messages of the batch that cannot replace any.
-func (x *Index) Publish(batch []message.Message) (revoked []journal.Revocation, withoutID int, _ error) {
+func (x *Index) Publish(batch []message.Message, store Store) (revoked []journal.Revocation, withoutID int, _ error) {
 	w := write{index: x, why: message.ByReplace, ids: make([]messageID, len(batch))}
 	for i := range batch {
 		if w.ids[i] = x.idOf(&batch[i]); !w.ids[i].replaces {
@@ -41,7 +44,7 @@ func (x *Index) Publish(batch []message.Message) (revoked []journal.Revocation, 
 	if err := x.admit(w.ids); err != nil {
 		return nil, 0, err
 	}
-	err := w.store(batch)
+	err := w.storeBy(store, batch)
 	return w.revoked, withoutID, err
 }
 
@@ -108,9 +111,11 @@ type write struct {
 	revokedIDs []digest
 }
 
-func (w *write) store(batch []message.Message) error {
+func (w *write) store(batch []message.Message) error { return w.storeBy(w.index.sink.Replace, batch) }
+
+func (w *write) storeBy(store Store, batch []message.Message) error {
 	defer w.index.changed()
-	return w.index.sink.Replace(batch, w)
+	return store(batch, w)
 }
 
 // Choose returns the messages that the write replaces or cancels, and indexes its own, whose numbers

@@ -2,11 +2,13 @@
 //
 // The leader of a topic's home publishes them, under the limits that hold for any client. The home's journal stores each
 // tick together with the schedule's progress, and a handover carries that along. So whoever leads next, however much
-// later, knows which tick came last, and publishes the latest one that was due since.
+// later, knows which tick of each entry came last, and publishes the latest one that was due since.
 //
 //	schedule.go  finds the topics that need a visit
-//	visit.go     creates a topic, and publishes its tick
+//	visit.go     creates a topic, or says why no node can publish its ticks
+//	publish.go   publishes them at the home
 //	progress.go  what the home remembers
+//	status.go    describes schedules for users
 package schedule
 
 import (
@@ -51,21 +53,13 @@ type Options struct {
 	Clocks   *clocks.Watch
 	Sidecar  bool
 
+	// MaxMsgSize limits the body of a tick in bytes, unless it is 0.
+	MaxMsgSize int64
+
 	// Topic finds or creates a topic, as for a publisher.
 	Topic func(name string) (*queue.Topic, error)
 
 	Log *slog.Logger
-}
-
-// Status describes a schedule as one node sees it.
-type Status struct {
-	// Next is the time of the next tick, in the schedule's zone.
-	Next time.Time
-
-	// Err says why a tick that is due cannot be published, and Late for how long that has been so. The leader of the
-	// topic's home reports it, or each permanent node if there can be no leader.
-	Err  error
-	Late time.Duration
 }
 
 // Scheduler publishes the ticks of the topics whose homes this node leads.
@@ -101,13 +95,13 @@ type Scheduler struct {
 type plan struct {
 	topic string
 
-	// stored is the schedule as policies.Store.Schedule returns it, which may include its start.
+	// stored is the schedule as policies.Store.Schedule returns it, which may include starts.
 	stored string
 
 	table *timetable.Table
 
-	// start is when the schedule was set or, for one in a config file, when this node first saw it.
-	start time.Time
+	// starts has for each entry when it was set or, for one in a config file, when this node first saw it.
+	starts []time.Time
 }
 
 // job is a plan with the result of its last visit.
@@ -117,7 +111,8 @@ type job struct {
 	// visited is the time of the last visit that left nothing to do, or zero.
 	visited time.Time
 
-	// next is the first tick after visited, or else after this node first saw the plan.
+	// next is the first tick after visited, or else after this node first saw the plan. It is zero if
+	// all entries are off.
 	next time.Time
 
 	// home is the topic's part of its home at that visit, or zero if this node did not lead it. A
@@ -136,6 +131,41 @@ type job struct {
 	// warned is set once the present failure has been logged.
 	warned bool
 }
+
+// newJob returns the job for a topic's new schedule. old is that for the former one, or nil. An entry that both have
+// keeps its start, and a tick of it that is overdue remains so.
+func newJob(topic, stored string, table *timetable.Table, old *job, now time.Time) *job {
+	j := &job{plan: plan{topic: topic, stored: stored, table: table}, next: table.Next(now)}
+	for _, e := range table.Entries {
+		start := e.Start
+		if start.IsZero() || start.After(now) { // a clock that was fast must not hold the entry back
+			start = now
+		}
+		if oldStart, goesOn := old.startOf(e); goesOn {
+			start = oldStart
+			if old.isDue(now) && !e.Next(old.next.Add(-time.Second)).After(now) {
+				j.next, j.err, j.failing, j.warned = old.next, old.err, old.failing, old.warned
+			}
+		}
+		j.starts = append(j.starts, start)
+	}
+	return j
+}
+
+// startOf returns the start of an entry, if the job is running it with the same stored start. j may be nil.
+func (j *job) startOf(e timetable.Entry) (start time.Time, goesOn bool) {
+	if j == nil || e.Off {
+		return time.Time{}, false
+	}
+	for i, own := range j.table.Entries {
+		if own.ID == e.ID && !own.Off && own.Start.Equal(e.Start) {
+			return j.starts[i], true
+		}
+	}
+	return time.Time{}, false
+}
+
+func (j *job) isDue(now time.Time) bool { return !j.next.IsZero() && !now.Before(j.next) }
 
 // New returns a Scheduler.
 func New(o Options) *Scheduler {
@@ -207,19 +237,16 @@ func (s *Scheduler) check(changed []string, now time.Time, handsOver bool, visit
 func (s *Scheduler) follow(topics []string, now time.Time) {
 	for _, topic := range topics {
 		stored := s.o.Policies.Schedule(topic)
-		if j := s.jobs[topic]; j != nil {
-			if j.stored == stored {
+		old := s.jobs[topic]
+		if old != nil {
+			if old.stored == stored {
 				continue
 			}
 			delete(s.jobs, topic)
 			s.unswept = s.unswept || stored == ""
 		}
-		text, start := timetable.CutStart(stored)
-		if start.IsZero() || start.After(now) { // a clock that was fast must not hold the schedule back
-			start = now
-		}
-		if table, err := timetable.Parse(text); err == nil {
-			s.jobs[topic] = &job{plan: plan{topic, stored, table, start}, next: table.Next(now)}
+		if table, err := timetable.Parse(stored); err == nil {
+			s.jobs[topic] = newJob(topic, stored, table, old, now)
 		}
 	}
 }
@@ -237,7 +264,7 @@ func (s *Scheduler) closeEnded(writes *sync.WaitGroup) (done bool) {
 		case s.visiting[topic]:
 			done = false
 		default:
-			home.SetTickNote(progress{noPlan, p.through}.String())
+			home.SetTickNote(p.closed().String())
 			writes.Go(func() { _ = home.Sync() }) // after a failure, the journal or its next leader writes it again
 		}
 	}
@@ -249,7 +276,7 @@ func (s *Scheduler) closeEnded(writes *sync.WaitGroup) (done bool) {
 func (s *Scheduler) startVisit(j *job, now time.Time, visits *sync.WaitGroup) {
 	topic := j.topic
 	t, home := s.ledHere(topic)
-	due := !now.Before(j.next)
+	due := j.isDue(now)
 	clockWentBack := now.Before(j.visited)
 	if s.visiting[topic] {
 		if due && j.err == nil && now.Sub(j.next) >= time.Second {
@@ -265,7 +292,7 @@ func (s *Scheduler) startVisit(j *job, now time.Time, visits *sync.WaitGroup) {
 	}
 	if s.visiting[topic] { // it may fail
 		s.calmUntil = secondAfter(now)
-	} else if j.next.Before(s.calmUntil) {
+	} else if !j.next.IsZero() && j.next.Before(s.calmUntil) {
 		s.calmUntil = j.next
 	}
 }
@@ -309,28 +336,4 @@ func (s *Scheduler) setFailure(j *job, err error) {
 		j.warned = true
 		s.o.Log.Warn("failed to publish the tick of a schedule, retrying", "topic", j.topic, "err", err)
 	}
-}
-
-// Status describes the schedules of all topics, or that of one.
-func (s *Scheduler) Status(only string) map[string]Status {
-	topics, now := []string{only}, s.o.Clocks.Agreed()
-	if only == "" {
-		topics = s.o.Policies.Scheduled()
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	all := map[string]Status{}
-	for _, topic := range topics {
-		text, _ := timetable.CutStart(s.o.Policies.Schedule(topic))
-		table, err := timetable.Parse(text)
-		if err != nil { // it has none
-			continue
-		}
-		status := Status{Next: table.Next(now)}
-		if j := s.jobs[topic]; j != nil && j.err != nil {
-			status.Err, status.Late = j.err, time.Since(j.failing)
-		}
-		all[topic] = status
-	}
-	return all
 }

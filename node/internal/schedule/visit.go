@@ -5,11 +5,9 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"errors"
-	"fmt"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
-	"github.com/nsqmesh/nsqmesh/node/internal/timetable"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -43,9 +41,12 @@ type visit struct {
 
 	// home is the topic's part of its home, or zero if this node does not lead that.
 	home durable.Part
+
+	// progress is what the home has stored, from the start of publish on.
+	progress progress
 }
 
-// run publishes the tick if this node leads the home. Otherwise it creates a missing topic, or says
+// run publishes the ticks if this node leads the home. Otherwise it creates a missing topic, or says
 // why no node can publish a due tick. It returns nil if nothing is left to do until the next tick, or
 // until this node leads the home.
 func (v *visit) run() error {
@@ -95,29 +96,4 @@ func (v *visit) turn() (before int) {
 		}
 	}
 	return min(before, maxTurn)
-}
-
-// publish stores the latest tick that the home lacks, or else the start of a new schedule.
-func (v *visit) publish() error {
-	note := v.home.TickNote()
-	p := parseProgress(note).under(v.plan, v.now)
-	through := time.Unix(p.through, 0).UTC()
-	if p.isAhead(v.now) && !v.table.Next(v.now).After(through) {
-		v.due = true
-		return fmt.Errorf("the clock was set back, and the ticks until %s count as published; unset the schedule and set it again to repeat them",
-			through.Format(time.RFC3339))
-	}
-	if parseProgress(note) != p {
-		note = p.String()
-		v.home.SetTickNote(note)
-		if err := v.home.Sync(); err != nil {
-			return err
-		}
-	}
-	tick, owed := v.table.Latest(through, v.now)
-	if !owed {
-		return nil
-	}
-	v.due = true
-	return v.home.PutTick(v.queue, timetable.Body(tick), note, progress{p.plan, tick.Unix()}.String())
 }

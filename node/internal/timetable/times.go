@@ -1,5 +1,3 @@
-// Package timetable reads the value of the setting schedule, and works out the times of its ticks. They are whole
-// seconds, and depend only on the value and the rules of its time zone, so nodes with the same rules find the same ones.
 package timetable
 
 import (
@@ -26,10 +24,20 @@ var parser = cron.MustNewParser(cron.Minute | cron.Hour | cron.Dom | cron.Month 
 	cron.DowOrDom | cron.StepWildcard | cron.Extended).WithMaxSearchYears(searchYears)
 
 var errForm = errors.New(`must be five fields (minute, hour, day, month, weekday) such as "30 2 * * *", ` +
-	`which may follow a zone such as CRON_TZ=Europe/Berlin, or else @hourly, @daily, @weekly, @monthly, @yearly or "@every 10s"`)
+	`which may follow a zone such as CRON_TZ=Europe/Berlin, or else @hourly, @daily, @weekly, @monthly, @yearly or "@every 10s"; ` +
+	`a JSON object may come last`)
 
-// Table holds the ticks of a schedule. It never changes.
-type Table struct {
+var errLoneZone = errors.New(`is a zone without times: each entry has its zone in front of its five fields, ` +
+	`as in "CRON_TZ=Europe/Berlin 30 2 * * *"`)
+
+// times says when the ticks of an entry are due. It never changes.
+type times struct {
+	// meaning is the text without the ways of naming a zone that make no difference.
+	meaning string
+
+	// zoned is set if the text names a zone, even UTC.
+	zoned bool
+
 	// every is the interval of an @every schedule in seconds, whose ticks count from 1970. It is 0 if
 	// spec is set.
 	every int64
@@ -42,22 +50,30 @@ type Table struct {
 	paced bool
 }
 
-// parse is Parse without the cache.
-func parse(text string) (*Table, error) {
+// parseTimes reads the TIMES of an entry, whose words have single spaces between them.
+func parseTimes(text string) (*times, error) {
 	if len(text) > maxText {
 		return nil, errors.New("is too long for a schedule")
 	}
-	zone, words, err := cutZone(strings.Fields(text))
+	all := strings.Fields(text)
+	zone, words, err := cutZone(all)
+	var t *times
 	switch {
 	case err != nil:
-		return nil, err
-	case len(words) > 1 && words[0] == "@every":
-		if zone != time.UTC {
-			return nil, errors.New("has a zone, which means nothing to @every; write five fields for a time of day")
-		}
-		return parseEvery(strings.Join(words[1:], " "))
+	case len(words) == 0:
+		err = errLoneZone
+	case len(words) == 1 || words[0] != "@every":
+		t, err = parseFields(zone, words)
+	case zone != time.UTC:
+		err = errors.New("has a zone, which means nothing to @every; write five fields for a time of day")
+	default:
+		t, err = parseEvery(strings.Join(words[1:], " "))
 	}
-	return parseFields(zone, words)
+	if err != nil {
+		return nil, err
+	}
+	t.meaning, t.zoned = zone.String()+" "+strings.Join(words, " "), len(words) < len(all)
+	return t, nil
 }
 
 // cutZone returns the zone that the first word names, or UTC, and the other words.
@@ -77,17 +93,17 @@ func cutZone(words []string) (*time.Location, []string, error) {
 	return zone, words[1:], nil
 }
 
-func parseEvery(text string) (*Table, error) {
+func parseEvery(text string) (*times, error) {
 	d, err := typed.Duration(text)
 	if err != nil || d < time.Second || d > longestEvery || d%time.Second != 0 {
 		return nil, errors.New("needs an interval of whole seconds from 1s to 366d, such as 90s or 2h")
 	}
-	return &Table{every: int64(d / time.Second)}, nil
+	return &times{every: int64(d / time.Second)}, nil
 }
 
 // parseFields reads the five fields of a crontab line, or a name such as @daily. It refuses a schedule
 // that never fires.
-func parseFields(zone *time.Location, words []string) (*Table, error) {
+func parseFields(zone *time.Location, words []string) (*times, error) {
 	line := strings.Join(words, " ")
 	named := strings.HasPrefix(line, "@")
 	if (!named && len(words) != 5) || strings.Contains(line, "=") {
@@ -106,7 +122,7 @@ func parseFields(zone *time.Location, words []string) (*Table, error) {
 		return nil, errors.New("has an empty field")
 	}
 	spec.Location = zone
-	t := &Table{spec: spec, paced: spec.Hour&allHours == allHours || line[0] == '*'}
+	t := &times{spec: spec, paced: spec.Hour&allHours == allHours || line[0] == '*'}
 	if t.Next(time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)).IsZero() {
 		return nil, errors.New("never fires, because those months have no such day")
 	}
@@ -115,7 +131,7 @@ func parseFields(zone *time.Location, words []string) (*Table, error) {
 
 // Next returns the first tick after a time, in the schedule's zone. A time of day that a change of the clocks skips comes
 // that much later, and one that it repeats comes only the first time.
-func (t *Table) Next(after time.Time) time.Time {
+func (t *times) Next(after time.Time) time.Time {
 	if t.spec == nil {
 		return time.Unix((after.Unix()/t.every+1)*t.every, 0).UTC()
 	}
@@ -135,7 +151,7 @@ func isRepeated(at time.Time) bool {
 }
 
 // Latest returns the last tick that is after one time and not after now, if there is one.
-func (t *Table) Latest(after, now time.Time) (tick time.Time, found bool) {
+func (t *times) Latest(after, now time.Time) (tick time.Time, found bool) {
 	if tick = t.Next(after); tick.IsZero() || tick.After(now) {
 		return time.Time{}, false
 	}
@@ -151,5 +167,10 @@ func (t *Table) Latest(after, now time.Time) (tick time.Time, found bool) {
 	return tick, true
 }
 
-// Body returns the message of a tick.
-func Body(tick time.Time) string { return `{"at":"` + tick.Format(time.RFC3339) + `"}` }
+// zone returns the time zone in which ticks are written.
+func (t *times) zone() *time.Location {
+	if t.spec == nil {
+		return time.UTC
+	}
+	return t.spec.Location
+}

@@ -68,7 +68,7 @@ func TestAYearHasEachTickOnce(t *testing.T) {
 
 var wrongValues = map[string]string{
 	"": "five fields", "30 2 * *": "five fields", "0 30 2 * * *": "five fields", "@manual": "five fields", "@reboot": "five fields",
-	"CRON_TZ=UTC": "five fields", "TZ=UTC TZ=Local @daily": "five fields", "@every": "five fields",
+	"CRON_TZ=UTC": "a zone without times", "TZ=UTC TZ=Local @daily": "five fields", "@every": "five fields",
 	"61 * * * *": "61", "0 0 30 2 *": "never fires", ", * * * *": "field", "0 0 31 4,6 *": "never fires",
 	"@every 0s": "from 1s", "@every 1500ms": "whole seconds", "@every -1h": "from 1s", "@every 400d": "366d",
 	"CRON_TZ=Asia/Tokyo @every 1d": "means nothing",
@@ -83,27 +83,15 @@ func TestWrongValueSaysWhy(t *testing.T) {
 	}
 }
 
-func FuzzParse(f *testing.F) {
-	for text := range wrongValues {
-		f.Add(text, uint32(0))
+// checkTicks checks that Next and Latest agree about an entry.
+func checkTicks(t *testing.T, e Entry, now time.Time) {
+	first := e.Next(now)
+	if _, found := e.Latest(now, first.Add(-1)); found || !first.After(now) {
+		t.Fatalf("the first tick after %v is %v", now, first)
 	}
-	for _, text := range []string{"@every 1s", "@monthly", "CRON_TZ=Europe/Berlin 30 2 * * *", "*/7 1-3 LW * 5#2"} {
-		f.Add(text, uint32(1824944400))
+	end := first.AddDate(1, 0, 0)
+	last, _ := e.Latest(now, end)
+	if last.After(end) || !e.Next(last).After(end) || !e.Next(last.Add(-time.Second)).Equal(last) {
+		t.Fatalf("the last tick until %v is %v", end, last)
 	}
-	f.Fuzz(func(t *testing.T, text string, second uint32) {
-		table, err := parse(text)
-		if err != nil {
-			return
-		}
-		now := time.Unix(int64(second), 0)
-		first := table.Next(now)
-		if _, found := table.Latest(now, first.Add(-1)); found || !first.After(now) {
-			t.Fatalf("the first tick after %v is %v", now, first)
-		}
-		end := first.AddDate(1, 0, 0)
-		last, _ := table.Latest(now, end)
-		if last.After(end) || !table.Next(last).After(end) || !table.Next(last.Add(-time.Second)).Equal(last) {
-			t.Fatalf("the last tick until %v is %v", end, last)
-		}
-	})
 }
