@@ -135,6 +135,8 @@ func (p *planner) actualPlan(ctx context.Context, nodes ...NodeResult) api.Plan 
 		return api.Plan{}
 	case nodes[0].policy != nil:
 		return nodes[0].policy.Plan()
+	case p.act.Kind == PauseTopic, p.act.Kind == PauseChannel:
+		p.planPause(ctx)
 	case p.act.Kind == Replay:
 		return api.Replay{Skipped: skipped}.Plan(p.act.Topic, p.act.Channel)
 	case p.act.Kind == DropWaiting && len(p.act.IDs) == 0:

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -11,19 +12,6 @@ import (
 
 // alertLateTick is longer than a failover holds a tick up.
 const alertLateTick = 10 * time.Second
-
-// mergeSchedules returns the worst report about each topic, because only some nodes know that a tick is late.
-func mergeSchedules(policies replies[policyAnswer]) map[string]*api.Schedule {
-	all := map[string]*api.Schedule{}
-	for _, answer := range policies.answered() {
-		for topic, s := range answer.Schedules {
-			if all[topic] == nil || s.LateMs > all[topic].LateMs {
-				all[topic] = &s
-			}
-		}
-	}
-	return all
-}
 
 // isLate reports whether a schedule needs attention. s may be nil.
 func isLate(s *api.Schedule) bool { return s != nil && s.LateMs >= alertLateTick.Milliseconds() }
@@ -59,4 +47,19 @@ func (s *MeshState) uncreatedScheduleAlerts() (list []Alert) {
 		}
 	}
 	return list
+}
+
+// scheduleNotes returns a note on the topics whose ticks nobody gets, as when a worker has misspelt the name. It is no
+// alert, because a first deploy may set the schedule before it starts the workers.
+func (s *MeshState) scheduleNotes() []string {
+	var unread []string
+	for i := range s.Topics {
+		if t := &s.Topics[i]; t.Schedule != nil && !t.Schedule.LastTick.IsZero() && t.Channels == 0 {
+			unread = append(unread, t.Name)
+		}
+	}
+	if unread == nil {
+		return nil
+	}
+	return []string{fmt.Sprintf("no channel gets the scheduled ticks of %s: start a worker, or check the name that it uses", theTopics(unread))}
 }

@@ -336,6 +336,9 @@ type TopicDetail struct {
 
 	// RetryNote says in words about how long a failing message is retried. It may be empty.
 	RetryNote string `json:"retry_note"`
+
+	// ScheduleEntries lists the entries of its schedule. It is empty without one.
+	ScheduleEntries []api.ScheduleEntry `json:"schedule_entries"`
 }
 
 // ChannelDetail is one channel with its consumers.

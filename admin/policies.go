@@ -25,6 +25,9 @@ type policyAnswer struct {
 
 	// Schedules has the state of each schedule, by topic.
 	Schedules map[string]api.Schedule `json:"schedules"`
+
+	// ScheduleEntries has the entries of the topic that the request names.
+	ScheduleEntries []api.ScheduleEntry `json:"schedule_entries"`
 }
 
 // Policies lists the policies of all nodes.

@@ -41,7 +41,7 @@ func (s *MeshState) Overview() *Overview {
 	}
 	return &Overview{
 		Coverage: s.Coverage, Totals: s.Totals, NodeRows: s.Nodes, Alerts: s.Alerts(), Hazards: s.hazards(),
-		Notes:   slices.Concat(s.crashNotes(), s.lockoutNotes(), unreplicatedHomeNotes(nodes), s.seedNotes(), s.fieldNotes()),
+		Notes:   slices.Concat(s.crashNotes(), s.lockoutNotes(), unreplicatedHomeNotes(nodes), s.seedNotes(), s.fieldNotes(), s.scheduleNotes()),
 		Deepest: topRows(s.Channels, func(c *ChannelRow) float64 { return float64(c.Depth) }),
 		Busiest: topRows(s.Topics, func(t *TopicRow) float64 { return float64(t.Rates.In) }),
 	}
@@ -96,6 +96,10 @@ func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (*TopicD
 	}
 	d.Policy = durability.effectivePolicy(name, "")
 	d.RetryNote = durability.rules.For(name).RetryNote()
+	d.ScheduleEntries = []api.ScheduleEntry{}
+	if durability.schedules[name] != nil {
+		a.addSchedule(ctx, s.members, d)
+	}
 	a.addDisk(ctx, s.members, d)
 	channels, err := a.channelsInLookups(ctx, name)
 	d.KnownOnly = filter(channels, func(channel string) bool {

@@ -33,6 +33,9 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 	channel := q.Get("channel")
 	answer.Homes = a.Homes(topic)
 	answer.Schedules = Schedules(a.Node, topic)
+	for _, e := range a.ScheduleEntries(topic) {
+		answer.ScheduleEntries = append(answer.ScheduleEntries, api.ScheduleEntry{Times: e.Times, Body: e.Body, Off: e.Off, NextTick: e.Next, LastTick: e.Last})
+	}
 	for _, rule := range a.Policies() {
 		if !hasTopic || (policy.Concerns(rule.Pattern, topic) && (channel == "" || policy.Applies(rule.Pattern, topic, channel))) {
 			answer.Rules = append(answer.Rules, api.PolicyRule{Pattern: rule.Pattern, Policy: rule.Policy, Source: rule.Source})
@@ -48,7 +51,7 @@ func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
 func Schedules(n *node.Node, topic string) map[string]api.Schedule {
 	all := map[string]api.Schedule{}
 	for name, status := range n.Schedules(topic) {
-		s := api.Schedule{NextTick: status.Next}
+		s := api.Schedule{NextTick: status.Next, LastTick: status.Last, LastKnown: status.LastKnown}
 		if status.Err != nil {
 			s.Obstacle, s.LateMs = status.Err.Error(), status.Late.Milliseconds()
 		}

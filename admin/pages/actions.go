@@ -100,6 +100,9 @@ type confirmation struct {
 
 	// TypedDue is the new due time as the user typed it.
 	TypedDue string
+
+	// Switch is nil unless a change of a policy only switches an entry of a schedule.
+	Switch *entrySwitch
 }
 
 // On returns the nodes that the action concerns.
@@ -121,7 +124,10 @@ type choice struct {
 	Chosen      bool
 }
 
-func (p *Pages) showConfirmation(v *visit) error { return p.confirm(v, parseAction(v.req), "") }
+func (p *Pages) showConfirmation(v *visit) error {
+	a, problem := p.readAction(v.req)
+	return p.confirm(v, a, problem)
+}
 
 // confirm shows the confirmation page of an action. problem describes the error in the previously submitted fields, if any.
 func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
@@ -134,7 +140,7 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 	if !a.HasSubject() {
 		return fmt.Errorf("this address does not name the right topic, channel or node for the action %s: %w", a.Kind, admin.ErrNotFound)
 	}
-	form := confirmation{Action: a, Problem: problem, Back: p.cameFrom(v, a)}
+	form := confirmation{Action: a, Problem: problem, Back: p.cameFrom(v, a), Switch: switchOf(v.req, a)}
 	err := p.loadSubject(v, &form)
 	if err == nil {
 		err = p.loadChoices(v, &form)
@@ -144,6 +150,10 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 		form.Plan, _ = p.planOf(v.ctx(), form.Action)
 	}
 	v.Title, v.Body = kindLabel(a.Kind)+" "+subject(a), form
+	if form.Switch != nil {
+		v.Title = "Switch " + form.Switch.To + " an entry of " + a.Pattern
+		form.Plan.Notes = slices.DeleteFunc(form.Plan.Notes, form.Switch.isBeside)
+	}
 	return err
 }
 
@@ -303,13 +313,14 @@ func succeeded(r *admin.Result) bool { return r.OK || r.Complete }
 // do performs a confirmed action and redirects to the page that the user came from. If the action is rejected, it shows the form
 // again with the submitted values.
 func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
-	v, a := p.visit(req), parseAction(req)
+	v := p.visit(req)
+	a, problem := p.readAction(req)
 	what := a
 	if a.Kind == admin.Disconnect { // a connection belongs to a node; the channel only serves the redirect
 		what.Topic, what.Channel = "", ""
 	}
 	mustAsk, err := p.needsConsent(req, a)
-	if mustAsk {
+	if mustAsk || problem != "" {
 		p.page("confirm", "", p.showConfirmation)(w, req)
 		return
 	}

@@ -105,6 +105,7 @@ const shownPublishers = 50
 type topic struct {
 	*admin.TopicDetail
 	detail
+	Entries []entryRow
 }
 
 // topic shows one topic with its channels, publishers and nodes.
@@ -128,7 +129,7 @@ func (p *Pages) topic(v *visit) error {
 	if v.mesh.IsDeadLetterTopic(name) {
 		tiles.depth.Note = "dead letters"
 	}
-	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(minorTiles(v, t.Counts), duplicateTiles(t)...)}}
+	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(minorTiles(v, t.Counts), duplicateTiles(t)...)}, p.entryRows(v, t)}
 	body.Tiles = append(body.Tiles, tickTiles(v, t.Schedule)...)
 	body.Tags = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...)
 	body.Channels = p.channelsOf(v, t)

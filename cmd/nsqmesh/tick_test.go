@@ -1,6 +1,13 @@
 package main
 
-import "testing"
+import (
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
 
 func TestNextTickIsShown(t *testing.T) {
 	o := startOperator(t)
@@ -10,4 +17,46 @@ func TestNextTickIsShown(t *testing.T) {
 	o.shows("/api/v1/topics/t", `"next_tick": ?"\S+T02:30:00\+05:30"`)
 	o.serves(o.nodes[1].HTTP+"/metrics", `nsqmesh_topic_tick_late_seconds{topic="t"} 0\n`)
 	o.says(0, "the schedule of t stays", "topic", "delete", "t")
+}
+
+// switchesEntry sends the form that switches an entry of the topic t, and checks the page that follows.
+func (o operator) switchesEntry(entry, to, pattern string) {
+	o.Helper()
+	o.submits(0, "change-policy", "", pattern, "topic", "", "pattern", "t", "entry", entry, "switch", to, "back", "/topics/t")
+}
+
+func TestOwnerSeesAndSteersTheEntriesOfASchedule(t *testing.T) {
+	const often, rare = `@every 1s {"job":"a;b"}`, `0 0 29 2 * {"job":"<i>"}`
+	o := startOperator(t)
+	o.says(1, "line 2: `@daily {` has a body that is no JSON object", "policy", "change", "t", "schedule=@hourly\n@daily {")
+	o.says(0, "for `"+rare+"`, the next ticks are ", "policy", "change", "t", "replace=/job", "schedule="+often+"\n"+rare)
+	o.await(0, `@every 1s +20\S+Z +20\S+Z +\{"job":"a;b"\}\n0 0 29 2 \* +\d+-02-29T00:00:00Z +none recorded +\{"job":"<i>"\}`, "topic", "info", "t")
+	o.await(0, "no channel gets the scheduled ticks of the topic t", "status")
+	o.says(0, "schedule = '''\n"+often+"\n"+rare+"\n'''\n", "export")
+	o.shows("/topics/t", `href="/actions/publish\?[^"]*body=%7B%22at%22%3A%2220[^"]*job%22%3A%22a%3Bb%22%7D[^>]*>Run now`)
+	o.shows("/topics/t", `<code>\{&#34;job&#34;:&#34;&lt;i&gt;&#34;\}</code>`)
+
+	o.run("channel", "create", "t/c")
+	o.says(0, "note: the schedule of t goes on", "topic", "pause", "t")
+	o.says(0, "note: the schedule of t goes on", "channel", "pause", "t/c")
+	o.shows("/actions/pause-topic?topic=t", "the schedule of t goes on")
+
+	o.switchesEntry(often, "off", "changed for the whole mesh")
+	o.await(0, `@every 1s +off +20\S+Z +\{"job":"a;b"\}\n0 0 29 2 \* +20`, "topic", "info", "t")
+	o.shows("/topics/t", ">Switch on<")
+	o.shows("/actions/change-policy?pattern=t&switch=off&entry=@daily", "no longer has this entry")
+}
+
+// A policy of the mesh would hide all later edits of the file.
+func TestPageDoesNotSwitchAnEntryOfAConfigFile(t *testing.T) {
+	nodes := servertest.StartMesh(t, 1, func(o *server.Options) {
+		o.Policies = []policy.Rule{{Pattern: "t", Policy: policy.Policy{"schedule": "@daily; @hourly"}, Source: policy.File}}
+	})
+	o := operator{T: t, nodes: nodes}
+	o.shows("/topics/t", ">Switch off<")
+	o.switchesEntry("@daily", "off", `config files, so write &#34;off&#34; in front`)
+	if listed := o.run("policy", "list"); strings.Contains(listed, "mesh") {
+		t.Errorf("the policies are:\n%s", listed)
+	}
+	o.says(0, "this hides the schedule in the config file", "policy", "change", "t", "schedule=off @daily; @hourly")
 }

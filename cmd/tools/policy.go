@@ -43,6 +43,12 @@ usage: nsqmesh policy list [TOPIC]    all policies, or those of a topic
     nsqmesh policy change nightly schedule='CRON_TZ=Europe/Berlin 30 2 * * *'
         publish a message each night; the answer shows the next three times
 
+    nsqmesh policy change reports replace=/job schedule='
+        0 6 * * MON-FRI {"job": "sales"}
+        off @every 1h {"job": "sync"}'
+        two periodic jobs with bodies, of which one is switched off; a tick
+        replaces the unfinished one of its job
+
     nsqmesh policy info orders.eu
         most general first; for each setting, the most specific policy wins
 

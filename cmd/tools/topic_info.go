@@ -7,6 +7,7 @@ import (
 	"math"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -51,6 +52,7 @@ func (t topicInfo) print(std cli.Stdio) {
 	p := cli.NewPaint(std.Out, std.Environ)
 	fmt.Fprintln(std.Out, p.Title("topic "+t.Name))
 	t.printFacts(std, p)
+	t.scheduleTable().PrintSection(std.Out, p, "")
 	t.printTables(std, p, "no policy applies")
 }
 
@@ -86,6 +88,10 @@ func (t topicInfo) printFacts(std cli.Stdio, p cli.Paint) {
 	if t.Schedule != nil && !t.Schedule.NextTick.IsZero() {
 		next := t.Schedule.NextTick
 		add("next tick", "%s, in %s", next.Format(time.RFC3339), admin.FormatDuration(max(time.Until(next), time.Second)))
+	}
+	if t.Schedule != nil && !t.Schedule.LastTick.IsZero() {
+		last := t.Schedule.LastTick
+		add("last tick", "%s, %s ago", last.Format(time.RFC3339), admin.FormatDuration(max(time.Since(last), time.Second)))
 	}
 	add("retention", "%s", cmp.Or(s.Retention(), "none"))
 	if d := t.Disk; d != nil && d.RetainedMessages > 0 {
@@ -139,6 +145,24 @@ func oldest(ms int64) string {
 	return ", the oldest from " + ageCell(ms) + " ago"
 }
 
+// scheduleTable lists the entries of the schedule. The body comes last, because it may be long.
+func (t topicInfo) scheduleTable() *cli.Table {
+	table := &cli.Table{Head: []string{"SCHEDULE", "NEXT TICK", "LAST PUBLISHED", "BODY"}}
+	for _, e := range t.ScheduleEntries {
+		next, last := "off", "not known"
+		if !e.Off {
+			next = e.NextTick.Format(time.RFC3339)
+		}
+		if !e.LastTick.IsZero() {
+			last = e.LastTick.Format(time.RFC3339)
+		} else if t.Schedule.LastKnown {
+			last = "none recorded"
+		}
+		table.Add(e.Times, next, last, e.Body)
+	}
+	return table
+}
+
 func (t topicInfo) channelTable(p cli.Paint) *cli.Table {
 	table := &cli.Table{Head: []string{"CHANNEL", " DEPTH", " OLDEST", " IN FLIGHT", " DEFERRED", " CONSUMERS", "STATE"}}
 	for _, c := range t.ChannelRows {
@@ -190,6 +214,9 @@ func (t topicInfo) policyTable() *cli.Table {
 		}
 		if len(s.Nodes) > 0 {
 			source += ", on " + strings.Join(s.Nodes, ", ")
+		}
+		if s.Setting == policy.ScheduleSetting && len(t.ScheduleEntries) > 1 && len(s.Nodes) == 0 { // it would make the table very wide
+			s.Value = "the " + strconv.Itoa(len(t.ScheduleEntries)) + " entries above"
 		}
 		table.Add(s.Setting, s.Value, s.Pattern, source)
 	}

@@ -63,6 +63,9 @@ type Policies struct {
 
 	// Schedules holds the state of each topic that has a schedule, by the topic's name.
 	Schedules map[string]Schedule `json:"schedules,omitempty"`
+
+	// ScheduleEntries lists the entries of the topic's schedule, if the request names a topic.
+	ScheduleEntries []ScheduleEntry `json:"schedule_entries,omitempty"`
 }
 
 // Home says where all publishes of a topic are stored now.

@@ -13,6 +13,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -32,6 +33,7 @@ func TestScreenshots(t *testing.T) {
 	}
 	t.Run("shop", photographShop)
 	t.Run("tutorial", photographTutorial)
+	t.Run("schedule", photographSchedule)
 }
 
 func photographShop(t *testing.T) {
@@ -67,6 +69,22 @@ func photographTutorial(t *testing.T) {
 	page.awaitOffer(channel, "Retry all now")
 	page.says(channel, "Deferred 1 ", "the printer is jammed")
 	page.screenshot("failed-job-light")
+}
+
+// photographSchedule shows a topic like that of docs/scheduling.md, after the first tick of its quickest entry.
+func photographSchedule(t *testing.T) {
+	const topic = "/topics/reports"
+	b, node := startBrowser(t), startNode(t, "--node-name=node1")
+	page := b.open("http://"+node.addr.AdminHTTP, 1280, 472)
+	post(t, node.nsqd("/topic/create?topic=reports"), "")
+	post(t, node.nsqd("/channel/create?topic=reports&channel=workers"), "")
+	post(t, node.nsqd("/policy/change?pattern=reports"), `{"replace": "/job", "schedule": `+strconv.Quote(`
+		CRON_TZ=Europe/Berlin 30 2 * * * {"job": "sales"}
+		off @every 1h {"job": "sync", "full": false}
+		@every 10s {"job": "rates"}`)+`}`)
+	time.Sleep(15 * time.Second)
+	page.visit(topic)
+	page.screenshot("schedule-light")
 }
 
 // screenshot saves the window as a PNG with a palette, which is enough for these pages.

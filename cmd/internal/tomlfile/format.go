@@ -4,11 +4,13 @@ import (
 	"fmt"
 	"regexp"
 	"strings"
+	"unicode"
 
 	"github.com/BurntSushi/toml"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // FormatMesh returns the file of a mesh, the same for the same definition. An export with gaps gets no [end], so it cannot prune.
@@ -18,7 +20,7 @@ func FormatMesh(e api.Export) string {
 	for _, pattern := range sortedKeys(e.Policies) {
 		fmt.Fprintf(&b, "\n[%v]\n", toml.Key{PolicyKey, pattern})
 		for _, name := range sortedKeys(e.Policies[pattern]) {
-			fmt.Fprintf(&b, "%v = %s\n", toml.Key{name}, formatValue(e.Policies[pattern][name]))
+			fmt.Fprintf(&b, "%v = %s\n", toml.Key{name}, formatValue(name, e.Policies[pattern][name]))
 		}
 	}
 	for _, topic := range sortedKeys(e.Topics) {
@@ -36,11 +38,25 @@ func FormatMesh(e api.Export) string {
 var bare = regexp.MustCompile(`^(true|false|0|[1-9][0-9]{0,17})$`)
 
 // formatValue writes a setting as TOML: booleans and plain integers bare, and anything else in quotes.
-func formatValue(text string) string {
-	if bare.MatchString(text) {
+func formatValue(name, text string) string {
+	switch {
+	case bare.MatchString(text):
 		return text
+	case name == policy.ScheduleSetting:
+		return formatSchedule(text)
 	}
 	return quote(text)
+}
+
+// formatSchedule writes entries with bodies as a crontab: each on its own line, and without escaping their quotes.
+func formatSchedule(text string) string {
+	const literal = "'''"
+	lines := policy.ScheduleLines(text)
+	isPlain := !strings.ContainsAny(lines, "\n{")
+	if isPlain || strings.Contains(text, literal) || strings.ContainsFunc(text, unicode.IsControl) {
+		return quote(text)
+	}
+	return literal + "\n" + lines + "\n" + literal
 }
 
 const listWidth = 68

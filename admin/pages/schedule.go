@@ -1,0 +1,101 @@
+package pages
+
+import (
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// tickTiles show the next tick of a schedule, which may be nil.
+func tickTiles(v *visit, s *api.Schedule) []tile {
+	if s == nil || s.NextTick.IsZero() {
+		return nil
+	}
+	return []tile{{Name: "Next tick", Value: timeUntil(s.NextTick), Note: v.dueTime(s.NextTick)}}
+}
+
+func timeUntil(t time.Time) string {
+	return "in " + admin.FormatDuration(max(time.Until(t), time.Second))
+}
+
+// entryRow is an entry of a schedule on its topic's page.
+type entryRow struct {
+	api.ScheduleEntry
+
+	// Left says how far away the next tick is.
+	Left string
+
+	Actions []link
+}
+
+func (p *Pages) entryRows(v *visit, t *admin.TopicDetail) []entryRow {
+	return mapSlice(t.ScheduleEntries, func(e api.ScheduleEntry) entryRow {
+		row, entry := entryRow{ScheduleEntry: e, Left: timeUntil(e.NextTick)}, strings.TrimSpace(e.Times+" "+e.Body)
+		if v.MayOn(admin.Publish, t.Name, "") {
+			row.Actions = append(row.Actions, link{Label: "Run now", Of: entry, Path: p.actionLink(admin.Publish, "topic", t.Name, "body", tickNow(e))})
+		}
+		if v.May(admin.ChangePolicy) {
+			to := "off"
+			if e.Off {
+				to = "on"
+			}
+			path := p.actionLink(admin.ChangePolicy, "pattern", t.Name, "entry", entry, "switch", to)
+			row.Actions = append(row.Actions, link{Label: "Switch " + to, Of: entry, Path: path})
+		}
+		return row
+	})
+}
+
+// tickNow returns the message of an entry for the present time. Workers need not tell it from a tick.
+func tickNow(e api.ScheduleEntry) string {
+	at := `{"at":"` + time.Now().In(e.NextTick.Location()).Format(time.RFC3339) + `"`
+	if members, hasBody := strings.CutPrefix(e.Body, "{"); hasBody {
+		return at + "," + members
+	}
+	return at + "}"
+}
+
+// entrySwitch is a change of a policy that only switches an entry of its schedule.
+type entrySwitch struct {
+	// Entry has the times and the body, and To is "off" or "on".
+	Entry, To string
+
+	// Possible is set once the action has been worked out.
+	Possible bool
+}
+
+// isBeside reports whether a note of the preview is beside the point. That has a note for each entry.
+func (s *entrySwitch) isBeside(note string) bool {
+	return s.To == "off" || !strings.Contains(note, s.Entry)
+}
+
+// readAction is parseAction, and also works out the action of an entrySwitch. It does so from the present schedule, so
+// that an old page undoes no later edit. problem says why the switch is not possible.
+func (p *Pages) readAction(req *http.Request) (a admin.Action, problem string) {
+	a = parseAction(req)
+	s := switchOf(req, a)
+	if s == nil {
+		return a, ""
+	}
+	t, err := p.Admin.Topic(req.Context(), a.Pattern)
+	var switched admin.Action
+	if err == nil {
+		switched, err = t.SwitchEntry(s.Entry, s.To == "off")
+	}
+	if err != nil {
+		return admin.Action{Kind: a.Kind, Pattern: a.Pattern}, "Not possible here: " + err.Error() + "."
+	}
+	return switched, ""
+}
+
+// switchOf returns the switch that a request asks for, or nil.
+func switchOf(req *http.Request, a admin.Action) *entrySwitch {
+	to := req.FormValue("switch")
+	if a.Kind != admin.ChangePolicy || (to != "off" && to != "on") {
+		return nil
+	}
+	return &entrySwitch{Entry: req.FormValue("entry"), To: to, Possible: len(a.Policy) > 0}
+}
