@@ -177,7 +177,7 @@ func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model
 		nodeFaults: map[int]int{}, nodeFaultEnded: map[int]time.Duration{}, badDisk: map[int]diskFault{}, shortOfSpace: map[int]bool{},
 		topics: map[string]*topic{}, messages: map[string]*message{}, byName: map[string]*message{}, rules: rules{},
 	}
-	m.ticks.seen = map[time.Duration]string{}
+	m.ticks.seen, m.ticks.latest = map[Tick]string{}, map[string]time.Duration{}
 	for _, node := range nodes {
 		m.up[node] = true
 	}

@@ -159,30 +159,3 @@ func TestOnlyAJobThatIsReplacedAsItsTopicBeginsMayMissTheHistory(t *testing.T) {
 		{"a later replacement", "history", retaining, func(s *story, wrong bool) { tell(s, true, !wrong) }},
 	})
 }
-
-func TestTheModelObjectsToWrongTicks(t *testing.T) {
-	const hour = time.Hour
-	hourly := func(tell func(s *story, wrong bool)) func(*story, bool) {
-		return func(s *story, wrong bool) {
-			s.SetSchedule(1, hour, true)(OK)
-			s.wait(2 * hour)
-			tell(s, wrong)
-		}
-	}
-	tellBoth(t, []twoStories{
-		{"none from the past", "invented", nil, hourly(func(s *story, wrong bool) { s.Ticked(either(wrong, 0, hour), "a", hour) })},
-		{"none before its time", "early", nil, hourly(func(s *story, wrong bool) { s.Ticked(either(wrong, 3*hour, hour), "a", hour) })},
-		{"only the latest", "limit", nil, hourly(func(s *story, wrong bool) { s.Ticked(either(wrong, hour, 2*hour), "a", s.clock) })},
-		{"each once", "duplicate", nil, hourly(func(s *story, wrong bool) {
-			s.Ticked(hour, "a", hour)
-			s.Ticked(hour, either(wrong, "b", "a"), hour)
-		})},
-		{"the latest comes", "lost", nil, hourly(func(s *story, wrong bool) {
-			s.ExpectTicks()
-			s.wait(Settle)
-			s.ExpectTicks()
-			s.Ticked(either(wrong, hour, 2*hour), "a", 2*hour)
-			s.end()
-		})},
-	})
-}

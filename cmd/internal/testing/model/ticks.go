@@ -8,18 +8,55 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// One topic may have a schedule "@every", and is then synced or replicated. Its intervals divide a day, and the model's
-// time begins at midnight, so a tick is a multiple of its interval.
+// One topic may have a schedule of "@every" entries, and is then synced or replicated. Their intervals divide a day, and
+// the model's time begins at midnight, so a tick is a multiple of its interval. Each entry has its promise by itself,
+// whatever happens to the others.
+
+// Schedule is the policy of that topic.
+type Schedule struct {
+	// Entries has those that are not off.
+	Entries []Entry
+
+	Storage
+}
+
+// Entry gives a job a tick at each multiple of an interval. Several entries may have the same job.
+type Entry struct {
+	// Job is the id in the body, or "" for an entry without one.
+	Job string
+
+	Every time.Duration
+}
+
+// Storage is the rest of the policy. A change of it may hold ticks up.
+type Storage struct {
+	Replicated bool
+
+	// Home names a node, or is "".
+	Home string
+
+	// Replaces is set if a tick replaces the unfinished one of its job.
+	Replaces bool
+}
+
+// Tick is a message of the schedule.
+type Tick struct {
+	Job string
+	At  time.Duration
+}
+
+func (t Tick) String() string { return fmt.Sprintf("the tick of %q at %v", t.Job, t.At) }
 
 // ticks is what is known of that topic.
 type ticks struct {
-	schedule setting[interval]
+	schedule setting[Schedule]
 
-	// seen holds the id of the message of each tick that has come.
-	seen map[time.Duration]string
+	// seen holds the id of the message of each tick that has come, and latest the time of each job's latest.
+	seen   map[Tick]string
+	latest map[string]time.Duration
 
 	// owed holds the ticks that have to come.
-	owed []time.Duration
+	owed []Tick
 
 	// sound is since when nothing has kept ticks back, or 0 while something does.
 	sound time.Duration
@@ -28,26 +65,33 @@ type ticks struct {
 	wiped bool
 }
 
-type interval struct {
-	every      time.Duration // 0 without a schedule
-	replicated bool
-	since      time.Duration // when the call began
+// SetSchedule says that a call begins which sets the schedule or, without entries, stops it. It returns the function to
+// call with the outcome.
+func (m *Model) SetSchedule(node int, s Schedule) func(Outcome) {
+	c, end := m.begin(node)
+	t := &m.ticks
+	t.schedule.add(m, node, c, s)
+	if !t.onlyEditsEntries(c) {
+		t.sound = 0
+	}
+	return end
 }
 
-// SetSchedule says that a call begins which sets the schedule or, with 0, unsets it. It returns the function to call with
-// the outcome.
-func (m *Model) SetSchedule(node int, every time.Duration, replicated bool) func(Outcome) {
-	c, end := m.begin(node)
-	m.ticks.schedule.add(m, node, c, interval{every, replicated, m.now()})
-	m.ticks.sound = 0
-	return end
+// onlyEditsEntries reports whether a change is one of a running schedule that leaves its storage alone.
+func (t *ticks) onlyEditsEntries(c *change) bool {
+	i := slices.IndexFunc(t.schedule, func(v version[Schedule]) bool { return v.change == c })
+	if i < 1 || c.mayBeOverruled {
+		return false
+	}
+	before, after := t.schedule[i-1], t.schedule[i]
+	return len(before.knownTo) > 0 && !before.mayBeOverruled && len(before.value.Entries) > 0 && before.value.Storage == after.value.Storage
 }
 
 // loseTicks records that a node has lost its disk. An owed tick is excused like a message that may be on any node.
 func (m *Model) loseTicks(node int) {
 	t := &m.ticks
 	tick := &message{batch: &batch{}, survives: Wipe, mayBeElsewhere: true}
-	if slices.ContainsFunc(t.schedule, func(v version[interval]) bool { return !v.value.replicated }) {
+	if slices.ContainsFunc(t.schedule, func(v version[Schedule]) bool { return !v.value.Replicated }) {
 		tick.survives = PowerCut
 	}
 	if (loss{event{kind: crashed, node: node, blow: Wipe}, m, tick, anyChannel}).excuse() != nil {
@@ -55,14 +99,16 @@ func (m *Model) loseTicks(node int) {
 	}
 }
 
-// ExpectTicks is called every second. A sound mesh owes the latest tick, even if that fell into an outage.
+// ExpectTicks is called every second. A sound mesh owes the latest tick of each entry, even if that fell into an outage.
 func (m *Model) ExpectTicks() {
 	m.passTime()
 	t := &m.ticks
 	possible := t.schedule.possible(m)
 	s := possible[0]
-	mayLackHome := t.wiped || (s.replicated && len(m.up) < 3)
-	if !m.Settled() || len(possible) > 1 || s.every == 0 || mayLackHome {
+	mayLackHome := t.wiped || (s.Replicated && len(m.up) < 3)
+	mayMove := slices.ContainsFunc(possible, func(other Schedule) bool { return other.Storage != s.Storage })
+	disturbs := func(c *change) bool { return m.within(Settle, c.at) && !t.onlyEditsEntries(c) }
+	if !m.hasRecovered() || slices.ContainsFunc(m.changes, disturbs) || mayMove || mayLackHome {
 		t.sound = 0
 		return
 	}
@@ -70,48 +116,77 @@ func (m *Model) ExpectTicks() {
 		t.sound = m.now()
 	}
 	reached := m.now() - m.skew - 2*transit // by every clock, with time to publish
-	tick := reached.Truncate(s.every)
-	if set := m.now() - t.schedule.age(m); reached > t.sound+m.skew && tick > set+2*m.skew && !slices.Contains(t.owed, tick) {
-		invariants.Sometimes("check: a tick has to come")
-		t.owed = append(t.owed, tick)
+	for _, e := range s.Entries {
+		if slices.ContainsFunc(possible, func(other Schedule) bool { return !slices.Contains(other.Entries, e) }) {
+			continue
+		}
+		tick := Tick{e.Job, reached.Truncate(e.Every)}
+		if reached > t.sound+m.skew && tick.At > t.runningSince(e)+2*m.skew && !slices.Contains(t.owed, tick) {
+			invariants.Sometimes("check: a tick has to come")
+			t.owed = append(t.owed, tick)
+		}
 	}
 }
 
+// runningSince returns the latest time at which an entry of the present schedule may have been set. A change keeps that
+// time only if its node has surely had the entry.
+func (t *ticks) runningSince(e Entry) (since time.Duration) {
+	hadEntry := false
+	for _, v := range t.schedule {
+		if v.refused {
+			continue
+		}
+		if !hadEntry || v.mayBeOverruled {
+			since = v.at
+		}
+		tookEffect := len(v.knownTo) > 0 && !v.mayBeOverruled
+		hadEntry = slices.Contains(v.value.Entries, e) && (tookEffect || (hadEntry && !v.mayBeOverruled))
+	}
+	return since
+}
+
 // Ticked checks the delivery of a tick, in a message with that id and timestamp.
-func (m *Model) Ticked(tick time.Duration, id string, stamped time.Duration) {
+func (m *Model) Ticked(tick Tick, id string, stamped time.Duration) {
 	m.passTime()
 	t := &m.ticks
-	var longest time.Duration // of the schedules that have this tick
+	var longest time.Duration // of the entries that have this tick
 	for i, v := range t.schedule {
-		if s := v.value; !v.refused && s.every > 0 && tick%s.every == 0 && tick > s.since-m.skew && !m.endedBefore(i, tick) {
-			longest = max(longest, s.every)
+		if v.refused || tick.At <= v.began-m.skew || m.endedBefore(i, tick.At) {
+			continue
+		}
+		for _, e := range v.value.Entries {
+			if e.Job == tick.Job && tick.At%e.Every == 0 {
+				longest = max(longest, e.Every)
+			}
 		}
 	}
 	switch first, again := t.seen[tick]; {
 	case longest == 0:
-		m.Broken("invented", "the tick of %v came, which no schedule had at that time", tick)
-	case tick > m.now()+m.skew:
-		m.Broken("early", "the tick of %v came before its time", tick)
+		m.Broken("invented", "%v came, which no entry had at that time", tick)
+	case tick.At > m.now()+m.skew:
+		m.Broken("early", "%v came before its time", tick)
 	case again && first != id && !t.wiped:
-		m.Broken("duplicate", "the tick of %v came as %s and as %s", tick, first, id)
-	case stamped > tick+longest+m.skew+transit && m.lastFault < tick-m.skew: // a fault may hold a write up
-		m.Broken("limit", "the tick of %v was published at %v, when a later one was due", tick, stamped)
+		m.Broken("duplicate", "%v came as %s and as %s", tick, first, id)
+	case stamped > tick.At+longest+m.skew+transit && m.lastFault < tick.At-m.skew: // a fault may hold a write up
+		m.Broken("limit", "%v was published at %v, when a later one was due", tick, stamped)
 	}
-	t.seen[tick] = id
+	t.seen[tick], t.latest[tick.Job] = id, max(t.latest[tick.Job], tick.At)
 }
 
 // endedBefore reports whether all nodes had replaced a version of the schedule before a tick.
 func (m *Model) endedBefore(index int, tick time.Duration) bool {
-	return slices.ContainsFunc(m.ticks.schedule[index+1:], func(v version[interval]) bool {
+	return slices.ContainsFunc(m.ticks.schedule[index+1:], func(v version[Schedule]) bool {
 		return m.isKnownEverywhere(v.change) && !v.mayBeOverruled && m.isStable() && max(v.at, m.lastDisruption)+Settle+m.skew < tick
 	})
 }
 
-// missing returns the ticks that have yet to come, in words.
+// missing returns the ticks that have yet to come, in words. Under replace, only a later tick of its job stands for one.
 func (t *ticks) missing() (all []string) {
+	replaces := slices.ContainsFunc(t.schedule, func(v version[Schedule]) bool { return v.value.Replaces && !v.refused })
 	for _, tick := range t.owed {
-		if t.seen[tick] == "" {
-			all = append(all, fmt.Sprint("the tick of ", tick))
+		replaced := replaces && tick.Job != "" && t.latest[tick.Job] > tick.At
+		if t.seen[tick] == "" && !replaced {
+			all = append(all, tick.String())
 		}
 	}
 	return all

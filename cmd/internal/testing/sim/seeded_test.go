@@ -196,6 +196,7 @@ var controls = map[string][]control{
 			"mesh keys=2; policy durability=fsync dedupe=/id; create; wait for=6s; publish; disk fault=stall; race"},
 		{"replace", ignoring("POST /policy/set"), "replaced", "mesh keys=2 jobs=1; create; policy replace=/job; wait for=6s; publish count=2; consume"},
 		{"schedule", ignoring("POST /policy/change"), "lost", "mesh; schedule schedule=3s; wait"},
+		{"entries", ignoring("POST /policy/change"), "lost", "mesh; schedule entries=a:3s+b:2s:off replace=yes; wait"},
 		{"RDY", exceedReady, "limit", "mesh; create; publish count=3; consume; wait for=1s"},
 		{"timestamps", restamp, "timestamp", requeueOne},
 		{"setting the clock hastens nothing", seeded.DeferByWall, "early", "mesh; create; consume; publish defer=20s; clock ahead=15s; publish; wait for=9s"},

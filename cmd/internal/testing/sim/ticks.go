@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -16,22 +17,51 @@ import (
 // tickTopic is the topic with a schedule. The model knows only its ticks.
 const tickTopic = "ticks"
 
-const scheduleArgs = "node=N schedule=D replicas=N home=S " + crashArgs
+const scheduleArgs = "node=N schedule=D entries=S replace=yes replicas=N home=S " + crashArgs
 
-// setSchedule gives tickTopic a tick at each multiple of an interval or, without one, none. From
-// the first such step on, a consumer finishes each tick at once.
+// entriesOf returns the schedule of a step as a user writes it, and the entries that are on. The argument schedule is
+// the interval of an entry without a body. entries lists others, as in a:2s+b:5s:off, where a and b are jobs.
+func entriesOf(s Step) (value string, on []model.Entry) {
+	var lines []string
+	if every := s.duration("schedule", 0); every > 0 {
+		lines, on = append(lines, "@every "+every.String()), append(on, model.Entry{Every: every})
+	}
+	for entry := range strings.FieldsFuncSeq(s.text("entries", ""), func(r rune) bool { return r == '+' }) {
+		entry, off := strings.CutSuffix(entry, ":off")
+		job, interval, _ := strings.Cut(entry, ":")
+		every, err := time.ParseDuration(interval)
+		must(err)
+		line := fmt.Sprintf(`@every %v {"job": %q}`, every, job)
+		if off {
+			line = "off " + line
+		} else {
+			on = append(on, model.Entry{Job: job, Every: every})
+		}
+		lines = append(lines, line)
+	}
+	return strings.Join(lines, "\n"), on
+}
+
+// setSchedule gives tickTopic a schedule or, without entries, none. From the first such step on, a
+// consumer finishes each tick at once.
 func (w *world) setSchedule(s Step) {
-	every, replicas := s.duration("schedule", 0), s.text("replicas", "1")
+	value, entries := entriesOf(s)
+	replicas := s.text("replicas", "1")
+	storage := model.Storage{Replicated: replicas != "1", Home: s.text("home", ""), Replaces: s.text("replace", "") != ""}
 	c := policy.Change{
 		Set:   policy.Policy{"durability": "fsync", "replicas": replicas},
-		Unset: []string{policy.ScheduleSetting, policy.HomeSetting},
+		Unset: []string{policy.ScheduleSetting, policy.HomeSetting, policy.ReplaceSetting},
 	}
-	if every > 0 {
-		c.Set[policy.ScheduleSetting] = "@every " + every.String()
+	if value != "" {
+		c.Set[policy.ScheduleSetting] = value
 	}
-	if home := s.text("home", ""); home != "" {
-		c.Set[policy.HomeSetting] = home
+	if storage.Home != "" {
+		c.Set[policy.HomeSetting] = storage.Home
 	}
+	if storage.Replaces {
+		c.Set[policy.ReplaceSetting] = "/job"
+	}
+	schedule := model.Schedule{Entries: entries, Storage: storage}
 	w.ticking.Do(func() {
 		w.closing.Go(w.consumeTicks)
 		w.closing.Go(func() {
@@ -41,7 +71,7 @@ func (w *world) setSchedule(s Step) {
 		})
 	})
 	w.withCrash(s, func() {
-		w.judged(func(m *model.Model) func(model.Outcome) { return m.SetSchedule(s.node(), every, replicas != "1") },
+		w.judged(func(m *model.Model) func(model.Outcome) { return m.SetSchedule(s.node(), schedule) },
 			func() model.Outcome {
 				return w.call(s.node(), nsqdPort, "POST /policy/change", string(c.Body()), "pattern", tickTopic).outcome
 			})
@@ -86,10 +116,15 @@ func (w *world) takeTicks(conn *wire) {
 			continue
 		}
 		stamped, id, body := time.Unix(0, int64(binary.BigEndian.Uint64(frame))), string(frame[10:26]), frame[26:]
-		var tick struct{ At time.Time }
+		var tick struct {
+			At  time.Time
+			Job string
+		}
 		_ = json.Unmarshal(body, &tick) // the model objects to the zero time
 		w.say("  the consumer of ticks gets %s, id %s", body, id)
-		w.tell(func(m *model.Model) { m.Ticked(tick.At.Sub(w.began), id, stamped.Sub(w.began)) })
+		w.tell(func(m *model.Model) {
+			m.Ticked(model.Tick{Job: tick.Job, At: tick.At.Sub(w.began)}, id, stamped.Sub(w.began))
+		})
 		conn.send(nil, "FIN", id)
 	}
 }
@@ -103,9 +138,24 @@ func (p *planner) addSchedule() {
 		storage = "{,replicas=3,replicas=3,replicas=3}"
 	}
 	first := p.choose("schedule={1s,1s,3s,10s,1m}")
+	if p.IntN(4) > 0 {
+		storage = p.choose(storage) // so that most moves edit only the entries
+		first = p.addEntryMoves(storage)
+	}
 	p.add("schedule node=NODE %s %s", first, storage)
 	p.add("wait for=5s")
 	p.moves = append(p.moves,
 		one("schedule node=NODE {,schedule=1s,schedule=2s,schedule=20s} "+storage),
 		one("schedule node=NODE home=nodeNODE "+first+" "+storage))
+}
+
+// addEntryMoves adds moves in which two entries stay, in any order, while others come, go, change, repeat them and share
+// their jobs. It returns the arguments of a first schedule with those two.
+func (p *planner) addEntryMoves(storage string) (first string) {
+	a, b, replace := p.choose("a:{1s,3s,10s,1m}"), p.choose("b:{2s,20s,30s}"), p.choose("{,replace=yes}")
+	others := "{c:1s,c:2s,c:2s:off,c:20s,a:4s,a:4s:off,b:5s+c:5s," + a + "}"
+	for _, entries := range [][]string{{a, b, others + " {,schedule=2s}"}, {others, b, a}, {a, b + "{,:off}"}} {
+		p.moves = append(p.moves, one(fmt.Sprintf("schedule node=NODE entries=%s %s %s", strings.Join(entries, "+"), replace, storage)))
+	}
+	return p.choose(fmt.Sprintf("entries=%s+%s+c:2s{,:off} %s", a, b, replace))
 }

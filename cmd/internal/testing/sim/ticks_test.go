@@ -11,14 +11,22 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// storedTicks returns the times in the retained messages of the topic orders, without the year.
-func (w *world) storedTicks() string {
-	var all []string
+// retainedBodies returns the retained messages of the topic orders.
+func (w *world) retainedBodies() (all []string) {
 	for line := range strings.Lines(w.call(w.running()[0].number, nsqdPort, "GET /messages", "", "topic", "orders", "from", "start", "until", "end").text) {
 		var m api.KeptMessage
 		if json.Unmarshal([]byte(line), &m) == nil && m.Body != nil {
-			all = append(all, strings.TrimSuffix(strings.TrimPrefix(*m.Body, `{"at":"2026-`), `:00:00Z"}`))
+			all = append(all, *m.Body)
 		}
+	}
+	return all
+}
+
+// storedTicks returns the times in the retainedBodies, without the year.
+func (w *world) storedTicks() string {
+	var all []string
+	for _, body := range w.retainedBodies() {
+		all = append(all, strings.TrimSuffix(strings.TrimPrefix(body, `{"at":"2026-`), `:00:00Z"}`))
 	}
 	return strings.Join(all, " ")
 }
