@@ -95,7 +95,9 @@ func shellLines(page string) (all []string) {
 		}
 		here := false // in a text that ends with EOF, or after an assignment
 		for line := range strings.Lines(strings.ReplaceAll(strings.TrimSpace(block), "\\\n", "")) {
-			if here {
+			if n := len(all) - 1; n >= 0 && strings.Contains(all[n], "='\n") && strings.Count(all[n], "'")%2 == 1 { // in a value of several lines
+				all[n] += line
+			} else if here {
 				all[len(all)-1] += line
 				here = strings.TrimSpace(line) != "EOF"
 			} else {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"context"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -42,11 +43,33 @@ func TestRecipesWork(t *testing.T) {
 	}
 
 	testGoRecipes(t, page, s.node)
+	testNightlyInPython(t, page, s.node)
 	search := strings.Fields(regexp.MustCompile(`dead-letter list .*`).FindString(page))
 	testkit.Wait(t, "the dead letter with the trace id", func() bool {
 		_, out, _ := runTool(t, s.node, "", search...)
 		return strings.Contains(out, "no courier")
 	})
+}
+
+// testNightlyInPython runs the page's Python worker until it has written a report.
+func testNightlyInPython(t *testing.T, page string, node *process) {
+	needTools(t, "python3")
+	const db = `
+import os
+class db:
+    def write_report(at):
+        print("report for", at.year > 2000, flush=True)
+        os._exit(0)
+`
+	_, recipe, _ := strings.Cut(page, "## A nightly job")
+	worker := regexp.MustCompile("(?s)```python(\n.*?)```").FindStringSubmatch(recipe)[1]
+	ctx, cancel := context.WithTimeout(t.Context(), testkit.Patience)
+	defer cancel()
+	python := exec.CommandContext(ctx, "python3", "-c", db+strings.ReplaceAll(worker, "127.0.0.1:4151", node.addr.HTTP))
+	python.Env = append(os.Environ(), packagePaths(t)...)
+	if out := mustRun(t, python); !strings.Contains(out, "report for True") {
+		t.Errorf("the worker has printed %q", out)
+	}
 }
 
 // testGoRecipes appends the Go blocks of the page to the tests in testdata/recipes, and runs those against node.
