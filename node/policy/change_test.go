@@ -86,6 +86,7 @@ func TestChangeIsJudgedWithTheOtherPolicies(t *testing.T) {
 		"a pattern that matches it":  {nil, "a* max-attempts=1 dead-letter-topic=a_dead", "", ""},
 		"with a limit":               {nil, "a* message-ttl=1h max-attempts=1 dead-letter-topic=a_dead", "", "message-ttl of a* drops no dead letters"},
 		"a limit of the letters":     {[]string{"d* message-ttl=1h"}, "a max-attempts=1 dead-letter-topic=dead", "", "of d* drops dead letters in dead"},
+		"ids for the letters":        {[]string{"a max-attempts=1 dead-letter-topic=dead", "d* replicas=3 dedupe=/x"}, "d* replace=/id", "", ""},
 		"a durable ephemeral topic":  {nil, "*#ephemeral retain=1h", "ephemeral", ""},
 		"a setting that lacks one":   {nil, "a when-full=drop-oldest", "", "when-full has no effect on topics without max-depth"},
 		"which another policy has":   {[]string{"* max-depth=5"}, "a when-full=drop-oldest", "", ""},
