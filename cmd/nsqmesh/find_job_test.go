@@ -5,6 +5,8 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestJobsAreFoundByIDAtAnyNode(t *testing.T) {
@@ -62,4 +64,19 @@ func TestReceiveNamesTheChannelsMaxAttempts(t *testing.T) {
 	o.answers(relayed+"t&channel=usual", "", 200, `"body":"x"}],"max_attempts":5}`)
 	o.answers(relayed+"t&channel=brief", "", 200, `"body":"x"}],"max_attempts":2}`)
 	o.answers(relayed+"free&channel=c", "", 200, `"body":"x"}]}`)
+}
+
+func TestTheExpiryOfResultsIsNoLoss(t *testing.T) {
+	o := startOperator(t)
+	o.setPolicy("*", "replace=/id message-ttl=1s")
+	o.setPolicy("results", "alert-depth=0")
+	for _, topic := range []string{"results", "jobs"} {
+		o.post(0, "/pub?topic="+topic, `{"id":1}`)
+	}
+	o.await(0, "1 lost", "topic", "info", "jobs")
+	testkit.Wait(t, "the result to expire", func() bool { return len(o.found("message", "list", "results")) == 0 })
+	o.answers(o.nodes[0].HTTP+"/find?topic=results&id=1", "", 200, `{"job":null}`)
+	if out := o.run("topic", "info", "results"); strings.Contains(out, "lost") {
+		t.Errorf("results that expire count as lost:\n%s", out)
+	}
 }

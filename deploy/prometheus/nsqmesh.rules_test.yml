@@ -531,9 +531,12 @@ tests:
       - {expr: *firing, eval_time: 5m, exp_samples: []}
       - {expr: *firing, eval_time: 9m, exp_samples: []}
       - {expr: *firing, eval_time: 25m, exp_samples: [{labels: '{alertname="NsqmeshPublishesRefused"}', value: 1}]}
-  - name: a topic has no channel, beside an empty one
+  - name: a topic has no channel, beside an empty one and one with results
     interval: 1m
     input_series:
+      - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="results"}', values: 7x40}
+      - {series: 'nsqmesh_topic_channels{job="mq",instance="a",topic="results"}', values: 0x40}
+      - {series: 'nsqmesh_topic_job_ids{job="mq",instance="a",topic="results"}', values: 7x40}
       - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="odrers"}', values: 7x40}
       - {series: 'nsqmesh_topic_channels{job="mq",instance="a",topic="odrers"}', values: 0x40}
       - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="new"}', values: 0x40}

@@ -150,7 +150,7 @@ var backlogOperations = map[string]struct {
 	}},
 	"expire": {3, 0, 0, func(b *largeBacklog) int {
 		time.Sleep(time.Minute)
-		b.channel().contents.dropExpired(time.Second)
+		b.channel().contents.dropExpired(time.Second, true)
 		return int(b.channel().contents.expired.Load())
 	}},
 	"drain": {3, 0, 0, func(b *largeBacklog) int {

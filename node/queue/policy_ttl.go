@@ -20,6 +20,7 @@ func (t *Topic) DropExpired(isTurn func(ttl time.Duration) bool, longestTTL func
 	expires := func(p *policy.Limits, pausedBy pauseReasons) bool {
 		return p != nil && p.MessageTTL > 0 && pausedBy&^paused == 0 && isTurn(p.MessageTTL) // a user's pause does not stop expiry
 	}
+	const asLoss = true
 	// Each round reads the policy and the pauses again, so that a long backlog outlasts neither a
 	// change nor a stop.
 	for _, c := range t.route.Load().channels {
@@ -30,18 +31,26 @@ func (t *Topic) DropExpired(isTurn func(ttl time.Duration) bool, longestTTL func
 			// still have in flight.
 			recovering := slices.ContainsFunc(c.contents.stores, func(s store) bool { return s.recovering })
 			c.mu.Unlock()
-			more = expires(p, pausedBy) && !recovering && c.contents.dropExpired(p.MessageTTL)
+			more = expires(p, pausedBy) && !recovering && c.contents.dropExpired(p.MessageTTL, asLoss)
 		}
 	}
 	for more := true; more; {
 		r := t.route.Load()
 		feedsChannels := r.open // then the messages expire there
-		more = expires(r.policy, r.pausedBy) && !feedsChannels && t.depth() > 0 && t.queue.dropExpired(longestTTL(t.name))
+		more = expires(r.policy, r.pausedBy) && !feedsChannels && t.depth() > 0 && t.queue.dropExpired(longestTTL(t.name), !r.keepsResults())
 	}
 }
 
-// dropExpired drops some expired messages from each place, and reports whether there may be more.
-func (q *contents) dropExpired(ttl time.Duration) (more bool) {
+// keepsResults reports whether the topic's messages wait for no consumer, and are only there to be found by their ids.
+// They are meant to expire. alert-depth=0 tells such a topic from one whose workers have yet to start.
+func (r *route) keepsResults() bool {
+	isAwaited := slices.ContainsFunc(r.channels, func(c *Channel) bool { return !c.Ephemeral() })
+	return replaces(r.policy) && r.policy.AlertDepth < 0 && !isAwaited
+}
+
+// dropExpired drops some expired messages from each place, and reports whether there may be more. asLoss says whether
+// they count as lost.
+func (q *contents) dropExpired(ttl time.Duration, asLoss bool) (more bool) {
 	if ttl == 0 || !q.trims.tryEnter() {
 		return false
 	}
@@ -58,7 +67,9 @@ func (q *contents) dropExpired(ttl time.Duration) (more bool) {
 	}
 	n += q.dropLoadedExpired(expired)
 	q.trace().ReportUnread(invariants.Expired, n)
-	q.expired.Add(uint64(n))
+	if asLoss {
+		q.expired.Add(uint64(n))
+	}
 	return n >= maxDropped
 }
 
