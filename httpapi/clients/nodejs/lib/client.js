@@ -165,7 +165,12 @@ class Client {
    */
   async run() {
     const closing = this.#closing
-    const stopListening = listenForStop(() => closing.abort())
+    /** @type {Consumer[]} */
+    const signalled = []
+    const stopListening = listenForStop(() => {
+      signalled.push(...this.#consumers)
+      closing.abort()
+    })
     /** @type {Error | undefined} */
     let stuck
     const check = () => {
@@ -184,7 +189,9 @@ class Client {
       this.#checks.delete(check)
       stopListening()
       // The program may only log the error, and the socket of a stuck handler would then keep it alive.
-      if (stuck) setTimeout(() => process.exit(1), EXIT_GRACE_MS).unref()
+      const isStuck = () => stuck || signalled.some(consumer => consumer.stuckPlaces > 0)
+      if (isStuck()) setTimeout(() => isStuck() && process.exit(1), EXIT_GRACE_MS).unref()
+      if (stuck) process.exitCode = 1
     }
   }
 

@@ -83,9 +83,13 @@ class Consumer {
     }
   }
 
+  get stuckPlaces() {
+    return this.#timeLimit?.stuck ?? 0
+  }
+
   /** Returns an error while all handlers are stuck. */
   stuckError() {
-    if (this.#timeLimit?.stuck !== this.#concurrency) return undefined
+    if (this.stuckPlaces < this.#concurrency) return undefined
     const message = `the handlers of ${this.#label} are stuck, so it runs no job until one returns`
     return Object.assign(new Error(message), {name: 'TimeoutError'})
   }
@@ -104,7 +108,7 @@ class Consumer {
   }
 
   #freePlaces() {
-    return this.#concurrency - this.#inFlight.deliveries.size - (this.#timeLimit?.stuck ?? 0)
+    return this.#concurrency - this.#inFlight.deliveries.size - this.stuckPlaces
   }
 
   async #keepPolling() {

@@ -69,16 +69,15 @@ test('one failure does not fail the publishes that wait behind it', async t => {
   const rig = await Rig.withNode(t)
   const proxy = await rig.proxy()
   const mesh = rig.client(proxy.address, {retryForMs: 600_000})
+  proxy.faults['/pub'] = function failOne({passOn, respond}) {
+    proxy.faults['/pub'] = failOne
+    return proxy.seen.length === 200 ? respond(502) : passOn()
+  }
   const published = Array.from({length: 300}, (_, i) => mesh.publish('t', i))
   const now = performance.now.bind(performance)
   t.mock.method(performance, 'now', () => now() + 700_000) // The import has taken longer than retryForMs.
-  await Promise.all(published.slice(0, 64))
-  proxy.faults['/pub'] = ({respond}) => respond(502)
-  const results = await Promise.allSettled(published)
-  assert.deepEqual(
-    results.filter(result => result.reason),
-    [],
-  )
+  const results = await Promise.all(published)
+  assert.equal(results.filter(result => result.resent).length, 1)
 })
 
 test('a publish that has failed frees its place for others', async t => {

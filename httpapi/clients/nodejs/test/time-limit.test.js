@@ -99,6 +99,20 @@ test('run throws if all handlers are stuck, and then ends the process', async t 
   assert.match(await rig.awaitError(), LIMIT_ERROR)
 })
 
+test('a signal ends a process that one stuck handler would keep alive', async t => {
+  const rig = await Rig.withNode(t)
+  await rig.put('x')
+  const child = rig.runProgram(`
+    import {setTimeout as sleep} from 'node:timers/promises'
+    import {Client} from 'nsqmesh'
+    const mesh = new Client(undefined, {logger: {warn() {}, error() {}}})
+    await mesh.work('t', 'c', () => sleep(600_000), {timeLimitMs: 200, concurrency: 2})
+    await mesh.run()`)
+  await rig.awaitError()
+  child.kill()
+  await wait(() => child.exitCode === 1)
+})
+
 test("a job beyond the node's limit is told, but not interrupted", async t => {
   const rig = await Rig.withNode(t, ['--msg-timeout=1s', '--max-msg-timeout=3s'])
   const jobs = []

@@ -83,7 +83,7 @@ class AsyncClient(BaseClient):
 
         A second signal ends the process at once. Inside a web server, use `async with` instead.
         """
-        with self._session.running() as future, stop_signals.calling(self._session.begin_close):
+        with self._session.running() as future, stop_signals.calling(self._session.obey_signal):
             closing = asyncio.wrap_future(future)
             async with self:
                 while not closing.done():

@@ -116,7 +116,7 @@ class Client(BaseClient):
             TimeoutError: All handlers of a worker are stuck beyond its `time_limit`. The client is closed,
                 and ten seconds later the process is ended by force.
         """
-        with self._session.running() as closing, stop_signals.calling(self._session.begin_close), self:
+        with self._session.running() as closing, stop_signals.calling(self._session.obey_signal), self:
             while not closing.done():
                 futures.wait([closing], WAKE_INTERVAL)
 

@@ -32,7 +32,7 @@ class Handlers:
 
     A coroutine function runs on `loop`. Any other handler runs on one of `concurrency` threads. If a
     handler returns an awaitable or a Future, as a lambda or a decorator may, its job ends only with that.
-    A job that may no longer begin goes straight to `done`.
+    A job that may no longer begin goes straight to `done`, which may be called twice for a job.
     """
 
     def __init__(
@@ -78,7 +78,7 @@ class Handlers:
 
     def locate(self, delivery: Delivery, text: str) -> TimeoutError:
         """Return an error whose traceback shows where a job's handler is."""
-        if delivery is self.holder_of_loop():
+        if delivery.task and delivery.task is self.running_task():
             frames = frames_below(self._loop_frame())
         elif task := delivery.task:
             frames = frames_of_task(task)
@@ -87,9 +87,9 @@ class Handlers:
         of_handler = takewhile(lambda frame: frame.f_globals is not globals(), frames)
         return TimeoutError(text).with_traceback(traceback_of(of_handler))
 
-    def holder_of_loop(self) -> Delivery | None:
-        """Return the job, of any worker, whose task the event loop is running at this moment."""
-        return _tasks.get(asyncio.current_task(self._loop)) if self._loop else None
+    def running_task(self) -> asyncio.Task[Any] | None:
+        """Return the task that the event loop is running at this moment."""
+        return asyncio.current_task(self._loop) if self._loop else None
 
     def has_closed_loop(self) -> bool:
         return self._loop is not None and self._loop.is_closed()
@@ -141,7 +141,7 @@ class Handlers:
     def _start_tasks(self, deliveries: list[Delivery], handler: Handler) -> None:
         for delivery in deliveries:
             try:
-                task = asyncio.create_task(_exception_of(handler, delivery, has_begun=self._threads > 0))
+                task = asyncio.create_task(self._exception_of(handler, delivery))
             except Exception as error:  # The program has a task factory of its own.
                 self._done(delivery, error)
             else:
@@ -153,20 +153,26 @@ class Handlers:
             delivery, asyncio.CancelledError() if task.cancelled() else task.exception() or task.result()
         )
 
-
-async def _exception_of(handler: Handler, delivery: Delivery, *, has_begun: bool) -> BaseException | None:
-    if not (has_begun or delivery.begin()):
+    async def _exception_of(self, handler: Handler, delivery: Delivery) -> BaseException | None:
+        has_begun = self._threads > 0
+        if not (has_begun or delivery.begin()):
+            return None
+        delivery.task = task = asyncio.current_task()
+        _tasks[task] = delivery
+        if has_begun and delivery.state != "running":  # It was interrupted while it was still on its thread.
+            _cancel_task(delivery)
+        try:
+            if (result := await _settled(handler(delivery.job))) is not None:
+                _refuse_generator(result)
+        except BaseException as error:  # SystemExit would end the event loop.
+            return error
+        self._done(delivery, None)  # The task's callback comes only after other tasks, which may block.
         return None
-    delivery.task = task = asyncio.current_task()
-    _tasks[task] = delivery
-    if has_begun and delivery.state != "running":  # It was interrupted while it was still on its thread.
-        _cancel_task(delivery)
-    try:
-        if (result := await _settled(handler(delivery.job))) is not None:
-            _refuse_generator(result)
-    except BaseException as error:  # SystemExit would end the event loop.
-        return error
-    return None
+
+
+def delivery_of(task: asyncio.Task[Any] | None) -> Delivery | None:
+    """Return the job, of any worker, whose handler a task runs."""
+    return _tasks.get(task)
 
 
 async def _settled(result: object) -> object:
@@ -190,7 +196,7 @@ def _cancel_task(delivery: Delivery) -> None:
     # A cancelled to_thread leaves its thread behind, uncounted. Once the time limit has filled their pool
     # with hung threads, all jobs would fail. So such a task keeps its place until the thread returns.
     is_in_thread = any(frame.f_code.co_name == "to_thread" for frame in frames_of_task(task))
-    if delivery.limit_error and is_in_thread and (thread := getattr(task, "_fut_waiter", None)):
+    if delivery.state != "interrupted" and is_in_thread and (thread := getattr(task, "_fut_waiter", None)):
         thread.add_done_callback(lambda _: task.cancel())
     else:
         task.cancel()

@@ -3,6 +3,7 @@
 import logging
 import sys
 import threading
+from collections.abc import Callable
 from contextlib import suppress
 from typing import Final
 
@@ -17,6 +18,14 @@ def warning(message: str, *args: object, error: BaseException | None = None) -> 
 
 def error(message: str, *args: object, error: BaseException | None = None) -> None:
     _log(logging.ERROR, message, args, error)
+
+
+def aside(write: Callable[[], None]) -> None:
+    """Call a function that logs, but wait at most a second. A stuck handler may hold a lock of logging."""
+    thread = threading.Thread(target=write, name="nsqmesh log", daemon=True)
+    with suppress(RuntimeError):  # No thread can be started.
+        thread.start()
+        thread.join(1)
 
 
 def _log(level: int, message: str, args: tuple[object, ...], error: BaseException | None) -> None:

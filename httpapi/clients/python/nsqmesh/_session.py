@@ -2,7 +2,7 @@
 
 import os
 import ssl
-from collections.abc import Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import Future, ThreadPoolExecutor, wait
 from contextlib import contextmanager
 from threading import Lock, Thread
@@ -57,9 +57,13 @@ class Session:
     def end_run(self, error: TimeoutError) -> None:
         """End the process for its supervisor, but only if it waits in `run`. A web server must go on."""
         if self._runs and not self.closing.done():
-            Thread(
-                target=_exit_after, args=[self.begin_close(error)], name="nsqmesh exit", daemon=True
-            ).start()
+            stops = self.begin_close(error)
+            Thread(target=_exit_after, args=(stops, lambda: True), name="nsqmesh exit", daemon=True).start()
+
+    def obey_signal(self) -> None:
+        """Begin to close, and later end the process if stuck handlers still keep it alive. It blocks."""
+        consumers = self._consumers
+        _exit_after(self.begin_close(), lambda: any(consumer.stuck_places() for consumer in consumers))
 
     @contextmanager
     def starting(self, consumer: Consumer) -> Iterator[None]:
@@ -99,11 +103,12 @@ class Session:
         self.transport.disconnect()
 
 
-def _exit_after(stops: list[Future[None]]) -> None:
+def _exit_after(stops: list[Future[None]], is_stuck: Callable[[], bool]) -> None:
     """An exception does not end a process whose event loop or thread pool is stuck."""
     wait(stops)
     sleep(_EXIT_GRACE)
-    os._exit(1)
+    if is_stuck():
+        os._exit(1)
 
 
 def _new_executor() -> ThreadPoolExecutor:

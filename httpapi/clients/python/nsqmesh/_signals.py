@@ -31,7 +31,7 @@ class _StopSignals:
 
     @contextmanager
     def calling(self, callback: Callable[[], object]) -> Iterator[None]:
-        """Call `callback` at the first signal. Outside the main thread this does nothing."""
+        """Call `callback` on a thread at the first signal. Outside the main thread this does nothing."""
         if not _is_main_thread():
             yield
             return
@@ -41,7 +41,7 @@ class _StopSignals:
             for number in signal.SIGINT, signal.SIGTERM:
                 self._previous_handlers[number] = signal.signal(number, self._handle)
         elif self._received_at is not None:
-            callback()
+            _thread.start_new_thread(callback, ())
         try:
             yield
         finally:

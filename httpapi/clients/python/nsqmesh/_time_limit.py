@@ -1,14 +1,16 @@
 """Interrupts the jobs that outlast a worker's `time_limit`, and answers for handlers that ignore that."""
 
+from asyncio import Task
 from collections.abc import Callable
+from functools import partial
 from threading import Event
 from time import monotonic
-from typing import Final
+from typing import Any, Final
 
 from . import _log as log
 from ._answer import GIVE_BACK, answer_to
 from ._delivery import Delivery
-from ._handlers import Handlers
+from ._handlers import Handlers, delivery_of
 from ._in_flight import InFlight
 
 # The seconds for which an overdue handler may still run.
@@ -38,10 +40,12 @@ class TimeLimit:
         self._handlers = handlers
         self._on_all_stuck = on_all_stuck
         self._tick = min(max(limit / 10, 0.01), 0.5)
-        # Is clear while a question to the event loop is open, which has been so for `_silence` seconds.
+        # Is clear while a question to the event loop is open.
         self._loop_has_answered = Event()
         self._loop_has_answered.set()
-        self._silence = 0.0
+        # While it is, the task that has the loop, and for how many seconds that one has had it.
+        self._holder: Task[Any] | None = None
+        self._blocked_for = 0.0
         # `in_flight.changed` guards these two.
         self._stuck: set[Delivery] = set()
         self._is_loop_stuck = False
@@ -65,15 +69,15 @@ class TimeLimit:
                 message = f"the handlers of {self._label} are stuck, so it runs no job until one returns"
                 self._on_all_stuck(TimeoutError(message))
                 if not were_all_stuck:
-                    log.error("%s", message)
+                    log.aside(partial(log.error, "%s", message))
             were_all_stuck = are_all_stuck
 
     def _watch(self, deliveries: list[Delivery]) -> None:
         on_loop = [delivery for delivery in deliveries if delivery.is_on_loop]
-        self._measure_silence(is_loop_needed=bool(on_loop))
-        blocker = self._handlers.holder_of_loop() if self._silence else None
+        self._ask_loop(is_loop_needed=bool(on_loop))
+        blocker = delivery_of(self._holder)
         for delivery in deliveries:
-            if self._silence and delivery.is_on_loop and delivery is not blocker:
+            if self._blocked_for and delivery.is_on_loop and delivery is not blocker:
                 delivery.held_up += self._tick
             elif delivery.state == "running" and _has_outlasted(delivery, self._limit):
                 self._interrupt(delivery)
@@ -81,7 +85,7 @@ class TimeLimit:
                 self._fail(delivery)
 
         patience = _GRACE if blocker and blocker.state == "stuck" else self._limit + _GRACE
-        if (self._silence > patience) != self._is_loop_stuck:
+        if (self._blocked_for > patience) != self._is_loop_stuck:
             with self._in_flight.changed:
                 self._is_loop_stuck = not self._is_loop_stuck
                 self._in_flight.changed.notify_all()
@@ -90,12 +94,15 @@ class TimeLimit:
                 if delivery is not blocker:
                     self._take_from_loop(delivery, is_blocker_known=blocker is not None)
 
-    def _measure_silence(self, *, is_loop_needed: bool) -> None:
-        # Counting ticks leaves out the time in which the whole process was suspended.
+    def _ask_loop(self, *, is_loop_needed: bool) -> None:
         if not self._loop_has_answered.is_set() and not self._handlers.has_closed_loop():
-            self._silence += self._tick
+            # A loop that goes from one blocking task to the next is slow, but not stuck.
+            # Counting ticks leaves out the time in which the whole process was suspended.
+            holder = self._handlers.running_task()
+            self._blocked_for = self._tick + (self._blocked_for if holder is self._holder else 0)
+            self._holder = holder
             return
-        self._silence = 0
+        self._holder, self._blocked_for = None, 0
         if is_loop_needed:
             self._loop_has_answered.clear()
             self._handlers.call_on_loop(self._loop_has_answered.set)
@@ -112,20 +119,22 @@ class TimeLimit:
         error = self._error_for(delivery)
         if self._give_up(delivery):
             self._in_flight.answer(delivery, answer_to(error))
-            log.error(
-                "job %s of %s fails, and its handler is stuck", delivery.job.id, self._label, error=error
-            )
+            text = "job %s of %s fails, and its handler is stuck"
+            log.aside(partial(log.error, text, delivery.job.id, self._label, error=error))
 
     def _take_from_loop(self, delivery: Delivery, *, is_blocker_known: bool) -> None:
         if not self._give_up(delivery):
             return
+        self._handlers.interrupt(delivery)  # It takes effect if the loop ever goes on.
         names = delivery.job.id, self._label
         if is_blocker_known or not delivery.task:
             self._in_flight.answer(delivery, GIVE_BACK)
-            log.warning("job %s of %s goes back, because other code blocks the event loop", *names)
+            log.aside(
+                partial(log.warning, "job %s of %s goes back, as other code blocks the event loop", *names)
+            )
         else:  # A task of this job may be to blame. The mesh finds such a job as it finds one that crashes.
             self._in_flight.abandon(delivery)
-            log.error("job %s of %s will time out, because something blocks the event loop", *names)
+            log.aside(partial(log.error, "job %s of %s will time out, as the event loop is blocked", *names))
 
     def _give_up(self, delivery: Delivery) -> bool:
         """Take a job from its handler, which keeps its place. Report whether the caller must answer it."""

@@ -48,16 +48,20 @@ def id_text(job_id: JobId) -> str:
     """Spell a job's id as `encode` does inside JSON, or raise TypeError."""
     if isinstance(job_id, str):
         return str.__str__(job_id)  # For a member of an Enum, str() would give its name instead of its value.
-    return _JSON.encode(job_id) if isinstance(job_id, int | float) else _text_of(job_id)
+    return _JSON.encode(job_id) if isinstance(job_id, int | float) else str(_JSON.default(job_id))
 
 
-def _text_of(value: object) -> str:
-    if isinstance(value, UUID | Decimal):
-        return str(value)
-    if isinstance(value, date | time):
-        return value.isoformat()
-    raise TypeError(f"Object of type {type(value).__name__} is not JSON serializable")
+class _Encoder(json.JSONEncoder):
+    def default(self, o: object) -> object:
+        try:
+            return super().default(o)  # Some programs patch this method, and keep their own spelling.
+        except TypeError:
+            if isinstance(o, UUID | Decimal):
+                return str(o)
+            if isinstance(o, date | time):
+                return o.isoformat()
+            raise
 
 
 # NaN is not JSON, so workers in other languages could not read it.
-_JSON: Final = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"), default=_text_of)
+_JSON: Final = _Encoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"))

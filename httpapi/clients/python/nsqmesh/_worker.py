@@ -141,6 +141,9 @@ class Consumer:
         if self.begin_stop():
             await asyncio.wrap_future(self.stopped)
 
+    def stuck_places(self) -> int:
+        return self._time_limit.stuck_places() if self._time_limit else 0
+
     def _stop_at_exit(self) -> None:
         self._failures.is_exiting = True
         self.stop()
@@ -181,8 +184,7 @@ class Consumer:
         """Return how many jobs the worker can start, or 0 once it stops."""
         with self._in_flight.changed:
             while not self._stopping.is_set():
-                stuck = self._time_limit.stuck_places() if self._time_limit else 0
-                if (free := self._concurrency - len(self._in_flight) - stuck) > 0:
+                if (free := self._concurrency - len(self._in_flight) - self.stuck_places()) > 0:
                     return free
                 self._in_flight.changed.wait()
         return 0

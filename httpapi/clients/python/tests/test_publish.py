@@ -1,4 +1,5 @@
 import asyncio
+import json
 import socket
 import threading
 import time
@@ -36,6 +37,11 @@ def test_a_delayed_job_can_be_cancelled(proxied, proxy, queue):
 def test_json_has_the_types_of_a_database():
     body = [UUID(int=1), Decimal("12.50"), datetime(2030, 1, 2, 3, 4, tzinfo=UTC), date(2030, 1, 2)]
     assert Job(body).json() == [str(UUID(int=1)), "12.50", "2030-01-02T03:04:00+00:00", "2030-01-02"]
+
+
+def test_a_program_that_has_patched_json_keeps_its_spelling(monkeypatch):
+    monkeypatch.setattr(json.JSONEncoder, "default", lambda *_: "own")
+    assert Job([Decimal(1), object()]).json() == ["own", "own"]
 
 
 @pytest.mark.parametrize("retry_for", [0, 600])

@@ -1,4 +1,5 @@
 import asyncio
+import signal
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -124,7 +125,7 @@ def test_a_stop_that_comes_first_gives_the_job_back(mesh, queue, monkeypatch):
         jobs.append(job)
         call_partner(job.interrupted)
         monkeypatch.setattr(_time_limit, "_has_outlasted", lambda *_: True)
-        monkeypatch.setattr(_time_limit.TimeLimit, "_measure_silence", lambda *_, **__: looks.append(1))
+        monkeypatch.setattr(_time_limit.TimeLimit, "_ask_loop", lambda *_, **__: looks.append(1))
         wait(lambda: len(looks) > 2)
         raise InterruptedError
 
@@ -217,15 +218,20 @@ def test_a_job_is_not_to_blame_for_a_loop_that_another_has_blocked(node, queue, 
         "mesh = Client(); mesh.work(TOPIC, 'c', plain, time_limit=0.5); mesh.run()",
         "asyncio.run(awaited(block))",
         "asyncio.run(awaited(deaf))",
+        "mesh = Client(); mesh.work(TOPIC, 'c', log_forever, time_limit=0.5); mesh.run()",
     ],
 )
 def test_run_ends_a_process_whose_handlers_are_all_stuck(queue, main):
     queue.put("x")
     with queue.run_program(f"""
-        import concurrent.futures, contextlib, time
+        import concurrent.futures, contextlib, logging, time
         sys.modules["nsqmesh._time_limit"]._GRACE = sys.modules["nsqmesh._session"]._EXIT_GRACE = 0.2
         def plain(_):
             concurrent.futures.ThreadPoolExecutor().submit(time.sleep, 600).result()
+        def log_forever(_):
+            logging.root.addHandler(destination := logging.Handler())
+            destination.emit = lambda _: time.sleep(600)
+            logging.warning("to a server that hangs")
         async def block(_):
             time.sleep(600)
         async def deaf(_):
@@ -243,8 +249,56 @@ def test_run_ends_a_process_whose_handlers_are_all_stuck(queue, main):
     assert queue.await_error()["error"].startswith(LIMIT_ERROR)
 
 
+def test_a_signal_ends_a_process_that_one_stuck_handler_would_keep_alive(queue):
+    queue.put("x")
+    with queue.run_program("""
+        import concurrent.futures, time
+        sys.modules["nsqmesh._time_limit"]._GRACE = sys.modules["nsqmesh._session"]._EXIT_GRACE = 0.2
+        faulthandler.cancel_dump_traceback_later()
+        mesh, pool = Client(), concurrent.futures.ThreadPoolExecutor()
+        mesh.work(TOPIC, "c", lambda _: pool.submit(time.sleep, 600), concurrency=2, time_limit=0.5)
+        mesh.run()
+    """) as process:
+        queue.await_error()
+        process.terminate()
+        assert process.wait(PATIENCE) in (
+            1,
+            -signal.SIGTERM,
+        )  # On a busy machine, it may not have reached run.
+
+
+def test_a_loop_that_goes_from_one_blocking_job_to_the_next_is_not_stuck(node, queue, monkeypatch, caplog):
+    monkeypatch.setattr(_time_limit, "_has_outlasted", lambda *_: False)
+    monkeypatch.setattr(_time_limit, "_GRACE", 0.5)
+    looks, ask = [], _time_limit.TimeLimit._ask_loop
+    monkeypatch.setattr(_time_limit.TimeLimit, "_ask_loop", lambda *a, **k: looks.append(ask(*a, **k)))
+
+    async def handler(_):
+        enough = len(looks) + 4  # Twenty looks are as long as the limit and its grace.
+        wait(lambda: len(looks) >= enough)
+
+    queue.put(*"x" * 10)
+    wait(lambda: queue.stats()["depth"] == 10)
+    work_async(node, queue, handler, lambda: queue.await_count("finish", 10), concurrency=10)
+    assert not caplog.records
+
+
+def test_a_task_that_a_blocked_loop_has_cost_its_job_is_cancelled(node, queue, short_grace, caplog):
+    cancelled = []
+
+    async def handler(_):
+        asyncio.get_running_loop().call_soon(wait, lambda: "will time out" in caplog.text)
+        try:
+            await ask_partner()
+        finally:
+            cancelled.append(True)
+
+    queue.put("x")
+    work_async(node, queue, handler, lambda: wait(lambda: cancelled))
+
+
 def test_run_raises_if_all_handlers_are_stuck(mesh, queue, short_grace, release, monkeypatch):
-    monkeypatch.setattr("nsqmesh._session._exit_after", id)
+    monkeypatch.setattr("nsqmesh._session._exit_after", lambda *_: None)
     queue.put("x")
     mesh.work(queue.topic, "c", lambda _: call_partner(release), time_limit=0.5)
     with pytest.raises(TimeoutError, match="are stuck"):
