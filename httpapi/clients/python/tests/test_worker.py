@@ -224,9 +224,11 @@ def test_the_async_client_takes_each_kind_of_handler(node, queue, handler):
 def test_the_recipe_for_django_runs_on_the_thread_of_its_job(mesh, queue):
     """Django's connections belong to a thread, so only that thread can drop them."""
     blocks = (Path(__file__).parents[1] / "README.md").read_text().split("```")
-    recipe = next(block for block in blocks if "close_old_connections" in block).removeprefix("python")
+    recipe = next(block for block in blocks if "drop_stale_connections" in block).removeprefix("python")
     threads, django = [], Mock()
-    django.db.close_old_connections = lambda: threads.append(threading.current_thread())
+    connection = Mock(in_atomic_block=False)
+    connection.close_if_unusable_or_obsolete = lambda: threads.append(threading.current_thread())
+    django.db.connections.all.return_value = [connection]
     names = {
         "django": django,
         "Job": Job,
