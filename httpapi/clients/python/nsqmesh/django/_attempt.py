@@ -79,6 +79,8 @@ class _Attempt:
             if self._results:
                 self._results.write(self._record)
         except (RequestError, ImproperlyConfigured) as error:
+            if isinstance(error, RequestError) and is_too_big(error):  # Waiting would not help.
+                return True
             _log.error("task %s waits until its result can be stored: %s", self._record.id, error)
             raise Postpone(_POSTPONEMENT) from None
         return True

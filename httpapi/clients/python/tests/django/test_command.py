@@ -214,7 +214,7 @@ def test_each_process_needs_only_its_own_grants(guarded):
 def test_a_crash_is_seen_with_the_right_to_the_dead_letters(guarded, caplog):
     guarded.log_in("all")
     result = tasks.crash.enqueue()
-    output_of(guarded.start_process("default", "--msg-timeout=1"))
+    output_of(guarded.start_process("default", "--msg-timeout=3"))
     guarded.log_in("letters")
     reach(result, "FAILED")
     guarded.log_in("reader")

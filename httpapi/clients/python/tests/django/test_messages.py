@@ -80,6 +80,7 @@ def test_no_message_imports_or_calls_anything_but_a_task(project, stranger, monk
     names = ["plain", "lazy", "lazy.func", "computed", "echo.func", "echo.enqueue", "hidden", "Order"]
     paths = [f"shop.tasks.{name}" for name in names]
     paths += ["stranger.echo", "sleeper.echo", "django.tasks.Task", "shop", "", ".", "\ud800", "a." * 400_000]
+    paths.append("a" * (1024 * 1024 - 100))  # It leaves no room for a record.
     project.start_worker("default")
     for number, path in enumerate(paths):
         project.publish(f'{{"task": "{path}", "id": "{number:032x}"}}'.encode(errors="backslashreplace"))

@@ -7,6 +7,10 @@ from harness import wait
 from project import classes_of, output_of, reach
 from shop import tasks
 
+from nsqmesh import Client
+from nsqmesh.django import _attempt
+from nsqmesh.django._message import record_of
+
 
 def test_a_result_goes_through_its_states(project):
     result = tasks.hold.enqueue()
@@ -79,7 +83,7 @@ def test_a_task_that_crashes_its_worker_fails_until_it_is_sent_back(project):
     for channel in "keep", "report":
         project.tool("channel", "create", f"{project.prefix}-dead/{channel}")
     result = tasks.crash.enqueue()
-    output_of(project.start_process("default", "--msg-timeout=1"))
+    output_of(project.start_process("default", "--msg-timeout=3"))
     assert classes_of(reach(result, "FAILED")) == [RuntimeError] and result.finished_at > result.started_at
 
     tasks.calls.append("mended")
@@ -92,7 +96,7 @@ def test_a_task_that_crashes_its_worker_fails_until_it_is_sent_back(project):
 
 def test_the_next_attempt_notes_a_crash(project):
     result = tasks.crash.enqueue()
-    output_of(project.start_process("default", "--msg-timeout=1"))
+    output_of(project.start_process("default", "--msg-timeout=3"))
     tasks.calls.append("mended")
     tasks.release.set()
     project.start_worker("default")
@@ -173,11 +177,15 @@ def test_a_stop_gives_a_task_with_a_refused_success_back(project, caplog):
     assert reach(result, "READY").errors == [] and "finished FAILED" not in project.signals
 
 
-def test_a_task_that_raises_after_its_time_limit_has_failed(project):
+def test_a_task_that_raises_after_its_time_limit_has_failed(project, monkeypatch):
+    jobs = []
+    monkeypatch.setattr(_attempt, "record_of", lambda job, queue: jobs.append(job) or record_of(job, queue))
     project.set_policy(".*", "max-attempts=1")
     project.start_worker("default", "--time-limit=0.05")
-    result = reach(tasks.slow.enqueue(0.5, fails=True), "FAILED")
-    assert classes_of(result) == [OSError] and "time limit" in project.await_letters()[0]
+    result = tasks.hold.enqueue(fails=True)
+    wait(lambda: jobs and jobs[0].interrupted.is_set() and tasks.calls)
+    tasks.release.set()
+    assert classes_of(reach(result, "FAILED")) == [OSError] and "time limit" in project.await_letters()[0]
 
 
 def test_a_stuck_task_fails_and_ends_its_worker(project):
@@ -214,3 +222,21 @@ def test_stale_connections_are_closed_around_each_task(bare, monkeypatch):
     bare.start_worker("default")
     tasks.flaky.enqueue(9)
     wait(lambda: tasks.calls == ["close", 1, "close"])
+
+
+def test_an_outcome_written_just_before_the_letter_is_not_overruled(project, monkeypatch):
+    """The reader sees RUNNING, and the task ends before it has looked for a dead letter."""
+    project.set_policy(".*", "max-attempts=1")
+    project.start_worker("default")
+    result, find = reach(tasks.hold.enqueue(fails=True), "RUNNING"), Client.find
+
+    def find_late(client, topic, id):
+        if topic.endswith("-dead"):
+            tasks.release.set()
+            project.await_letters()
+        return find(client, topic, id)
+
+    monkeypatch.setattr(Client, "find", find_late)
+    seen = tasks.hold.get_result(result.id)
+    assert (seen.status, classes_of(seen)) == ("FAILED", [OSError])
+    assert seen == tasks.hold.get_result(result.id)

@@ -95,11 +95,9 @@ def hold(context, fails=False):
 
 
 @task
-def slow(seconds, fails=False):
+def slow(seconds):
     print("began")
     time.sleep(seconds)
-    if fails:
-        raise OSError("too late")
 
 
 @task

@@ -62,7 +62,7 @@ class Command(BaseCommand):
             if backend._results:
                 backend._results.check()
             self._warn_of_policies(backend, queues)
-            with _exiting_on_signals(), backend._mesh as mesh:
+            with _exiting_on_sigterm(), backend._mesh as mesh:
                 with ThreadPoolExecutor(len(queues)) as pool:  # A start takes up to a second.
                     topics = list(pool.map(partial(_start_worker, backend, options), queues))
                 if options["verbosity"]:
@@ -112,7 +112,7 @@ def _start_worker(backend: Backend, options: dict[str, Any], queue: str) -> str:
 
 
 @contextmanager
-def _exiting_on_signals() -> Iterator[None]:
+def _exiting_on_sigterm() -> Iterator[None]:
     """Until `run` takes over, SIGTERM would kill the tasks that the first workers have begun."""
     if threading.current_thread() is not threading.main_thread():  # The reloader has the signals.
         yield
