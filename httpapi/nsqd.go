@@ -140,6 +140,10 @@ type NsqdOptions struct {
 	// HasHungUp reports whether a request's connection was closed, sooner than its context does. It may be nil.
 	HasHungUp func(*http.Request) bool
 
+	// IsInReserve reports whether a request's connection was accepted although file descriptors are short. A finish
+	// on it receives no messages. It may be nil.
+	IsInReserve func(*http.Request) bool
+
 	// OnBackup is called with the request that begins a backup. It may be nil.
 	OnBackup func(*http.Request)
 

@@ -74,6 +74,12 @@ func (a *Nsqd) answer(w http.ResponseWriter, req *http.Request, op openapi.Opera
 			return writeError(w, errInvalidRequest)
 		}
 		result, status := resultOf(receipts, a.Node.Workers.Answer(req.Context(), answer, receipts))
+		if op.ID == opFinish.ID {
+			if status == http.StatusOK && a.sendWithNext(w, req, receipts, result) {
+				return status
+			}
+			op = finishAlone
+		}
 		result.IgnoredArguments = ignoredArguments(req, op)
 		body, _ := json.Marshal(result) // strings and numbers cannot fail
 		w.Header()[versionHeader] = versionValue

@@ -42,7 +42,8 @@ var (
 	errInvalidClientID = &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_CLIENT_ID: it has more than %d bytes", maxClientID)}
 	errPollHasBody     = &apiError{http.StatusBadRequest, "INVALID_BODY: the arguments belong in the URL, not in a form or in JSON"}
 
-	errHungUp = errors.New("the client has hung up")
+	errHungUp   = errors.New("the client has hung up")
+	errBrokeOff = errors.New("the answer has broken off")
 )
 
 // clientPortHeader tells a worker from which port its poll came. If that is its own, no proxy is in
@@ -59,7 +60,9 @@ var pollErrors = errorTable{
 func (a *Nsqd) receive(w http.ResponseWriter, req *http.Request) int {
 	poll, err := a.pollOf(req)
 	if err == nil {
-		err = a.Node.Workers.Receive(req.Context(), poll, func(b *node.Batch) error { return a.sendBatch(w, req, b) })
+		err = a.Node.Workers.Receive(req.Context(), poll, func(b *node.Batch) error {
+			return a.sendBatch(w, req, b, "{", ignoredArguments(req, opReceive))
+		})
 	}
 	if err != nil {
 		return a.refusePoll(w, req, err)
@@ -76,11 +79,15 @@ func (a *Nsqd) pollOf(req *http.Request) (*node.Poll, error) {
 	case len(body) > maxPollBody || !isEmptyBody(body):
 		return nil, errPollHasBody
 	}
-	q := new(paramsOf(req))
+	return a.pollIn(req, new(paramsOf(req)), "max")
+}
+
+// pollIn reads and checks the poll in a request's URL. count names the argument with its number of messages.
+func (a *Nsqd) pollIn(req *http.Request, q *params, count string) (*node.Poll, error) {
 	p := &node.Poll{UserAgent: req.UserAgent(), TLS: req.TLS}
 	p.Encrypted = req.TLS != nil
 	p.Topic, p.Channel = q.channel()
-	p.Max = q.number("max", 1, a.polls.maxMessages, a.polls.invalidMax)
+	p.Max = q.number(count, 1, a.polls.maxMessages, a.polls.invalidMax)
 	if p.Wait = q.duration("wait", 0, 0, errInvalidPollWait); p.Wait > longestWait {
 		q.fail(errInvalidPollWait)
 	}
@@ -149,7 +156,7 @@ func recheckRight(gate *access.Gate, p *node.Poll, req *http.Request) {
 func (a *Nsqd) refusePoll(w http.ResponseWriter, req *http.Request, err error) int {
 	_, lacksRight := errors.AsType[*access.Refusal](err)
 	switch {
-	case errors.Is(err, errHungUp), errors.Is(err, context.Canceled):
+	case errors.Is(err, errHungUp), errors.Is(err, errBrokeOff), errors.Is(err, context.Canceled):
 		panic(http.ErrAbortHandler) // a client that has only closed its sending half must not read an empty 200
 	case lacksRight:
 		a.routes.onDenied(req, err)
@@ -168,10 +175,11 @@ func (a *Nsqd) hasHungUp(req *http.Request) bool {
 	return req.Context().Err() != nil || (a.HasHungUp != nil && a.HasHungUp(req))
 }
 
-// sendBatch writes the answer of /receive. It fails if the client cannot have got all of it.
-func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch) error {
+// sendBatch writes an answer with messages. opening is its JSON up to the field with those. It fails if the client
+// cannot have got all of it: with errHungUp if nothing was written, and otherwise with errBrokeOff.
+func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch, opening string, ignored []string) error {
 	buffer := batchBuffers.Get().(*[]byte)
-	body := appendReceived((*buffer)[:0], b.Messages, b.AppendReceipt, b.MaxAttempts(), ignoredArguments(req, opReceive))
+	body := appendReceived(append((*buffer)[:0], opening...), b.Messages, b.AppendReceipt, b.MaxAttempts(), ignored)
 	if cap(body) <= maxPooledBuffer {
 		*buffer = body
 		defer batchBuffers.Put(buffer)
@@ -192,17 +200,18 @@ func (a *Nsqd) sendBatch(w http.ResponseWriter, req *http.Request, b *node.Batch
 		header[clientPortHeader] = []string{port}
 	}
 	if _, err := w.Write(body); err != nil {
-		return errHungUp
+		return errBrokeOff
 	}
 	if err := control.Flush(); err != nil && !errors.Is(err, http.ErrNotSupported) {
-		return errHungUp
+		return errBrokeOff
 	}
 	return nil
 }
 
-// appendReceived appends an api.Received. It does without package json, which would copy each body and each receipt.
+// appendReceived appends the fields of an api.Received to an open JSON object, and closes it. It does without package
+// json, which would copy each body and each receipt.
 func appendReceived(b []byte, messages []message.Message, appendReceipt func(to []byte, i int) []byte, maxAttempts int, ignored []string) []byte {
-	b = append(b, `{"messages":[`...)
+	b = append(b, `"messages":[`...)
 	for i := range messages {
 		m := &messages[i]
 		if i > 0 {

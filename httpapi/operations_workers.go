@@ -38,9 +38,10 @@ var (
 			503: "DRAINING, EXITING, RESTORING, AUTH_UNAVAILABLE; ask another node",
 		},
 	}
-	opFinish = openapi.Operation{
-		ID: "finish", Route: "POST /finish", Tag: openapi.Consuming,
-		Summary: "Finish messages",
+
+	// finishAlone is /finish as it is for a request that receives no messages.
+	finishAlone = openapi.Operation{
+		Tag: openapi.Consuming,
 		Details: "Any node takes any receipt, from a caller who may consume its channel. " +
 			"If only some receipts are stale, the status is 200, and the answer lists them.",
 		Args:   []openapi.Arg{receiptArg},
@@ -53,6 +54,15 @@ var (
 			503: "NODE_UNREACHABLE, if the node of a receipt does not answer, or AUTH_UNAVAILABLE; it is safe to ask again",
 		},
 	}
+	opFinish = likeFinish("finish", "Finish messages, and optionally receive the next ones",
+		openapi.Number("next", "receive up to this many messages too, like `max` of /receive. If no receipt is accepted, or the node "+
+			"would refuse that poll, the answer lacks `messages` and lists `next` in `ignored_arguments`"),
+		openapi.Text("topic", "with `next`: the topic of all receipts"),
+		openapi.Text("channel", "with `next`: the channel of all receipts"),
+		openapi.Text("wait", "with `next`: how long the answer waits for a message, such as 100ms. It is cut to 1s, and 0 by default"),
+		openapi.Text("timeout", "with `next`: as for /receive"),
+		openapi.Text("client_id", "with `next`: as for /receive"),
+	)
 	opFail = likeFinish("fail", "Fail messages, so that they are retried", errorArg, bodyArg, openapi.Text("delay",
 		"until the retry, at least the policy's retry-delay. Without either it is 90s for each attempt so far, and at most 15m"))
 	opReject   = likeFinish("reject", "Give messages up without a retry, as dead letters if the policy has a topic for those", errorArg, bodyArg)
@@ -61,9 +71,9 @@ var (
 	opTouch = likeFinish("touch", "Restart the timeouts of messages, up to --max-msg-timeout after their delivery")
 )
 
-// likeFinish returns another route that takes receipts.
+// likeFinish returns a route that takes receipts.
 func likeFinish(verb, summary string, more ...openapi.Arg) openapi.Operation {
-	op := opFinish.Like(verb, "POST /"+verb, summary)
+	op := finishAlone.Like(verb, "POST /"+verb, summary)
 	op.Args = append([]openapi.Arg{receiptArg}, more...)
 	return op
 }

@@ -116,6 +116,8 @@ func (l limitedListener) Accept() (net.Conn, error) {
 // inReserveKey marks the context of a connection that is in connections.reserve.
 type inReserveKey struct{}
 
+func isInReserve(req *http.Request) bool { return req.Context().Value(inReserveKey{}) != nil }
+
 // limitHTTP makes a server track its connections, to enforce each user's connection limit and to serve only probes and
 // operators when file descriptors are short.
 func (cs *connections) limitHTTP(server *http.Server) {
@@ -166,13 +168,14 @@ func (cs *connections) closed(c net.Conn) {
 }
 
 // pathsOfClients are refused in the reserve, because applications open many long-lived connections for them.
+// A finish is served there, but without its argument next.
 var pathsOfClients = []string{"/pub", "/mpub", "/cancel", "/find", "/watch", "/receive"}
 
 // restrictReserve limits the connections that were accepted although file descriptors are short. Each gets one request,
 // and only of a kind that probes or operators make.
 func (cs *connections) restrictReserve(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
-		inReserve := req.Context().Value(inReserveKey{}) != nil
+		inReserve := isInReserve(req)
 		if inReserve {
 			w.Header().Set("Connection", "close")
 		}

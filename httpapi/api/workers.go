@@ -45,7 +45,13 @@ type Receipts struct {
 
 	Stale []StaleReceipt `json:"stale"`
 
-	// IgnoredArguments names the request's arguments that the route does not take, or takes only once.
+	// Messages is present only if a /finish has made use of its argument next. It is empty if none has come in time.
+	Messages []ReceivedMessage `json:"messages,omitzero"`
+
+	// MaxAttempts is the channel's max-attempts, as in the answer of /receive. It is absent without messages.
+	MaxAttempts int `json:"max_attempts,omitempty"`
+
+	// IgnoredArguments names the request's arguments that have had no effect.
 	IgnoredArguments []string `json:"ignored_arguments,omitempty"`
 }
 
