@@ -47,11 +47,13 @@ function delayOf(thrown) {
  * Returns a request that tries each node once. Its result lists the stale receipts.
  * @param {Answer} answer
  * @param {{receipt: string}[]} batch
+ * @param {Record<string, string>} [more] Further arguments.
  * @returns {import('./request.js').Request}
  */
-function requestFor({route, delayMs, error, trace, timeoutMs}, batch) {
+function requestFor({route, delayMs, error, trace, timeoutMs}, batch, more) {
   const receipts = batch.map(delivery => delivery.receipt).join('\n')
   const query = {
+    ...more,
     ...(delayMs !== undefined && {delay: `${delayMs}ms`}),
     ...(error && {error}),
     ...(trace && {receipt: receipts, body: 'trace'}),

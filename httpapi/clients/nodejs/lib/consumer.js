@@ -16,6 +16,10 @@ const {checkOptions, checkString, timerMilliseconds} = require('./values.js')
 
 const POLL_WAIT_MS = 5000
 
+// How long a finish waits for the next jobs. A replicated or relayed job is never at hand at once.
+// Other finishes may wait behind it.
+const NEXT_WAIT = '100ms'
+
 // An interrupted job may still run for this long.
 const INTERRUPT_GRACE_MS = 5000
 
@@ -26,13 +30,19 @@ const YIELDS = 'a handler must not be a generator, because calling it would not 
 
 let lastNumber = 0
 
-/** The loop behind a Worker. It asks for one job for each free handler, and prefetches none. */
+/**
+ * The loop behind a Worker. It asks for one job for each free handler, and prefetches none. A busy worker
+ * asks with each finish, and polls only for the places that those leave free.
+ */
 class Consumer {
   #stopping = new AbortController()
   /** @type {Promise<void> | undefined} */
   #stopped
   /** @type {Promise<Delivery[]> | undefined} */
   #lastPoll
+  #isPolling = false
+  /** How many jobs wait for their turn to begin. The worker asks for no others meanwhile. */
+  #unstarted = 0
   #transport
   #log
   #handler
@@ -71,7 +81,7 @@ class Consumer {
     this.#concurrency = concurrency
     this.#stopTimeoutMs = timerMilliseconds('stopTimeoutMs', stopTimeoutMs)
     const limitMs = timeLimitMs === undefined ? 0 : timerMilliseconds('timeLimitMs', timeLimitMs, 1)
-    this.#inFlight = new InFlight(transport, this.#label, timeoutMs) // Its timer runs, so nothing may throw now.
+    this.#inFlight = new InFlight(transport, this.#label, timeoutMs, this) // Its timer runs, so nothing may throw now.
     this.#failures = new Failures(this.#label, this.#inFlight, this.#log)
     if (limitMs) {
       this.#timeLimit = new TimeLimit(limitMs, this.#label, this.#inFlight, this.#log, () => {
@@ -96,15 +106,39 @@ class Consumer {
 
   /** Returns after the first poll. If that fails, the caller must call `stop`. */
   async start() {
-    this.#lastPoll = this.#poll(0, this.#transport.settings.retryForMs)
+    this.#lastPoll = this.#poll(0, {isFirst: true})
     const deliveries = await this.#lastPoll
     // The caller goes on first, so that it can call `run` before the first job begins.
-    setImmediate(() => this.#startHandlers(deliveries).then(() => this.#keepPolling()))
+    setImmediate(() => this.startHandlers(deliveries).then(() => this.#keepPolling()))
   }
 
   stop() {
     this.#stopped ??= this.#stop()
     return this.#stopped
+  }
+
+  /** @param {number} places */
+  queryForNext(places) {
+    // While a poll waits, the channel is probably empty, and a finish would wait for nothing.
+    if (this.#isPolling || this.#unstarted > 0 || this.#stopping.signal.aborted) return undefined
+    return {...this.#query, next: `${places}`, wait: NEXT_WAIT}
+  }
+
+  /** @param {Delivery[]} deliveries */
+  async startHandlers(deliveries) {
+    let sliceBegan = performance.now()
+    this.#unstarted += deliveries.length
+    for (const delivery of deliveries) {
+      this.#unstarted--
+      if (this.#stopping.signal.aborted || delivery.isLost) this.#end(delivery)
+      else void this.#handle(delivery)
+      if (performance.now() - sliceBegan > TIME_SLICE_MS) {
+        await nextTurn()
+        await this.#inFlight.catchUp()
+        sliceBegan = performance.now()
+      }
+    }
+    if (this.#freePlaces() > 0) this.#inFlight.wake()
   }
 
   #freePlaces() {
@@ -116,11 +150,11 @@ class Consumer {
     let backoff = new Backoff()
     let loggedError = ''
     for (;;) {
-      await this.#inFlight.awaitUntil(() => this.#freePlaces() > 0)
+      await this.#inFlight.awaitUntil(() => this.#freePlaces() > 0 && this.#unstarted === 0)
       if (signal.aborted) return
       try {
-        this.#lastPoll = this.#poll(loggedError ? 0 : POLL_WAIT_MS, 0)
-        await this.#startHandlers(await this.#lastPoll)
+        this.#lastPoll = this.#poll(loggedError ? 0 : POLL_WAIT_MS)
+        await this.startHandlers(await this.#lastPoll)
         if (loggedError) {
           this.#log.warn(`the worker of ${this.#label} receives jobs again`)
           backoff = new Backoff()
@@ -137,35 +171,24 @@ class Consumer {
     }
   }
 
-  /**
-   * @param {number} waitMs
-   * @param {number} retryForMs
-   */
-  async #poll(waitMs, retryForMs) {
-    const free = Math.min(this.#freePlaces(), MAX_BATCH)
-    const {document} = await this.#transport.send({
-      route: 'receive',
-      query: {...this.#query, max: `${free}`, wait: `${waitMs / 1000}s`},
-      resultField: 'messages',
-      waitMs: Math.max(waitMs, 1000), // A node takes up to a second to look at the other nodes.
-      retryForMs,
-      idempotent: true,
-      signal: this.#stopping.signal,
-    })
-    return this.#inFlight.add(document)
-  }
-
-  /** @param {Delivery[]} deliveries */
-  async #startHandlers(deliveries) {
-    let sliceBegan = performance.now()
-    for (const delivery of deliveries) {
-      if (this.#stopping.signal.aborted || delivery.isLost) this.#end(delivery)
-      else void this.#handle(delivery)
-      if (performance.now() - sliceBegan > TIME_SLICE_MS) {
-        await nextTurn()
-        await this.#inFlight.catchUp()
-        sliceBegan = performance.now()
-      }
+  /** @param {number} waitMs */
+  async #poll(waitMs, {isFirst = false} = {}) {
+    const max = `${Math.min(this.#freePlaces(), MAX_BATCH)}`
+    this.#isPolling = true
+    try {
+      const {document} = await this.#transport.send({
+        route: 'receive',
+        // The program waits for the first poll.
+        query: {...this.#query, max, wait: `${waitMs / 1000}s`, ...(isFirst && {brief: 'true'})},
+        resultField: 'messages',
+        waitMs: Math.max(waitMs, 1000), // A node takes up to a second to look at the other nodes.
+        retryForMs: isFirst ? undefined : 0,
+        idempotent: true,
+        signal: this.#stopping.signal,
+      })
+      return this.#inFlight.add(document)
+    } finally {
+      this.#isPolling = false
     }
   }
 

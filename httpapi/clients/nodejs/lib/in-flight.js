@@ -1,6 +1,6 @@
 'use strict'
 
-const {MAX_BATCH, TOUCH, requestFor} = require('./answer.js')
+const {FINISH, MAX_BATCH, TOUCH, requestFor} = require('./answer.js')
 const {Delivery} = require('./delivery.js')
 const {Limiter} = require('./limiter.js')
 const {Backoff} = require('./timers.js')
@@ -25,6 +25,14 @@ const TOO_LONG =
   'can read job.lost. If it hangs, give the worker a timeLimitMs below that option. If it needs so much ' +
   'time, raise the option'
 
+/**
+ * The worker whose jobs are in flight.
+ * @typedef {object} Owner
+ * @property {(places: number) => Record<string, string> | undefined} queryForNext Returns the arguments by
+ *   which a finish asks for jobs to take its places, unless it must not.
+ * @property {(deliveries: Delivery[]) => Promise<void>} startHandlers Runs the jobs that a finish has brought.
+ */
+
 /** Holds the unanswered jobs of one worker, touches them, and sends their answers. */
 class InFlight {
   /** @type {Set<Delivery>} */
@@ -46,13 +54,16 @@ class InFlight {
   #transport
   #label
   #msgTimeoutMs
+  #owner
 
   /**
    * @param {import('./transport.js').Transport} transport
    * @param {string} label
    * @param {number} msgTimeoutMs
+   * @param {Owner} owner
    */
-  constructor(transport, label, msgTimeoutMs) {
+  constructor(transport, label, msgTimeoutMs, owner) {
+    this.#owner = owner
     this.#transport = transport
     this.#label = label
     this.#msgTimeoutMs = msgTimeoutMs
@@ -61,7 +72,7 @@ class InFlight {
   }
 
   /**
-   * Takes the messages of a poll.
+   * Takes the messages of a response.
    * @param {{messages?: import('./delivery.js').Message[], max_attempts?: number}} document
    */
   add({messages = [], max_attempts = 0}) {
@@ -152,20 +163,18 @@ class InFlight {
    * @param {Answer} answer
    */
   async #empty(outbox, answer) {
-    while (outbox.length > 0) {
-      const batch = outbox.splice(0, MAX_BATCH)
-      await this.#sendAnswer(answer, batch)
-      for (const delivery of batch) this.deliveries.delete(delivery)
-      this.wake()
-    }
+    while (outbox.length > 0) await this.#sendAnswer(answer, outbox.splice(0, MAX_BATCH))
     this.#outboxes.delete(answer)
   }
 
   /**
+   * Answers some jobs, and frees their places or gives them to the jobs that the response has.
    * @param {Answer} answer
    * @param {Delivery[]} batch
    */
   async #sendAnswer(answer, batch) {
+    /** @type {Delivery[]} */
+    let arrived = []
     try {
       const response = await this.#sendWhileAlive(answer, batch)
       const stale = staleReceipts(response)
@@ -174,9 +183,14 @@ class InFlight {
         const endedByEarlierTry = cause === 'ended' && response.resent
         if (cause && !endedByEarlierTry) this.#reportLoss(delivery, cause)
       }
+      arrived = this.add(response.document)
     } catch (error) {
       for (const delivery of batch) this.#reportLoss(delivery, `${error}`)
     }
+    for (const delivery of batch) this.deliveries.delete(delivery)
+    // This does not wait for the handlers, or a crash would repeat the jobs whose finishes it held back.
+    if (arrived.length > 0) void this.#owner.startHandlers(arrived)
+    if (arrived.length < batch.length) this.wake()
   }
 
   /**
@@ -188,8 +202,10 @@ class InFlight {
     const backoff = new Backoff()
     let {trace} = answer
     let resent = false
+    let forNext = answer === FINISH ? this.#owner.queryForNext(batch.length) : undefined
     for (;;) {
-      const request = requestFor({...answer, trace}, batch)
+      const request = requestFor({...answer, trace}, batch, forNext)
+      forNext = undefined // A stop may begin meanwhile, so a repeat only finishes.
       try {
         const response = await this.#answerRequests.run(() => this.#transport.send(request))
         return {...response, resent: resent || response.resent}

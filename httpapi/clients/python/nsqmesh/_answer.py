@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Any, Final
 
 from ._errors import verdict_of
-from ._request import Request
+from ._request import Query, Request
 from ._traces import short_error, whole_trace
 from ._values import milliseconds, seconds
 
@@ -26,9 +26,9 @@ class Answer:
     trace: bytes = b""
     timeout: float | None = None
 
-    def request(self, receipts: list[str]) -> Request:
-        """Return a request that tries each node once. Its result lists the stale receipts."""
-        query: dict[str, str | int] = {}
+    def request(self, receipts: list[str], more: Query | None = None) -> Request:
+        """Return a request that tries each node once, with `more` arguments. It lists the stale receipts."""
+        query = dict(more or {})
         if self.delay is not None:
             query["delay"] = f"{milliseconds(self.delay)}ms"
         if self.error:

@@ -6,7 +6,7 @@ from functools import partial
 from queue import SimpleQueue
 from threading import Condition
 from time import monotonic
-from typing import Final, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from . import _log as log
 from ._answer import FINISH, MAX_BATCH, TOUCH, Answer
@@ -14,7 +14,7 @@ from ._connection import Cancellation
 from ._delivery import Delivery
 from ._errors import RequestError
 from ._job import job_of
-from ._request import Response
+from ._request import Query, Response
 from ._transport import Transport, backoff
 
 # After these statuses, repeating the same answer is of no use.
@@ -32,19 +32,29 @@ _TOO_LONG_ADVICE: Final = (
     "time_limit below that option. If it needs so much time, raise the option"
 )
 
-# Returns an error with a text, whose traceback shows where a job's handler is.
-_Locate: TypeAlias = Callable[[Delivery, str], TimeoutError]
-
 # None ends the thread that reads an outbox.
 _Outbox: TypeAlias = SimpleQueue[tuple[Delivery, Answer] | None]
+
+
+class Owner(Protocol):
+    """The worker whose jobs are in flight."""
+
+    def query_for_next(self, places: int) -> Query | None:
+        """Return the arguments by which a finish asks for jobs to take its places, or None if it must not."""
+
+    def start_handlers(self, deliveries: list[Delivery]) -> None:
+        """Run the jobs that a finish has brought. It does not block."""
+
+    def locate(self, delivery: Delivery, text: str) -> TimeoutError:
+        """Return an error whose traceback shows where a job's handler is."""
 
 
 class InFlight:
     """Holds the unanswered jobs of one worker, touches them, and sends their answers."""
 
-    def __init__(self, transport: Transport, label: str, msg_timeout: float, locate: _Locate) -> None:
+    def __init__(self, transport: Transport, label: str, msg_timeout: float, owner: Owner) -> None:
         self._transport = transport
-        self._locate = locate
+        self._owner = owner
         self._label = label
         self._msg_timeout = msg_timeout
         self._touch_interval = msg_timeout / 4
@@ -83,9 +93,14 @@ class InFlight:
         delivery.is_answered = True
         (self._finishes if answer is FINISH else self._other_answers).put((delivery, answer))
 
+    def finish_now(self, delivery: Delivery) -> None:
+        """Finish a job on the caller's thread, which waits for the response."""
+        delivery.is_answered = True
+        self._send_answer(FINISH, [delivery])
+
     def abandon(self, delivery: Delivery) -> None:
         """Stop touching a job, so that it times out as after a crash."""
-        self._remove([delivery])
+        self._replace([delivery], [])
 
     def await_close(self, timeout: float) -> bool:
         return self._closed.wait(timeout)
@@ -100,10 +115,13 @@ class InFlight:
         self._finishes.put(None)
         self._other_answers.put(None)
 
-    def _remove(self, deliveries: list[Delivery]) -> None:
+    def _replace(self, ended: list[Delivery], arrived: list[Delivery]) -> None:
+        """Do both in one step, so that neither a poll nor a stop takes the places for free."""
         with self.changed:
-            self._deliveries.difference_update(deliveries)
-            self.changed.notify_all()
+            self._deliveries.difference_update(ended)
+            self._deliveries.update(arrived)
+            if len(arrived) < len(ended):
+                self.changed.notify_all()
 
     def _keep_touching(self) -> None:
         began = monotonic()
@@ -139,29 +157,37 @@ class InFlight:
             for answer, deliveries in groups.items():
                 for batch in _batches(deliveries):
                     self._send_answer(answer, batch)
-                    self._remove(batch)
 
     def _send_answer(self, answer: Answer, batch: list[Delivery]) -> None:
+        """Answer some jobs, and free their places or give them to the jobs that the response has."""
+        arrived = []
         try:
             response = self._send_while_alive(answer, batch)
-            stale = _stale_receipts(response)
-        except Exception as error:
+            arrived = _deliveries_in(response)
+            if stale := _stale_receipts(response):
+                for delivery in batch:
+                    cause = stale.get(delivery.receipt)
+                    if cause and not (cause == "ended" and response.resent):  # An earlier try has ended it.
+                        self._report_loss(delivery, cause)
+        except (
+            BaseException
+        ) as error:  # On a handler's thread, that may be a timeout which it has left behind.
             for delivery in batch:
                 self._report_loss(delivery, str(error))
-            return
-        for delivery in batch:
-            cause = stale.get(delivery.receipt)
-            if cause and not (cause == "ended" and response.resent):  # An earlier try has ended it.
-                self._report_loss(delivery, cause)
+        self._replace(batch, arrived)
+        if arrived:
+            self._owner.start_handlers(arrived)
 
     def _send_while_alive(self, answer: Answer, batch: list[Delivery]) -> Response:
         """Repeat an answer for as long as its jobs may not have timed out."""
         receipts = [delivery.receipt for delivery in batch]
         pauses, unconfirmed = backoff(), False
+        for_next = self._owner.query_for_next(len(batch)) if answer is FINISH else None
         while True:
             try:
-                response = self._transport.send(answer.request(receipts))
+                response = self._transport.send(answer.request(receipts, for_next))
             except RequestError as error:
+                for_next = None  # A stop may begin meanwhile, so a repeat only finishes.
                 unconfirmed |= error.unconfirmed
                 if answer.trace:  # A proxy may refuse so large a body.
                     answer = replace(answer, trace=b"")
@@ -180,7 +206,7 @@ class InFlight:
         if cause != "timed_out":
             log.warning(lost, *names, _CAUSES.get(cause, cause))
         elif delivery.received_at < monotonic() - self._msg_timeout < delivery.touched_at:
-            where = None if delivery.is_answered else self._locate(delivery, _TOO_LONG)
+            where = None if delivery.is_answered else self._owner.locate(delivery, _TOO_LONG)
             log.error(lost, *names, f"{_TOO_LONG}. {_TOO_LONG_ADVICE}", error=where)
         else:
             reason = "its touches were late, because this process was blocked or reached no node"

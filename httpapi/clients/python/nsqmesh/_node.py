@@ -1,7 +1,7 @@
 """One try of a request at one node, over a pool of connections."""
 
 from collections import deque
-from contextlib import AbstractContextManager, nullcontext, suppress
+from contextlib import suppress
 from functools import lru_cache
 from time import monotonic
 from urllib.parse import SplitResult, urlencode
@@ -43,16 +43,20 @@ class Node:
             f"POST {self._url.path}/{request.route}?{query} HTTP/1.1\r\n"
             f"{self._headers}Content-Length: {len(request.body)}\r\n\r\n"
         )
-        connection, sent = self._take_idle(), False
+        connection, sent = self._take_idle(must_be_sure=not request.idempotent), False
         try:
             if not connection:
                 connection = Connection(self._addresses, timeout)
                 if self._tls:
                     connection.secure(self._tls, self._host)
-            deadline = monotonic() + timeout + request.wait
-            sent = connection.send(head.encode() + request.body, deadline)
-            with self._watch(request, connection):
-                response = connection.receive(deadline)
+            sent = connection.send(head.encode() + request.body, monotonic() + timeout + request.wait)
+            # A proxy may take a half-closed connection for a lost client, and drop a response with jobs.
+            # So a poll through a proxy runs to its end.
+            if request.wait and request.cancellation and self._is_direct:
+                with request.cancellation.watching(connection):
+                    response = connection.receive()
+            else:
+                response = connection.receive()
             if request.route == "receive":
                 self._is_direct = response.headers.get("x-nsqmesh-client-port") == connection.local_port
             if response.status >= 500 and self._addresses.are_several:
@@ -80,19 +84,13 @@ class Node:
             self._addresses.avoid(failed.address)
         self.disconnect()
 
-    def _take_idle(self) -> Connection | None:
-        with suppress(IndexError):
-            while not (connection := self._idle.pop()).is_reusable():
+    def _take_idle(self, *, must_be_sure: bool) -> Connection | None:
+        try:
+            while not (connection := self._idle.pop()).is_reusable(must_be_sure=must_be_sure):
                 connection.close()
-            return connection
-        return None
-
-    def _watch(self, request: Request, connection: Connection) -> AbstractContextManager[None]:
-        # A proxy may take a half-closed connection for a lost client, and drop a response with jobs.
-        # So a poll through a proxy runs to its end.
-        if request.wait and request.cancellation and self._is_direct:
-            return request.cancellation.watching(connection)
-        return nullcontext()
+        except IndexError:
+            return None
+        return connection
 
 
 @lru_cache  # A busy client repeats a few queries.

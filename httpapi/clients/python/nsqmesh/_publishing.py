@@ -5,7 +5,7 @@ from dataclasses import dataclass
 from typing import Literal, TypeAlias, cast
 
 from ._job import Job, job_of
-from ._request import Request, Response
+from ._request import Query, Request, Response
 from ._values import Duration, JobId, encode, id_text, milliseconds, seconds
 
 CancelResult: TypeAlias = Literal["cancelled", "running", "unknown"]
@@ -60,7 +60,7 @@ def cancel_request(topic: str, job_id: JobId) -> Request:
 
 
 def find_request(topic: str, job_id: JobId) -> Request:
-    query: dict[str, str | int] = {"topic": check_name("topic", topic), "id": id_text(job_id)}
+    query: Query = {"topic": check_name("topic", topic), "id": id_text(job_id)}
     return Request("find", query, result_field="job", idempotent=True)
 
 

@@ -3,13 +3,15 @@
 import json
 import ssl
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any, Final, TypeAlias
 
 from ._connection import Cancellation
 from ._epochs import Epoch
 
+Query: TypeAlias = dict[str, str | int]
 
-@dataclass
+
+@dataclass(slots=True)
 class Request:
     """A POST that any node can serve.
 
@@ -23,7 +25,7 @@ class Request:
     """
 
     route: str
-    query: dict[str, str | int]
+    query: Query
     body: bytes = b""
     result_field: str | None = None
     wait: float = 0
@@ -34,7 +36,7 @@ class Request:
     epoch: Epoch | None = None
 
 
-@dataclass
+@dataclass(slots=True)
 class Response:
     """A node's JSON, which is empty for "OK". `resent` says that an earlier try may have taken effect too."""
 

@@ -19,7 +19,7 @@ from ._failures import Failures
 from ._handlers import Handler, Handlers
 from ._in_flight import InFlight
 from ._publishing import check_name
-from ._request import Request
+from ._request import Query, Request
 from ._time_limit import TimeLimit
 from ._transport import Transport, backoff
 from ._values import Duration, milliseconds, timer_seconds
@@ -35,6 +35,10 @@ else:
 # The seconds for which a poll waits for jobs, and for which an interrupted job may still run.
 _POLL_WAIT: Final = 5
 _INTERRUPT_GRACE: Final = 5
+
+# How long a finish waits for the next jobs. A replicated or relayed job is never at hand at once.
+# Other finishes may wait behind it.
+_NEXT_WAIT: Final = "100ms"
 
 _numbers: Final = itertools.count(1)
 
@@ -59,6 +63,8 @@ class Worker(Generic[_Stopped]):
 
 class Consumer:
     """The threads behind a Worker. They ask for one job for each free handler, and prefetch none.
+
+    A busy worker asks with each finish, and polls only for the places that those leave free.
 
     Attributes:
         started: Has the outcome of the first poll.
@@ -89,20 +95,21 @@ class Consumer:
         self._concurrency = concurrency
         self._stop_timeout = timer_seconds("stop_timeout", stop_timeout)
         self._pid = os.getpid()
-        self._query: dict[str, str | int] = {
+        self._query: Query = {
             "topic": topic,
             "channel": channel,
             "timeout": f"{milliseconds(msg_timeout)}ms",
             "client_id": name or f"{socket.gethostname()[:64]}-{self._pid}-{next(_numbers)}",
         }
         self._handlers = handlers = Handlers(handler, concurrency, loop, self._end)
-        self._in_flight = in_flight = InFlight(transport, self._label, msg_timeout, handlers.locate)
+        self._in_flight = in_flight = InFlight(transport, self._label, msg_timeout, self)
         self._failures = Failures(self._label, in_flight)
         self._time_limit: TimeLimit | None = None
         if time_limit is not None:
             limit = timer_seconds("time_limit", time_limit, least=0.001)
             self._time_limit = TimeLimit(limit, self._label, concurrency, in_flight, handlers, on_all_stuck)
         self._stopping = Cancellation()
+        self._is_polling = False
         self._polls_ended = Event()
         self.started: Future[None] = uncancellable_future()
         self.stopped: Future[None] = uncancellable_future()
@@ -144,13 +151,25 @@ class Consumer:
     def stuck_places(self) -> int:
         return self._time_limit.stuck_places() if self._time_limit else 0
 
+    def query_for_next(self, places: int) -> Query | None:
+        # While a poll waits, the channel is probably empty, and a finish would wait for nothing.
+        if self._is_polling or self._stopping.is_set() or self.stuck_places() >= self._concurrency:
+            return None
+        return {**self._query, "next": places, "wait": _NEXT_WAIT}
+
+    def start_handlers(self, deliveries: list[Delivery]) -> None:
+        self._start(deliveries, self._stopping.is_set())
+
+    def locate(self, delivery: Delivery, text: str) -> TimeoutError:
+        return self._handlers.locate(delivery, text)
+
     def _stop_at_exit(self) -> None:
         self._failures.is_exiting = True
         self.stop()
 
     def _run(self) -> None:
         try:
-            deliveries = self._poll(self._concurrency, wait=0, retry_for=None)
+            deliveries = self._poll(self._concurrency, wait=0, is_first=True)
         except Exception as error:
             self.started.set_exception(error)
         else:
@@ -167,7 +186,7 @@ class Consumer:
         pauses, logged_error = backoff(), ""
         while free := self._await_free_handlers():
             try:
-                deliveries = self._poll(free, wait=0 if logged_error else _POLL_WAIT, retry_for=0)
+                deliveries = self._poll(free, wait=0 if logged_error else _POLL_WAIT)
             except Exception as error:  # A worker that has started never gives up.
                 if str(error) != logged_error and not self._stopping.is_set():
                     logged_error = str(error)
@@ -175,7 +194,7 @@ class Consumer:
                     log.warning("%s; the worker keeps trying", error, error=unexpected)
                 self._stopping.wait(next(pauses))
             else:
-                self._start(deliveries, self._stopping.is_set())
+                self.start_handlers(deliveries)
                 if logged_error:
                     log.warning("the worker of %s receives jobs again", self._label)
                     pauses, logged_error = backoff(), ""
@@ -189,17 +208,24 @@ class Consumer:
                 self._in_flight.changed.wait()
         return 0
 
-    def _poll(self, free: int, *, wait: int, retry_for: float | None) -> list[Delivery]:
+    def _poll(self, free: int, *, wait: int, is_first: bool = False) -> list[Delivery]:
+        query: Query = {**self._query, "max": min(free, MAX_BATCH), "wait": f"{wait}s"}
+        if is_first:
+            query["brief"] = "true"  # The program waits for it.
         request = Request(
             "receive",
-            {**self._query, "max": min(free, MAX_BATCH), "wait": f"{wait}s"},
+            query,
             result_field="messages",
             wait=max(wait, 1),  # A node takes up to a second to look at the other nodes.
-            retry_for=retry_for,
+            retry_for=None if is_first else 0,
             idempotent=True,
             cancellation=self._stopping,
         )
-        return self._in_flight.add(self._transport.send(request))
+        self._is_polling = True
+        try:
+            return self._in_flight.add(self._transport.send(request))
+        finally:
+            self._is_polling = False
 
     def _start(self, deliveries: list[Delivery], is_stopping: bool) -> None:
         if is_stopping or not self._handlers.start(deliveries):
@@ -217,8 +243,14 @@ class Consumer:
                 self._time_limit.release(delivery)
         elif error is not None:
             self._failures.answer(delivery, state, error)
+        elif state == "waiting":
+            self._in_flight.answer(delivery, GIVE_BACK)
+        elif self._concurrency == 1 and not delivery.is_on_loop and os.getpid() == self._pid:
+            self._in_flight.finish_now(
+                delivery
+            )  # The only handler's thread would just wait for its next job.
         else:
-            self._in_flight.answer(delivery, GIVE_BACK if state == "waiting" else FINISH)
+            self._in_flight.answer(delivery, FINISH)
 
     def _await_stop(self) -> None:
         """Carry out the stop, on a thread of its own so that it goes on if its caller does not wait."""

@@ -4,7 +4,7 @@ from contextlib import suppress
 
 import pytest
 
-from nsqmesh._response import read_response
+from nsqmesh._response import ResponseReader
 
 DELIMITED = [
     b"HTTP/1.1 200 OK\r\nContent-Length: 12\r\n\r\nhello\r\nworld",
@@ -14,14 +14,26 @@ DELIMITED = [
 ]
 
 
+def reader_of(data, piece_size=1000):
+    stream = io.BytesIO(data)
+    return ResponseReader(lambda: stream.read(piece_size))
+
+
 @pytest.mark.parametrize("data", DELIMITED)
-def test_a_response_is_read_to_its_end_and_a_part_of_it_is_an_error(data):
-    stream = io.BytesIO(data + b"next")
-    status, _, body, keep_alive = read_response(stream)
-    assert (status, body, keep_alive, stream.read()) == (200, b"hello\r\nworld", True, b"next")
+def test_a_response_is_read_to_its_end_however_it_is_split_and_a_part_of_it_is_an_error(data):
     for size in range(len(data)):
+        reader = reader_of(data + data, size + 1)
+        for _ in range(2):
+            status, _, body, keep_alive = reader.read()
+            assert (status, body, keep_alive) == (200, b"hello\r\nworld", True)
         with pytest.raises(OSError):
-            read_response(io.BytesIO(data[:size]))
+            reader_of(data[:size]).read()
+
+
+@pytest.mark.parametrize(("start", "error"), [(b"HTTP/1.1 200", "too long"), (b"SSH-2.0", "not HTTP")])
+def test_an_endless_head_is_refused(start, error):
+    with pytest.raises(OSError, match=error):
+        reader_of(start + b"x" * 70_000).read()
 
 
 @pytest.mark.parametrize(
@@ -29,7 +41,7 @@ def test_a_response_is_read_to_its_end_and_a_part_of_it_is_an_error(data):
     [b"1.1 200", b"1.0 200\r\nContent-Length: 2", b"1.1 200\r\nContent-Length: 2\r\nConnection: Close"],
 )
 def test_a_response_can_end_its_connection(head):
-    response = read_response(io.BytesIO(b"HTTP/" + head + b"\r\n\r\nOK"))
+    response = reader_of(b"HTTP/" + head + b"\r\n\r\nOK").read()
     assert (response.body, response.keep_alive) == (b"OK", False)
 
 
@@ -43,6 +55,6 @@ def test_fuzzed_responses_raise_only_the_error_that_is_retried():
                 [b"\r\n", b"-", b"9" * 15, seeded.randbytes(1)]
             )
         with suppress(OSError):
-            assert len(read_response(io.BufferedReader(io.BytesIO(data))).body) < len(data)
+            assert len(reader_of(data).read().body) < len(data)
             read += 1
     assert 0 < read < 20_000

@@ -1,0 +1,108 @@
+"""A finish brings the next jobs, without holding up anything else."""
+
+import asyncio
+import threading
+
+import pytest
+from harness import LAST_RELEASE, PATIENCE, Queue, start_node, wait
+
+from nsqmesh import AsyncClient, Client
+
+
+def put_backlog(queue, count):
+    queue.put(*map(str, range(count)))
+    wait(lambda: queue.stats()["depth"] == count)
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_a_busy_worker_needs_one_request_for_each_job(proxy, queue, is_async):
+    polls = []
+
+    def plain(job):
+        polls.append(len(proxy.requests("/receive")))
+        assert (queue.count("in_flight"), job.last_attempt) == (1, True)
+
+    async def awaited(job):
+        plain(job)
+
+    async def main():
+        async with AsyncClient(proxy.address, timeout=600) as mesh:
+            await mesh.work(queue.topic, "c", awaited if is_async else plain)
+            await asyncio.to_thread(queue.await_count, "finish", 20)
+
+    queue.set_policy({"max-attempts": "1"})
+    put_backlog(queue, 20)
+    asyncio.run(main())
+    assert polls == [1] * 20
+    assert proxy.seen[0].query["brief"] == "true"
+
+
+def test_a_finish_goes_alone_while_a_poll_waits(proxied, proxy, queue):
+    is_polling, release = threading.Event(), threading.Event()
+
+    def hold(exchange):
+        is_polling.set()
+        release.wait(PATIENCE)
+        exchange.pass_on()
+
+    def handler(_):
+        proxy.faults["/receive"] = hold
+        assert is_polling.wait(PATIENCE)
+
+    queue.put("x")
+    proxied.work(queue.topic, "c", handler, concurrency=2)
+    queue.await_count("finish", 1)
+    release.set()
+    assert proxy.requests("/finish")[0].query == {}
+
+
+def test_a_finish_goes_alone_during_a_stop(proxied, proxy, queue):
+    put_backlog(queue, 2)
+    proxied.work(queue.topic, "c", lambda _: proxied.close())
+    proxied.run()
+    assert (proxy.requests("/finish")[0].query, queue.count("postpone")) == ({}, 0)
+
+
+def test_a_job_that_a_finish_brings_after_the_stop_goes_back(proxied, proxy, queue):
+    ran = []
+    proxy.faults["/finish"] = lambda exchange: (proxied._session.begin_close(), exchange.pass_on())
+    put_backlog(queue, 2)
+    proxied.work(queue.topic, "c", ran.append)
+    proxied.run()
+    assert (len(ran), queue.count("postpone"), queue.next_attempt()) == (1, 1, 1)
+
+
+def test_a_repeated_finish_asks_for_no_jobs(proxied, proxy, queue):
+    proxy.faults["/finish"] = lambda exchange: exchange.respond(503, b"")
+    put_backlog(queue, 2)
+    proxied.work(queue.topic, "c", id)
+    queue.await_count("finish", 2)
+    assert ["next" in exchange.query for exchange in proxy.requests("/finish")] == [True, False, True]
+
+
+def test_a_child_that_returns_from_the_handler_takes_no_jobs(queue):
+    put_backlog(queue, 2)
+    with queue.run_program("""
+        import time, warnings
+        warnings.simplefilter("ignore")
+        def handler(job):
+            if os.fork() == 0:
+                mesh._last_session._consumers[0]._handlers.close()  # Its only thread ends after this job.
+                return
+            os.wait()
+            print(job.text, job.lost)
+        mesh = Client()
+        mesh.work(TOPIC, "c", handler)
+        mesh.run()
+    """) as process:
+        assert [process.stdout.readline() for _ in range(2)] == ["0 False\n", "1 False\n"]
+        queue.await_count("finish", 2)
+
+
+def test_a_node_of_the_last_release_works_off_a_backlog(tmp_path, caplog):
+    with start_node(tmp_path, program=LAST_RELEASE) as node, Client(node.address, timeout=600) as mesh:
+        queue = Queue(node, "t")
+        put_backlog(queue, 20)
+        mesh.work("t", "c", id)
+        queue.await_count("finish", 20)
+    assert not caplog.records
