@@ -79,7 +79,13 @@ func (a *Nsqd) pollOf(req *http.Request) (*node.Poll, error) {
 	case len(body) > maxPollBody || !isEmptyBody(body):
 		return nil, errPollHasBody
 	}
-	return a.pollIn(req, new(paramsOf(req)), "max")
+	q := new(paramsOf(req))
+	isBrief := q.isOn("brief")
+	p, err := a.pollIn(req, q, "max")
+	if err == nil {
+		p.Brief = isBrief
+	}
+	return p, err
 }
 
 // pollIn reads and checks the poll in a request's URL. count names the argument with its number of messages.

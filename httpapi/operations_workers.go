@@ -23,6 +23,7 @@ var (
 			channelArg,
 			openapi.Number("max", "messages, 1 to 1,000 and at most --max-rdy-count; 1 by default. An answer also ends once it has 1 MiB of bodies"),
 			openapi.Text("wait", "for a message, such as 20s; at most 5m. Without it the node only looks, for up to a second"),
+			openapi.Switch("brief", "the node looks for only 100ms, unless the channel is ephemeral, or new to a node. It suits a worker's first poll"),
 			openapi.Text("timeout", "for each message, from 1s to --max-msg-timeout; --msg-timeout by default"),
 			openapi.Text("client_id", "names the worker or one of its handlers, in up to 128 bytes. Only a worker with a name is slowed while it keeps failing"),
 		},

@@ -125,15 +125,7 @@ func (r *Registry) MayBeDeclined(topic, channel string) bool {
 	if slices.ContainsFunc(s.name(channel).of(kindDeclined), inForce) || slices.ContainsFunc(s.name("").of(kindTopic), away) {
 		return true
 	}
-	if r.members == nil {
-		return false
-	}
-	for id := range r.members.Names() {
-		if r.docs.all[id] == nil {
-			return true
-		}
-	}
-	return false
+	return r.lacksDocuments()
 }
 
 // RenewCreate gives a channel's create a newer timestamp, which repeating the create does not, so that nodes that

@@ -139,7 +139,7 @@ func (x *index) setStatement(from *source, s subject, e entry) {
 		t.remove(s.channel, s.kind, from)
 	} else {
 		v := decodeStamped(e.value, from.doc.owner)
-		stmt := statement{from: from, kind: s.kind, stamp: v.stamp, flag: v.flag, shared: v.shared}
+		stmt := statement{from: from, kind: s.kind, stamp: v.stamp, flag: v.flag, shared: v.shared, seen: seenAt(x.clock.now())}
 		t.put(s.channel, stmt)
 		if from.doc == x.own && stmt.inherited() {
 			x.inheritedAt[s.topic] = x.clock.now()

@@ -45,6 +45,10 @@ type statement struct {
 	// registration or a pause, Intent.ByNsqd in a delete, and inherited from a departed node for
 	// kindName. shared is Channel.Shared, in an entry about a channel, and marks a delete as an echo.
 	flag, shared bool
+
+	// seen is when this process first had the entry with this stamp, in units of seenStep. It fits into
+	// the struct's padding, which an instant would not.
+	seen uint32
 }
 
 // inherited reports whether the entry keeps a topic or channel listed on behalf of a departed node.
@@ -119,6 +123,9 @@ func (t *topicIndex) put(channel string, stmt statement) {
 	t.edit(stmt.kind, channel, func(n nameIndex) []statement {
 		at, found := n.find(stmt.kind, stmt.from.number)
 		if found {
+			if old := n.statements[at]; old.stamp == stmt.stamp {
+				stmt.seen = old.seen
+			}
 			n.statements[at] = stmt
 			return n.statements
 		}

@@ -35,10 +35,15 @@ type testMesh struct {
 	nodes  map[string]*Service
 	silent bool
 	calls  atomic.Int32
+
+	// established is the answer of IsEstablished.
+	established bool
 }
 
 func (m *testMesh) HasOthers() bool         { return len(m.nodes) > 1 }
 func (m *testMesh) IsGone(node string) bool { return m.nodes[node] == nil }
+
+func (m *testMesh) IsEstablished(string, string, time.Duration) bool { return m.established }
 
 func (m *testMesh) Answer(_ context.Context, node string, a Answer, receipts []Receipt) ([]Cause, error) {
 	m.calls.Add(1)

@@ -9,12 +9,17 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // Mesh reaches the other nodes.
 type Mesh interface {
 	// HasOthers reports whether messages may come from other nodes.
 	HasOthers() bool
+
+	// IsEstablished reports whether a channel gets every message that is published from now on at any node, and has
+	// been known for at least the given time.
+	IsEstablished(topic, channel string, age time.Duration) bool
 
 	// IsGone reports whether the node with an id is known to be down, or to be no member.
 	IsGone(node string) bool
@@ -26,6 +31,8 @@ type Mesh interface {
 // Links is the Mesh of a real node.
 type Links struct {
 	*peers.Peers
+
+	Registry *registry.Registry
 
 	// LiveNodes returns the number of other nodes that are up.
 	LiveNodes func() int
@@ -51,6 +58,11 @@ func (l Links) Serve(s *Service) {
 
 // HasOthers implements Mesh.
 func (l Links) HasOthers() bool { return l.LiveNodes() > 0 }
+
+// IsEstablished implements Mesh.
+func (l Links) IsEstablished(topic, channel string, age time.Duration) bool {
+	return l.Registry.IsEstablished(topic, channel, age)
+}
 
 // IsGone implements Mesh. A worker drops its answer to a node that is gone, so a mistake here repeats the job.
 func (l Links) IsGone(node string) bool {

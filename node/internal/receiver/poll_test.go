@@ -82,6 +82,32 @@ func TestOnlyTheFirstPollWaitsForTheRelay(t *testing.T) {
 	})
 }
 
+func TestShortWaitsOfANewWorker(t *testing.T) {
+	for name, c := range map[string]struct {
+		exact, brief, alone, established bool
+		wait, want                       time.Duration
+	}{
+		"exact":                    {exact: true, wait: time.Millisecond, want: time.Millisecond},
+		"exact, without a wait":    {exact: true},
+		"brief":                    {brief: true, established: true, want: briefWait},
+		"brief, with a wait":       {brief: true, established: true, wait: time.Minute, want: time.Minute},
+		"brief, on a new channel":  {brief: true, want: attachTime},
+		"brief, at the only node":  {brief: true, alone: true, want: briefWait},
+		"plain, on an old channel": {established: true, want: attachTime},
+	} {
+		inBubble(t, nil, func(t *testing.T, n *testNode) {
+			if !c.alone {
+				newTestNode(t, n.mesh, nil)
+			}
+			p, began := pollOf("", 1, c.wait), time.Now()
+			p.Exact, p.Brief, n.mesh.established = c.exact, c.brief, c.established
+			if n.want(p, ""); time.Since(began) != c.want {
+				t.Errorf("%s: waited %v, want %v", name, time.Since(began), c.want)
+			}
+		})
+	}
+}
+
 func TestBatchIsBoundedInBytes(t *testing.T) {
 	inBubble(t, nil, func(t *testing.T, n *testNode) {
 		large := strings.Repeat("x", batchBytes/2) + " "
