@@ -20,16 +20,16 @@ const protocolOfEntries = 16
 
 // setSchedule is the setter of schedule, which is a list of entries or "off".
 func setSchedule(l *Limits, text string) (string, error) {
-	if slices.Contains(offWords, typed.Name(text)) {
+	table, err := timetable.Parse(text) // an export or backup by a release that ignores the value has its stored form
+	switch {
+	case err == nil:
+		l.Schedule = table.String()
+		return l.Schedule, nil
+	case slices.Contains(offWords, typed.Name(text)):
 		l.Schedule = ""
 		return offWords[0], nil
 	}
-	table, err := timetable.Parse(text) // an export or backup by a release that ignores the value has its stored form
-	if err != nil {
-		return "", err
-	}
-	l.Schedule = table.String()
-	return l.Schedule, nil
+	return "", err
 }
 
 // ScheduleLines returns a value of schedule with each entry on its own line. It returns any other text as it is.

@@ -18,6 +18,7 @@ func TestApplyGuard(t *testing.T) {
 	const few, many, limit = 100, 1000, 12.0
 	for kind, section := range map[string]string{
 		"schedules":      "[policy.report%d]\nschedule = \"@yearly\"\n",
+		"crontabs":       `[policy.report%d]` + "\n" + `schedule = '@yearly {"job": %[1]d}; 0 0 1 7 * {"job": "all"}; off @daily'` + "\n",
 		"ordered topics": "[topic.ordered%d]\nchannels = [\"c\"]\n",
 	} {
 		t.Run(kind, func(t *testing.T) {

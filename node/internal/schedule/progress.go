@@ -157,6 +157,14 @@ func (p progress) markOf(e timetable.Entry) (_ mark, found bool) {
 	return mark{}, false
 }
 
+// lastOf returns the last tick that an entry has published, in its zone, or the zero time.
+func (p progress) lastOf(e timetable.Entry) time.Time {
+	if m, _ := p.markOf(e); m.last != 0 {
+		return e.In(time.Unix(m.last, 0))
+	}
+	return time.Time{}
+}
+
 // under returns the progress with which a plan goes on. An entry that was running keeps its mark, whatever has happened
 // to the others. Any other owes nothing before its start. Neither does it repeat a tick of an entry that has gone: it
 // may be an edit of that one, which has run on until the change reached the home.

@@ -42,20 +42,22 @@ func (s *Scheduler) Status(only string) map[string]Status {
 	if only == "" {
 		topics = s.o.Policies.Scheduled()
 	}
-	all := map[string]Status{}
+	all, now := map[string]Status{}, s.o.Clocks.Agreed()
 	for _, topic := range topics {
-		entries, lastKnown := s.describe(topic)
-		if entries == nil {
+		stored := s.o.Policies.Schedule(topic)
+		table, err := timetable.Parse(stored)
+		if err != nil { // it has none
 			continue
 		}
-		status := Status{LastKnown: lastKnown}
-		status.Late, status.Err = s.failure(topic)
-		for _, e := range entries {
-			if !e.Off && (status.Next.IsZero() || e.Next.Before(status.Next)) {
-				status.Next = e.Next
-			}
-			if e.Last.After(status.Last) {
-				status.Last = e.Last
+		status, hasNext := s.statusOfJob(topic, stored, now)
+		if !hasNext {
+			status.Next = table.Next(now)
+		}
+		var p progress
+		p, status.LastKnown = s.progressOf(topic, table)
+		for _, e := range table.Entries {
+			if last := p.lastOf(e); last.After(status.Last) {
+				status.Last = last
 			}
 		}
 		all[topic] = status
@@ -63,41 +65,44 @@ func (s *Scheduler) Status(only string) map[string]Status {
 	return all
 }
 
-// Entries describes the entries of a topic's schedule. It returns nil if the topic has none.
-func (s *Scheduler) Entries(topic string) []EntryStatus {
-	entries, _ := s.describe(topic)
-	return entries
-}
-
-func (s *Scheduler) describe(topic string) (entries []EntryStatus, lastKnown bool) {
-	table, err := timetable.Parse(s.o.Policies.Schedule(topic))
-	if err != nil { // it has none
-		return nil, false
-	}
-	var p progress
-	if _, home := s.ledHere(topic); home != (durable.Part{}) {
-		p, lastKnown = parseProgress(home.TickNote()).withMarks(table), true
-	}
-	now := s.o.Clocks.Agreed()
-	for _, e := range table.Entries {
-		status := EntryStatus{Times: e.Times, Body: e.Body, Off: e.Off}
-		if !e.Off {
-			status.Next = e.Next(now)
-		}
-		if m, _ := p.markOf(e); m.last != 0 {
-			status.Last = e.In(time.Unix(m.last, 0))
-		}
-		entries = append(entries, status)
-	}
-	return entries, lastKnown
-}
-
-// failure returns for how long a tick of a topic has not been published, and why. The error is nil while all is well.
-func (s *Scheduler) failure(topic string) (time.Duration, error) {
+// statusOfJob returns what the job of a topic knows. That includes Next if it is current, which saves each scrape of
+// the metrics from working out a tick of every entry in the mesh.
+func (s *Scheduler) statusOfJob(topic, stored string, now time.Time) (status Status, hasNext bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if j := s.jobs[topic]; j != nil && j.err != nil {
-		return time.Since(j.failing), j.err
+	j := s.jobs[topic]
+	if j == nil {
+		return Status{}, false
 	}
-	return 0, nil
+	if j.err != nil {
+		status.Err, status.Late = j.err, time.Since(j.failing)
+	}
+	status.Next = j.next
+	return status, j.stored == stored && !j.isDue(now) && !now.Before(j.visited)
+}
+
+// Entries describes the entries of a topic's schedule. It returns nil if the topic has none.
+func (s *Scheduler) Entries(topic string) (all []EntryStatus) {
+	table, err := timetable.Parse(s.o.Policies.Schedule(topic))
+	if err != nil {
+		return nil
+	}
+	p, _ := s.progressOf(topic, table)
+	for _, e := range table.Entries {
+		status := EntryStatus{Times: e.Times, Body: e.Body, Off: e.Off, Last: p.lastOf(e)}
+		if !e.Off {
+			status.Next = e.Next(s.o.Clocks.Agreed())
+		}
+		all = append(all, status)
+	}
+	return all
+}
+
+// progressOf returns what the home of a topic remembers, if this node leads that.
+func (s *Scheduler) progressOf(topic string, table *timetable.Table) (_ progress, leads bool) {
+	_, home := s.ledHere(topic)
+	if home == (durable.Part{}) {
+		return progress{}, false
+	}
+	return parseProgress(home.TickNote()).withMarks(table), true
 }
