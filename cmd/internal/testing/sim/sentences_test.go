@@ -34,6 +34,7 @@ var withoutControl = map[string][]string{
 	"plans pause no ephemeral queue; creates_test.go does":                                   {"The pause of an ephemeral"},
 	"the model does not know where homes are; spread_test.go checks it":                      {"their homes on different nodes"},
 	"the model allows either way; node/relay/return_test.go checks it":                       {"fetched for a consumer and never sent"},
+	"the tests of node/internal/fence, of httpapi and of the clients set these cases up":     {"a try that was given up"},
 	"the step await-due checks it in scripts, and no fault is seeded yet":                    {"A delayed message blocks only"},
 	"the model allows either way; the tests of node/internal/durable compare the storages": {"Settings, actions and counters", "`backend_depth`",
 		"a deferred publish that becomes due", "messages of a drained node", "letters that are sent back",
