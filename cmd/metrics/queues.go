@@ -56,7 +56,7 @@ func (s *scrape) topic(t *api.Topic) {
 	labels := []string{"topic", t.Name}
 	gauge(s, "topic_depth_messages", "Messages waiting in the topic queue because the topic has no channel or is paused.", t.Depth, labels...)
 	gauge(s, "topic_backend_depth_messages", "Messages of the topic queue that are on disk.", t.BackendDepth, labels...)
-	gauge(s, "topic_oldest_message_age_seconds", "Time since the first message of the topic queue was published; 0 if none waits there.",
+	gauge(s, "topic_oldest_message_age_seconds", "Time since the first message of the topic queue was published; 0 if none waits there, as in a topic of results.",
 		age(t.Oldest).Seconds(), labels...)
 	counter(s, "topic_messages_total", "Messages published to the topic on this node.", t.MessageCount, labels...)
 	counter(s, "topic_message_bytes_total", "Bytes of message bodies published to the topic on this node.", t.MessageBytes, labels...)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/url"
 	"strings"
@@ -78,5 +79,23 @@ func TestTheExpiryOfResultsIsNoLoss(t *testing.T) {
 	o.answers(o.nodes[0].HTTP+"/find?topic=results&id=1", "", 200, `{"job":null}`)
 	if out := o.run("topic", "info", "results"); strings.Contains(out, "lost") {
 		t.Errorf("results that expire count as lost:\n%s", out)
+	}
+}
+
+// The alert for a topic without a channel goes by this age, so it must still fire for scheduled jobs.
+func TestOnlyResultsDoNotCountAsWaiting(t *testing.T) {
+	o := startOperator(t)
+	o.setPolicy("*", "replace=/id")
+	o.setPolicy("results", "alert-depth=0")
+	for topic, waits := range map[string]bool{"results": false, "jobs": true} {
+		o.post(0, "/pub?defer=600000&topic="+topic, `{"id":1}`)
+		var info struct {
+			Depth    int64
+			OldestMs int64 `json:"oldest_ms"`
+		}
+		testkit.Wait(t, "the age of "+topic, func() bool {
+			err := json.Unmarshal([]byte(o.run("topic", "info", topic, "-o", "json")), &info)
+			return err == nil && info.Depth == 1 && (info.OldestMs > 0) == waits
+		})
 	}
 }

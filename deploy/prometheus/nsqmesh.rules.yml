@@ -306,12 +306,13 @@ groups:
           summary: "Publishes keep being refused: {{ $labels.reason }}"
           description: "nsqmesh status names the topics."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#publishes-are-refused
-      # A topic with replace needs no channel: it may keep results, which programs find by their ids.
+      # A topic of results needs no channel. Its messages have ids, and none of them counts as waiting.
       - alert: NsqmeshTopicWithoutChannel
         expr: |
           sum by (job, namespace, topic) (
             nsqmesh_topic_depth_messages and nsqmesh_topic_channels == 0
-            unless nsqmesh_dead_letter_topic unless nsqmesh_topic_job_ids > 0
+            unless nsqmesh_dead_letter_topic
+            unless (nsqmesh_topic_job_ids > 0 and nsqmesh_topic_oldest_message_age_seconds == 0)
           ) > 0
         for: 30m
         labels: {severity: warning}

@@ -537,6 +537,9 @@ tests:
       - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="results"}', values: 7x40}
       - {series: 'nsqmesh_topic_channels{job="mq",instance="a",topic="results"}', values: 0x40}
       - {series: 'nsqmesh_topic_job_ids{job="mq",instance="a",topic="results"}', values: 7x40}
+      - {series: 'nsqmesh_topic_oldest_message_age_seconds{job="mq",instance="a",topic="results"}', values: 0x40}
+      - {series: 'nsqmesh_topic_job_ids{job="mq",instance="a",topic="odrers"}', values: 7x40}
+      - {series: 'nsqmesh_topic_oldest_message_age_seconds{job="mq",instance="a",topic="odrers"}', values: 1+60x40}
       - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="odrers"}', values: 7x40}
       - {series: 'nsqmesh_topic_channels{job="mq",instance="a",topic="odrers"}', values: 0x40}
       - {series: 'nsqmesh_topic_depth_messages{job="mq",instance="a",topic="new"}', values: 0x40}

@@ -189,9 +189,10 @@ func (q *contents) oldestInFlight() int64 {
 	return first + q.clockDiff
 }
 
-// oldestWaiting returns the earliest publish time among the messages that no channel has yet, or 0.
+// oldestWaiting returns the earliest publish time among the messages that no channel has yet, or 0. Results wait
+// for no channel, which is how alerts tell them from jobs whose workers are missing.
 func (t *Topic) oldestWaiting() int64 {
-	if t.depth() == 0 {
+	if t.depth() == 0 || t.route.Load().keepsResults() {
 		return 0
 	}
 	t.queue.mu.Lock()
