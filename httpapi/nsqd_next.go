@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"strconv"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -21,15 +22,22 @@ func (a *Nsqd) sendWithNext(w http.ResponseWriter, req *http.Request, receipts [
 	if poll == nil {
 		return false
 	}
-	opening, _ := json.Marshal(finished) // strings and numbers cannot fail
-	opening[len(opening)-1] = ','        // the object goes on
 	err := a.Node.Workers.Receive(req.Context(), poll, func(b *node.Batch) error {
-		return a.sendBatch(w, req, b, string(opening), ignoredArguments(req, opFinish))
+		return a.sendBatch(w, req, b, openingOf(finished), ignoredArguments(req, opFinish))
 	})
 	if errors.Is(err, errBrokeOff) {
 		panic(http.ErrAbortHandler)
 	}
 	return err == nil
+}
+
+// openingOf returns the result of a finish as a JSON object that is still open for more fields.
+func openingOf(finished api.Receipts) string {
+	stale := []byte("[]")
+	if len(finished.Stale) > 0 { // which is rare, so most jobs do without package json
+		stale, _ = json.Marshal(finished.Stale) // strings cannot fail
+	}
+	return `{"accepted":` + strconv.Itoa(finished.Accepted) + `,"stale":` + string(stale) + ","
 }
 
 // nextPollOf returns the poll that a finish carries, or nil if it has none that the node may serve.

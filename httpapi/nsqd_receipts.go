@@ -115,16 +115,20 @@ func answerOf(q *params, op openapi.Operation) node.Answer {
 // ignoredArguments returns the sorted names of the arguments that a worker's route does not take,
 // or takes only once. They are not refused, because a client or a proxy may add its own.
 func ignoredArguments(req *http.Request, op openapi.Operation) (ignored []string) {
-	seen := map[string]bool{}
+	seen := make([]string, 0, 8) // only those that the route takes, so it stays short
 	for pair := range strings.SplitSeq(req.URL.RawQuery, "&") {
 		name, _, _ := strings.Cut(pair, "=")
 		name, _ = url.QueryUnescape(name) // a malformed query has been refused
-		isExtra := seen[name] && name != "receipt"
-		isUnknown := !op.Takes(name) || (name == "body" && !isExtra && !sendsTrace(req))
-		if name != "" && (isExtra || isUnknown) {
+		switch {
+		case name == "", name == "receipt" && op.Takes(name):
+		case !op.Takes(name), slices.Contains(seen, name):
 			ignored = append(ignored, name)
+		default:
+			seen = append(seen, name)
 		}
-		seen[name] = true
+	}
+	if slices.Contains(seen, "body") && !sendsTrace(req) {
+		ignored = append(ignored, "body")
 	}
 	slices.Sort(ignored)
 	return slices.Compact(ignored)

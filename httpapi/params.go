@@ -79,6 +79,9 @@ func (p *params) find(key, part string) (value, rest string, ok bool) {
 	for rest = part; rest != ""; {
 		var pair string
 		pair, rest, _ = strings.Cut(rest, "&")
+		if !p.escaped && !strings.HasPrefix(pair, key) { // the quick way past most pairs
+			continue
+		}
 		if name, value, _ := strings.Cut(pair, "="); p.unescape(name) == key && pair != "" {
 			if p.copies {
 				value = strings.Clone(value)

@@ -1,9 +1,11 @@
 package server
 
 import (
+	"bytes"
 	"encoding/json"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -118,4 +120,28 @@ func BenchmarkWorkerLatency(b *testing.B) {
 		slices.Sort(all)
 		b.ReportMetric(float64(all[len(all)/2]), "ns/op")
 	})
+}
+
+// BenchmarkFinishWithNext measures the node's handler for a job of a worker with one handler, without net/http.
+func BenchmarkFinishWithNext(b *testing.B) {
+	n := startNode(b, func(o *Options) { o.MemQueueSize = 1 << 30 })
+	_, err := n.node.Channel("jobs", "c")
+	noError(b, err)
+	noError(b, n.broker.FindTopic("jobs").Put(slices.Repeat([]message.Message{{Body: strings.Repeat("x", 100)}}, b.N+1)))
+	const worker = "topic=jobs&channel=c&timeout=60000ms&client_id=worker"
+	answer, receipt := httptest.NewRecorder(), new(bytes.Reader)
+	n.nsqdAPI.ServeHTTP(answer, httptest.NewRequest("POST", "/receive?"+worker, nil))
+	req := httptest.NewRequest("POST", "/finish?next=1&wait=100ms&"+worker, receipt)
+	b.ReportAllocs()
+	b.ResetTimer()
+	for range b.N {
+		_, rest, found := bytes.Cut(answer.Body.Bytes(), []byte(`"receipt":"`))
+		if !found {
+			b.Fatalf("got %s", answer.Body)
+		}
+		receipt.Reset(rest[:bytes.IndexByte(rest, '"')])
+		req.ContentLength = receipt.Size()
+		answer.Body.Reset() // the receipt is read before the next answer overwrites it
+		n.nsqdAPI.ServeHTTP(answer, req)
+	}
 }

@@ -112,16 +112,17 @@ const (
 // Answer applies an answer to deliveries of any nodes, with one call to each, and returns a cause for each receipt.
 func (s *Service) Answer(ctx context.Context, a Answer, receipts []Receipt) []Cause {
 	a.clean() // before it travels to other nodes
-	positions := map[nodeID][]int{}
-	for start, end := range runs(receipts, func(r Receipt) nodeID { return r.node }) {
-		at := positions[receipts[start].node]
-		for i := start; i < end; i++ {
-			at = append(at, i)
-		}
-		positions[receipts[start].node] = at
-	}
-	if len(positions) == 1 {
+	if len(receipts) > 0 && !slices.ContainsFunc(receipts, func(r Receipt) bool { return r.node != receipts[0].node }) {
 		return s.answerAt(ctx, receipts[0].node, a, receipts)
+	}
+	return s.answerAtEach(ctx, a, receipts)
+}
+
+// answerAtEach is Answer for the receipts of several nodes, which it calls side by side.
+func (s *Service) answerAtEach(ctx context.Context, a Answer, receipts []Receipt) []Cause {
+	positions := map[nodeID][]int{}
+	for i, r := range receipts {
+		positions[r.node] = append(positions[r.node], i)
 	}
 	causes := make([]Cause, len(receipts))
 	var calls sync.WaitGroup

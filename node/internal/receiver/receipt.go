@@ -69,7 +69,8 @@ func (r Receipt) String() string { return r.text }
 func (r Receipt) Channel() (topic, channel string) { return r.topic, r.channel }
 
 func (o *origin) String() string {
-	b := append([]byte{receiptVersion}, o.node[:]...)
+	b := append(make([]byte, 0, longestReceipt), receiptVersion) // on the stack
+	b = append(b, o.node[:]...)
 	b = binary.BigEndian.AppendUint64(b, o.run)
 	b = binary.AppendUvarint(b, o.worker)
 	return encoding.EncodeToString(append(b, o.topic+":"+o.channel...))
