@@ -37,7 +37,8 @@ func (a *Nsqd) countRefusal(topic string, err error) {
 	a.Refused(topic, reason, err)
 }
 
-// countDenied reports a publisher or worker that was not let in, with the cause that it would get over TCP.
+// countDenied reports a publisher or worker that was not let in. Each such publish counts as refused,
+// whatever the cause, because that raises the alert for its topic.
 func (a *Nsqd) countDenied(req *http.Request, l api.Lockout) {
 	q := paramsOf(req)
 	switch {
@@ -45,14 +46,12 @@ func (a *Nsqd) countDenied(req *http.Request, l api.Lockout) {
 		l.Topic, l.Channel = q.Get("topic"), q.Get("channel")
 	case !isPublish(req):
 		return
-	case l.Cause == api.LockoutConnections, l.Cause == api.LockoutUnchecked:
-		// The advice for a denied publish would blame the publisher's token.
 	default:
 		if a.Refused != nil {
 			a.Refused(q.Get("topic"), api.RefusedDenied, nil)
 		}
-		if l.Cause != api.LockoutLogin { // a failed login is reported for any client
-			return
+		if l.Cause == api.LockoutPermission || l.Cause == api.LockoutTLS {
+			return // the refusal says it all, whereas the other causes may concern any client
 		}
 	}
 	if a.TurnedAway != nil {

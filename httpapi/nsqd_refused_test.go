@@ -7,14 +7,14 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-func TestPublishCountsAsDeniedOnlyIfThePublisherIsAtFault(t *testing.T) {
+func TestEachPublishThatIsNotLetInCountsAsDenied(t *testing.T) {
 	type reports struct{ denied, lockedOut bool }
 	for cause, want := range map[string]reports{
 		api.LockoutPermission:  {denied: true},
 		api.LockoutTLS:         {denied: true},
 		api.LockoutLogin:       {denied: true, lockedOut: true},
-		api.LockoutConnections: {lockedOut: true},
-		api.LockoutUnchecked:   {lockedOut: true},
+		api.LockoutConnections: {denied: true, lockedOut: true},
+		api.LockoutUnchecked:   {denied: true, lockedOut: true},
 	} {
 		var got reports
 		var a Nsqd

@@ -44,7 +44,8 @@ const (
 	// RefusedInvalid means that the message is empty, too big, malformed, or deferred for too long.
 	RefusedInvalid Reason = "invalid"
 
-	// RefusedDenied means that the publisher lacks credentials, a right or TLS.
+	// RefusedDenied means that the publisher lacks credentials, a right or TLS. Over HTTP it also counts
+	// a user's limit of connections, and an authorization server that fails.
 	RefusedDenied Reason = "denied"
 )
 

@@ -12,7 +12,7 @@ import (
 // protocolTexts stand in for the errors of the protocols, which may quote what a stranger has sent.
 var protocolTexts = map[api.Reason]string{
 	api.RefusedInvalid: "a message was empty, too big, malformed or deferred too long",
-	api.RefusedDenied:  "a publisher lacks credentials, the right to publish, or TLS",
+	api.RefusedDenied:  "a publisher lacks credentials, the right to publish or TLS, or is locked out",
 }
 
 // reasons is in the order in which they count for an error that wraps several.
