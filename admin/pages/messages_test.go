@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"net/http"
 	"net/url"
 	"regexp"
 	"strings"
@@ -93,6 +94,39 @@ func TestStatesAreCountedForTheQueuesOfTheFilter(t *testing.T) {
 	} {
 		if text, _ := read(t, h, "/messages?"+query); !strings.Contains(text, want) {
 			t.Errorf("%q lacks %q: %s", query, want, text)
+		}
+	}
+}
+
+func TestDeadLettersWaitOnlyInAChannelWithConsumers(t *testing.T) {
+	type object = map[string]any
+	h := site(t, singleNode(fakeNode{
+		"GET /stats": api.Stats{Health: "OK", Topics: []api.Topic{
+			{Name: "failed", Channels: []api.Channel{{Name: "keep", Depth: 7}, {Name: "slow", Depth: 5, ClientCount: 1}}},
+			{Name: "orders", Channels: []api.Channel{{Name: "keep", Depth: 2, ClientCount: 1}}},
+		}},
+		"GET /policy": object{"rules": []object{{"pattern": "orders", "policy": object{"dead-letter-topic": "failed"}}}},
+		"GET /messages/find": func(req *http.Request) any {
+			if req.FormValue("no_dead") != "" {
+				return api.Found{}
+			}
+			return api.Found{Messages: []api.FoundMessage{{Topic: "failed", ID: "00000000000000a1", Body: new("a large job")}}}
+		},
+	}), admin.AdminRole)
+	for query, want := range map[string]struct {
+		count    string
+		isListed bool
+	}{
+		"topic=failed&channel=slow": {"Waiting 5 ", true},
+		"topic=fail*&channel=slow":  {"Waiting 5 ", true},
+		"channel=slow":              {"Waiting 5 ", true},
+		"topic=failed&channel=keep": {"Waiting 0 ", false},
+		"channel=keep":              {"Waiting 2 ", false},
+		"topic=orders&channel=slow": {"Waiting 0 ", false},
+	} {
+		text, _ := read(t, h, "/messages?state=waiting&"+query)
+		if !strings.Contains(text, want.count) || strings.Contains(text, "a large job") != want.isListed {
+			t.Errorf("%s: want %+v, got %s", query, want, text)
 		}
 	}
 }
