@@ -22,6 +22,10 @@ const (
 	// less, workers that keep failing would keep the disk busy; with more, a crash loses more traces.
 	shortestPause  = 2 * time.Second
 	bytesPerSecond = 200 << 10
+
+	// refreshInterval is how often the File saves examples that have only replaced older ones. Those
+	// must leave the disk too, because they may hold a secret that no command shows any more.
+	refreshInterval = 30 * time.Minute
 )
 
 // The content of the file.
@@ -115,7 +119,15 @@ func (s *Store) snapshot() (content, version) {
 
 // Run saves the Store after its changes, until ctx ends.
 func (f *File) Run(ctx context.Context) {
-	for ctx.Err() == nil && sleep.Until(ctx, f.store.changed) {
+	refresh := time.NewTicker(refreshInterval)
+	defer refresh.Stop()
+	for ctx.Err() == nil {
+		select {
+		case <-f.store.changed:
+		case <-refresh.C:
+		case <-ctx.Done():
+			return
+		}
 		f.writing.Lock()
 		size := f.save()
 		f.writing.Unlock()

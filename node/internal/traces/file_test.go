@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"reflect"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -67,23 +68,56 @@ func TestSavesAreFewAndWaitForRoom(t *testing.T) {
 				t.Errorf("the file has %+v for %v, want %d", got, name, want)
 			}
 		}
-		for range 100 {
-			f.store.Add(jobs, example("a", "first"))
+		for i := range 100 {
+			f.store.Add(jobs, example(strings.Repeat("a", 1+i), "first"))
 			time.Sleep(time.Millisecond)
 		}
-		wantSaved(jobs, 1)
+		wantSaved(jobs, 100)
 		if saves.Load() != 2 {
 			t.Errorf("it has saved %d times", saves.Load())
 		}
 		isFull.Store(true)
 		f.store.Add(mails, example("b", "second"))
 		wantSaved(mails, 0)
-		wantSaved(jobs, 1)
+		wantSaved(jobs, 100)
 		f.store.Forget(jobs)
 		wantSaved(jobs, 0)
 		isFull.Store(false)
 		wantSaved(mails, 1)
 	})
+}
+
+func TestARecurringErrorIsSavedWithinAnHour(t *testing.T) {
+	for name, detail := range map[string]func(int) string{
+		"with other ids":   strconv.Itoa,
+		"with other names": func(i int) string { return strings.Repeat("x", 1+i) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			var saves atomic.Int32
+			f := load(dir)
+			f.checkRoom = func(int64) error {
+				saves.Add(1)
+				return nil
+			}
+			go f.Run(t.Context())
+			for i := range 100 {
+				if i == maxPerKind {
+					saves.Store(0)
+				}
+				f.store.Add(jobs, example("a", "no customer "+detail(i)))
+				time.Sleep(2 * shortestPause)
+			}
+			if n := saves.Load(); n != 0 {
+				t.Errorf("%s: newer examples were saved %d times at once", name, n)
+			}
+			time.Sleep(time.Hour)
+			synctest.Wait()
+			if got := load(dir).store.Of(jobs); saves.Load() != 1 || !reflect.DeepEqual(got, f.store.Of(jobs)) {
+				t.Errorf("%s: after an hour and %d saves, the file has %+v", name, saves.Load(), got)
+			}
+		})
+	}
 }
 
 const stored = `{"format":1,"channels":[{"topic":"jobs","channel":"c","traces":[{"fingerprint":"","reason":"rejected",` +

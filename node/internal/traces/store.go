@@ -44,7 +44,7 @@ type Store struct {
 	// limit is in bytes.
 	limit int
 
-	// changed wakes the File.
+	// changed wakes the File for a change that must be saved soon.
 	changed chan struct{}
 
 	// mu guards the fields below. Channels take it with their own lock held, and no other lock follows it.
@@ -102,7 +102,9 @@ func (s *Store) Add(name api.QueueName, e *Example) {
 	c.examples = append(c.examples, e)
 	s.resize(c, e.bytes())
 	if replaced != nil {
-		s.remove(c, replaced)
+		s.remove(c, replaced) // this can wait for the next save, or one recurring error would keep the disk busy
+	} else if c.isSaved() {
+		sleep.Signal(s.changed)
 	}
 	for len(c.examples) > maxPerChannel || c.bytes > s.limit/channelDivisor {
 		s.remove(c, mostRedundant(c.examples))
@@ -162,7 +164,6 @@ func (s *Store) resize(c *channel, delta int) {
 	}
 	if c.isSaved() {
 		s.version.changes++
-		sleep.Signal(s.changed)
 	}
 }
 
@@ -177,6 +178,7 @@ func (s *Store) Forget(name api.QueueName) {
 	s.resize(c, -c.bytes)
 	if c.isSaved() {
 		s.version.deletes++
+		sleep.Signal(s.changed)
 	}
 }
 
