@@ -61,7 +61,7 @@ func sumByError(all []api.FailureTally) (rows []api.FailureTally) {
 	slices.SortStableFunc(all, func(x, y api.FailureTally) int { return cmp.Compare(x.AgoMs, y.AgoMs) })
 	indexOf := map[string]int{}
 	for _, t := range all {
-		key := t.Reason + ": " + plaintext.WithoutIDs(t.Error)
+		key := plaintext.ErrorKey(t.Reason, t.Error)
 		if _, has := indexOf[key]; !has {
 			first := api.FailureTally{Failure: t.Failure, ByConnection: map[string]int64{}} // t's own map is cached
 			first.Count = 0

@@ -87,8 +87,6 @@ type errorRow struct {
 	StandsOut    bool
 }
 
-func errorKey(reason, text string) string { return reason + ": " + plaintext.WithoutIDs(text) }
-
 // errorRows returns the latest errors of a channel with their traces.
 func (p *Pages) errorRows(v *visit, c *admin.ChannelDetail) []errorRow {
 	if len(c.Errors) == 0 {
@@ -97,12 +95,12 @@ func (p *Pages) errorRows(v *visit, c *admin.ChannelDetail) []errorRow {
 	origin := api.QueueName{Topic: c.Topic, Channel: c.Name}
 	traces, byKey := p.fetchTraces(v, origin), map[string][]api.Trace{}
 	for _, t := range traces.all {
-		key := errorKey(t.Reason, t.Error)
+		key := plaintext.ErrorKey(t.Reason, t.Error)
 		byKey[key] = append(byKey[key], t)
 	}
 	return mapSlice(c.Errors, func(f api.Failure) errorRow {
 		row := errorRow{
-			Failure: f, Key: errorKey(f.Reason, f.Error),
+			Failure: f, Key: plaintext.ErrorKey(f.Reason, f.Error),
 			OtherWorkers: admin.DescribeOtherWorkers(f), StandsOut: f.TopWorker != "",
 			Cell: errorCell{Reason: f.Reason, Error: f.Error, Origin: origin, Page: v},
 		}
