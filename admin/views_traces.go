@@ -13,6 +13,26 @@ import (
 // Traces returns the traces that a channel's workers have sent to any node. A channel that does not exist
 // has none, which is no error, because its dead letters outlive it.
 func (a *Admin) Traces(ctx context.Context, topic, channel string) (*TraceList, error) {
+	return a.traces(ctx, topic, channel, nil)
+}
+
+// TracesOfErrors is like Traces, but asks only for the traces of some of the channel's latest errors. A node
+// of release 1.0.0 sends its others too.
+func (a *Admin) TracesOfErrors(ctx context.Context, of api.QueueName, failures []api.Failure) (*TraceList, error) {
+	var texts []string
+	for _, f := range failures {
+		if f.Error != "" { // a timeout has neither a text nor a trace
+			texts = append(texts, f.Error)
+		}
+	}
+	if len(texts) == 0 {
+		return mergeTraces(nil), nil
+	}
+	return a.traces(ctx, of.Topic, of.Channel, texts)
+}
+
+// traces asks the nodes for the traces with one of some short errors, or for all if there are none.
+func (a *Admin) traces(ctx context.Context, topic, channel string, shortErrors []string) (*TraceList, error) {
 	if err := a.Allow(ctx, access.Need{Rights: access.Consume, Topic: topic, Channel: channel}); err != nil {
 		return nil, err
 	}
@@ -21,7 +41,9 @@ func (a *Admin) Traces(ctx context.Context, topic, channel string) (*TraceList, 
 		return nil, err
 	}
 	mayHaveSome := filter(s.members.withoutStock(), func(m *member) bool { return !m.Answers || m.hasTopic(topic) })
-	return mergeTraces(askAll[api.Traces](ctx, a, mayHaveSome, "/channel/traces"+Query("topic", topic, "channel", channel))), nil
+	q := Params("topic", topic, "channel", channel)
+	q["error"] = shortErrors
+	return mergeTraces(askAll[api.Traces](ctx, a, mayHaveSome, "/channel/traces?"+q.Encode())), nil
 }
 
 // mergeTraces returns the latest example of each trace. Unlike a Coverage, it also names the nodes that

@@ -13,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -122,11 +123,15 @@ func (a *Nsqd) latestErrors(_ *http.Request, q *params) (any, error) {
 }
 
 func (a *Nsqd) traces(_ *http.Request, q *params) (any, error) {
-	channel := a.findChannel(q)
+	channel, wanted := a.findChannel(q), map[string]bool{}
+	for _, text := range q.all("error") {
+		wanted[plaintext.WithoutIDs(text)] = true
+	}
 	if q.err != nil {
 		return nil, q.err
 	}
-	return api.Traces{Traces: channel.Traces()}, nil
+	isUnwanted := func(t api.Trace) bool { return len(wanted) > 0 && !wanted[plaintext.WithoutIDs(t.Error)] }
+	return api.Traces{Traces: slices.DeleteFunc(channel.Traces(), isUnwanted)}, nil
 }
 
 // reclaimArg reads which messages in flight a request selects: those given by id=, or all, restricted to client= if it is given.

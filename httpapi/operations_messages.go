@@ -52,9 +52,12 @@ var (
 	opListTraces = openapi.Operation{
 		ID: "listTraces", Route: "GET /channel/traces", Tag: openapi.Messages,
 		Summary: "List the latest example of each trace that this node's workers have sent for a channel",
-		Args:    []openapi.Arg{topicArg, channelArg},
-		Answer:  api.Traces{},
-		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
+		Args: []openapi.Arg{
+			topicArg, channelArg,
+			openapi.Text("error", "only the traces with this short error, apart from ids; all by default").Repeated(),
+		},
+		Answer: api.Traces{},
+		Errors: openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
 	}
 	opLocateMessage = openapi.Operation{
 		ID: "locateMessage", Route: "GET /message/peek", Tag: openapi.Messages,

@@ -2,6 +2,8 @@ package pages
 
 import (
 	"fmt"
+	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -35,6 +37,25 @@ func TestErrorsAreTextAndOnlyForThoseWhoMayConsume(t *testing.T) {
 	}
 	if text, page := read(t, site(t, node, admin.Viewer), "/topics/orders/billing"); strings.Contains(page, "secret") {
 		t.Errorf("a viewer sees the error: %s", text)
+	}
+}
+
+func TestAChannelsPageFetchesOnlyTheTracesOfItsRows(t *testing.T) {
+	for shortError, want := range map[string][]string{"no order 17": {"no order 17"}, "": nil} {
+		asked := make(chan []string, 1)
+		read(t, site(t, singleNode(fakeNode{
+			"GET /stats":          api.Stats{Health: "OK", Topics: []api.Topic{{Name: "orders", Channels: []api.Channel{{Name: "billing", RequeueCount: 1}}}}},
+			"GET /channel/errors": api.Failures{Tallies: []api.FailureTally{{Failure: api.Failure{Reason: "requeued", Error: shortError, Count: 1}}}},
+			"GET /channel/traces": func(req *http.Request) any {
+				asked <- req.URL.Query()["error"]
+				return api.Traces{}
+			},
+			"GET /nodes": withADeadNode()["GET /nodes"],
+		}), admin.AdminRole), "/topics/orders/billing")
+		close(asked)
+		if got, hasAsked := <-asked; hasAsked != (want != nil) || !slices.Equal(got, want) {
+			t.Errorf("for the error %q, the page has asked (%t) for the traces of %q", shortError, hasAsked, got)
+		}
 	}
 }
 

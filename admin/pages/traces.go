@@ -61,7 +61,10 @@ type channelTraces struct {
 
 // fetchTraces never fails, because a page is useful without its traces.
 func (p *Pages) fetchTraces(v *visit, of api.QueueName) channelTraces {
-	list, err := p.Admin.Traces(v.ctx(), of.Topic, of.Channel)
+	return newChannelTraces(p.Admin.Traces(v.ctx(), of.Topic, of.Channel))
+}
+
+func newChannelTraces(list *admin.TraceList, err error) channelTraces {
 	if err != nil {
 		return channelTraces{missing: []string{err.Error()}}
 	}
@@ -87,13 +90,14 @@ type errorRow struct {
 	StandsOut    bool
 }
 
-// errorRows returns the latest errors of a channel with their traces.
+// errorRows returns the latest errors of a channel with their traces. It fetches no others, because an open page
+// calls it every two seconds.
 func (p *Pages) errorRows(v *visit, c *admin.ChannelDetail) []errorRow {
 	if len(c.Errors) == 0 {
 		return nil
 	}
 	origin := api.QueueName{Topic: c.Topic, Channel: c.Name}
-	traces, byKey := p.fetchTraces(v, origin), map[string][]api.Trace{}
+	traces, byKey := newChannelTraces(p.Admin.TracesOfErrors(v.ctx(), origin, c.Errors)), map[string][]api.Trace{}
 	for _, t := range traces.all {
 		key := plaintext.ErrorKey(t.Reason, t.Error)
 		byKey[key] = append(byKey[key], t)

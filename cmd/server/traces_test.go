@@ -53,6 +53,22 @@ func TestATraceGoesToItsWorkersNode(t *testing.T) {
 	}
 }
 
+func TestANodeSendsOnlyTheTracesOfTheNamedErrors(t *testing.T) {
+	t.Parallel()
+	_, b := startWith(t, nil, func(*Options) {})
+	at := b.Addresses().HTTP
+	for _, short := range []string{"no+order+17", "no+customer", "timeout"} {
+		mustPost(t, "", at+"/pub?topic=jobs", "x")
+		mustPost(t, "", at+"/reject?body=trace&error="+short+"&receipt="+receiveOne(t, "", at+pollJobs).Receipt, "a trace")
+	}
+	for query, want := range map[string]int{"": 3, "&error=no+order+18": 1, "&error=timeout&error=no+customer": 2, "&error=no": 0} {
+		got := wantAnswer(t, "", "GET", at+"/channel/traces?topic=jobs&channel=c"+query, http.StatusOK)
+		if strings.Count(got, "a trace") != want {
+			t.Errorf("%q: got %s, want %d traces", query, got, want)
+		}
+	}
+}
+
 func TestTracesSurviveARestartAndGoWithTheirChannel(t *testing.T) {
 	t.Parallel()
 	for _, deleted := range []string{"/channel/delete?topic=jobs&channel=c", "/topic/delete?topic=jobs"} {
