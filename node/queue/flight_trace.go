@@ -10,7 +10,7 @@ import (
 )
 
 // KeepTrace keeps the whole text of the error with which this consumer is about to fail some messages.
-// why must be cleaned. The first message that is still in flight serves as the example.
+// why and text must be cleaned. The first message that is still in flight serves as the example.
 func (s *Subscription) KeepTrace(ids []message.ID, why Failure, text string) {
 	if text == "" || why.Outcome == Postponed {
 		return

@@ -95,6 +95,7 @@ func (c *savedChannel) name() api.QueueName { return api.QueueName{Topic: c.Topi
 func (s *Store) restore(saved content) {
 	for _, c := range saved.Channels {
 		for _, t := range slices.Backward(c.Traces) {
+			t.Text = Clean(t.Text)
 			s.Add(c.name(), NewExample(t))
 		}
 	}

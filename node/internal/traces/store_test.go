@@ -14,7 +14,7 @@ import (
 var jobs, mails = api.QueueName{Topic: "jobs", Channel: "c"}, api.QueueName{Topic: "mails", Channel: "c"}
 
 func example(short, text string) *Example {
-	return NewExample(api.Trace{Reason: "requeued", Error: short, Text: text, Worker: "w", Time: time.Now().UTC()})
+	return NewExample(api.Trace{Reason: "requeued", Error: short, Text: Clean(text), Worker: "w", Time: time.Now().UTC()})
 }
 
 // raisedAt returns a traceback of about size bytes.

@@ -73,10 +73,10 @@ type Example struct {
 	features sketch
 }
 
-// NewExample cleans and copies the text of t, and sets its Fingerprint. It reads the whole text, so the
-// caller should hold no lock.
+// NewExample copies the text of t, which must come from Clean, and sets its Fingerprint. It reads the
+// whole text, so the caller should hold no lock.
 func NewExample(t api.Trace) *Example {
-	t.Text = strings.Clone(Clean(t.Text))
+	t.Text = strings.Clone(t.Text)
 	e := &Example{Trace: t}
 	var whole, place, words digest
 	add := func(word string) {
