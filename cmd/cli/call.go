@@ -35,7 +35,7 @@ func (c Call) RunLine(ctx context.Context, flags *Flags, line Line, std Stdio) i
 		c.Help(std.Out, flags)
 		return ExitOK
 	case err != nil:
-		return c.Fail(ExplainFlagError(flags.FlagSet, err), args, std)
+		return c.Fail(flags.explain(err), args, std)
 	case flags.version:
 		return VersionCommand().Run(args, std)
 	}

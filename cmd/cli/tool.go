@@ -99,11 +99,15 @@ type Flags struct {
 	output  Choice             // of --output and --json
 	format  Choice             // of -o
 	checks  map[string][]Check // by flag
+	hints   map[string]string  // by flag
 }
 
 // NewFlags returns the flags that a tool declares, and those that all tools have.
 func NewFlags(name string, t Tool) *Flags {
-	f := &Flags{FlagSet: NewFlagSet(name), output: OneOf("text", "json"), format: OneOf("text", "json"), checks: map[string][]Check{}}
+	f := &Flags{
+		FlagSet: NewFlagSet(name), output: OneOf("text", "json"), format: OneOf("text", "json"),
+		checks: map[string][]Check{}, hints: map[string]string{},
+	}
 	f.run = t(f)
 	f.Add(&f.format, "o", "print the result and errors as `text|json`")
 	f.Add(&f.output, "output", "like -o `text|json`, but some lists are arrays or an object on each line, and errors are text")
@@ -201,7 +205,7 @@ func ReadLine(f *flag.FlagSet, lookupElsewhere func(name string) *flag.Flag, arg
 func (f *Flags) ParseWords(args []string) (words []string, err error) {
 	l := ReadLine(f.FlagSet, f.Lookup, args)
 	if err := f.Parse(l.Options); err != nil {
-		return nil, ExplainFlagError(f.FlagSet, err)
+		return nil, f.explain(err)
 	}
 	return l.Words, nil
 }
@@ -247,13 +251,23 @@ func TakesValue(f *flag.Flag) bool {
 	return !ok || !onOff.IsBoolFlag()
 }
 
-// flagHints explains flags that users know from a related command, and for which the nearest name would mislead.
-var flagHints = map[string]string{
-	"message find --text": textHint, "find --text": textHint,
-	"message list --text": textHint, "peek --text": textHint,
+// Hint explains a flag that the command lacks. Use it if users know the flag from a related command, and
+// the nearest name would mislead them.
+func (f *Flags) Hint(name, text string) { f.hints[name] = text }
+
+// explain is like ExplainFlagError, but prefers the command's hint to a suggestion.
+func (f *Flags) explain(err error) error {
+	if name, unknown := unknownFlag(err); unknown && f.hints[name] != "" {
+		return UsageError{fmt.Errorf("%w (%s)", err, f.hints[name])}
+	}
+	return ExplainFlagError(f.FlagSet, err)
 }
 
-const textHint = "did you mean nsqmesh message find TOPIC TEXT, or nsqmesh dead-letter list --text=TEXT?"
+// unknownFlag returns the name of the flag that Parse did not know, in its usual spelling.
+func unknownFlag(err error) (name string, ok bool) {
+	name, ok = strings.CutPrefix(err.Error(), "flag provided but not defined: -")
+	return typed.Name(name), ok
+}
 
 // ExplainFlagError turns an error of Parse into a UsageError, with a suggestion for a misspelt flag. It returns flag.ErrHelp
 // unchanged.
@@ -261,12 +275,10 @@ func ExplainFlagError(f *flag.FlagSet, err error) error {
 	if errors.Is(err, flag.ErrHelp) {
 		return err
 	}
-	if name, unknown := strings.CutPrefix(err.Error(), "flag provided but not defined: -"); unknown {
+	if name, unknown := unknownFlag(err); unknown {
 		var names []string
 		f.VisitAll(func(option *flag.Flag) { names = append(names, option.Name) })
-		if hint := flagHints[f.Name()+" --"+typed.Name(name)]; hint != "" {
-			err = fmt.Errorf("%w (%s)", err, hint)
-		} else if near, ok := Nearest(typed.Name(name), names); ok {
+		if near, ok := Nearest(name, names); ok {
 			err = fmt.Errorf("%w (did you mean --%s?)", err, near)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
@@ -37,8 +38,10 @@ func TestSeveralIDsShareOneSearch(t *testing.T) {
 }
 
 func TestFindSaysWhereItsTextGoes(t *testing.T) {
-	_, _, got := runLine(t, Find(), startMesh(t, nil), "t --text=x")
-	if !strings.Contains(got, "message find TOPIC TEXT") || strings.Contains(got, "--next") {
-		t.Errorf("got %q", got)
+	for _, command := range []cli.Command{Find(), Peek()} {
+		_, _, got := runLine(t, command, startMesh(t, nil), "t --text=x")
+		if !strings.Contains(got, "message find TOPIC TEXT") || strings.Contains(got, "--next") {
+			t.Errorf("%s: got %q", command.Name, got)
+		}
 	}
 }
