@@ -92,6 +92,52 @@ func randomPager(r *rand.Rand) *pager {
 	return p
 }
 
+func TestInterleavedSearchesOfAJournalShareNoIndexBetweenChannels(t *testing.T) {
+	// Like a real one, this journal yields only the messages that the channel has yet to finish.
+	const size = 60
+	needs := map[string]func(message.ID) bool{
+		"behind": func(message.ID) bool { return true },
+		"ahead":  func(id message.ID) bool { return id > size/2 },
+	}
+	var reader Reader
+	ask := func(q Question) []Answer {
+		scope := &q.Query.Scopes[0]
+		journal := Store{
+			Name: "journal",
+			Browse: func(at uint64, yield func(uint64, *message.Message) bool) (uint64, error) {
+				for ; at < size; at++ {
+					if m := (&message.Message{ID: message.ID(at + 1)}); needs[scope.Channel](m.ID) && !yield(at, m) {
+						break
+					}
+				}
+				return at, nil
+			},
+			Places: func(_ uint64, m *message.Message) []api.Location { return []api.Location{Stored(scope.Channel, m)} },
+		}
+		a, _ := reader.roundOf(testRound, &q, []Holdings{{Scope: scope, Stores: []Store{journal}}}, noOrigins)
+		return []Answer{a}
+	}
+
+	listed, cursors := map[string]int{}, map[string]*Cursor{"behind": {}, "ahead": {}}
+	for range size {
+		for _, channel := range []string{"behind", "ahead"} {
+			if cursors[channel] == nil {
+				continue
+			}
+			query := Query{Scopes: []Scope{{Topic: "t", Channel: channel}}}
+			page, err := Run(t.Context(), Question{Query: query, Cursor: *cursors[channel], Most: 5}, time.Hour, ask)
+			if err != nil {
+				t.Fatal(err)
+			}
+			listed[channel] += len(page.Hits)
+			cursors[channel] = page.Next
+		}
+	}
+	if listed["behind"] != size || listed["ahead"] != size/2 {
+		t.Errorf("the pages list %v, want %d and %d", listed, size, size/2)
+	}
+}
+
 func TestPagesListEachMatchOnceWhateverBecomesOfTheHints(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 1))
