@@ -21,7 +21,8 @@ config: {}
 #  stop_grace: 10m # how long a stopping node waits for running jobs; its pod gets that much longer to end
 
 login:
-  # The web UI asks for a password, and commands that handle messages for a token. The chart adds the admin's token "kubectl" for those.
+  # The web UI asks for a password. Workers over HTTP, and commands that handle messages, need a token.
+  # The chart adds the admin's token "kubectl" for those.
   enabled: true
   # Publishers, consumers and commands must log in too, with a token. The chart then adds the token "prometheus" for the PodMonitor.
   clients: false
