@@ -60,7 +60,9 @@ func TestWorkerInTheReadmeWorks(t *testing.T) {
 		t.Fatal("the README shows no command with its output")
 	}
 	command := "env PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 " + strings.Replace(shown[1], "worker.py", dir+"/worker.py", 1)
-	worker := startCommand(t, node, inFolder("../../..", strings.Fields(command)...))
+	cmd := inFolder("../../..", strings.Fields(command)...)
+	cmd.Env = packagePaths(t) // stands for pip install; a PYTHONPATH in the README's command overrides it
+	worker := startCommand(t, node, cmd)
 	testkit.Wait(t, "the output of "+shown[1], func() bool { return worker.out.String() == shown[2] })
 	worker.awaitSignalHandler()
 	worker.interrupt()
