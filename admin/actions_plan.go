@@ -269,12 +269,27 @@ func (p *planner) planDelete(ctx context.Context, d api.Dropped) {
 	if p.consumers > 0 {
 		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("this disconnects %s of %s", Plural(p.consumers, "consumer"), p.act.queue()))
 	}
-	if p.act.Kind == DeleteTopic && p.rules(ctx, topic).For(topic).Schedule != "" {
-		p.plan.Notes = append(p.plan.Notes, fmt.Sprintf("the schedule of %s stays, and may create it again; `nsqmesh policy unset %[1]s schedule` ends it", topic))
+	if p.act.Kind == DeleteTopic {
+		p.noteLastingSchedule(p.rules(ctx, topic), topic)
 	}
 	if ids > 0 {
 		p.plan.Ends = append(p.plan.Ends, fmt.Sprintf("%s forgets %s of dedupe, so repeats of those publishes are stored again", topic, Plural(ids, "id")))
 	}
+}
+
+// noteLastingSchedule says how to end the schedule of a topic that is deleted, if it has one.
+func (p *planner) noteLastingSchedule(rules policy.Rules, topic string) {
+	if rules.For(topic).Schedule == "" {
+		return
+	}
+	advice := fmt.Sprintf("`nsqmesh policy unset %s schedule` ends it", topic)
+	if rules.InFile(topic)[policy.ScheduleSetting] != "" {
+		advice = "to end it, remove it from the config file of each node"
+		if rules.Of(topic)[policy.ScheduleSetting] != "" {
+			advice += fmt.Sprintf(", and run `nsqmesh policy unset %s schedule`", topic)
+		}
+	}
+	p.plan.Notes = append(p.plan.Notes, fmt.Sprintf("the schedule of %s stays, and may create it again; %s", topic, advice))
 }
 
 // countQueue returns what the nodes would report if they deleted or emptied the queue now.

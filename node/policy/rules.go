@@ -52,6 +52,14 @@ func (r Rules) Of(pattern string) Policy {
 	return nil
 }
 
+// InFile returns the policy that a config file has for exactly this pattern, or nil.
+func (r Rules) InFile(pattern string) Policy {
+	if i := slices.IndexFunc(r, func(one Rule) bool { return one.Pattern == pattern && one.Source == File }); i >= 0 {
+		return r[i].Policy
+	}
+	return nil
+}
+
 // With returns the rules with another policy of the mesh for a pattern, or without one if p is empty.
 func (r Rules) With(pattern string, p Policy) Rules {
 	return r.WithAll(map[string]Policy{pattern: p})

@@ -1,0 +1,47 @@
+package main
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+)
+
+// startWithFilePolicy starts a mesh whose nodes all have a policy in their config files, as those of the chart do.
+func startWithFilePolicy(t *testing.T, size int, pattern string, p policy.Policy) operator {
+	started := 0
+	return operator{T: t, nodes: servertest.StartMesh(t, size, func(o *server.Options) {
+		started++
+		o.NodeName = fmt.Sprint("node", started)
+		o.Policies = []policy.Rule{{Pattern: pattern, Policy: p, Source: policy.File}}
+	})}
+}
+
+func TestHomeAutoWorksForAPolicyOfConfigFiles(t *testing.T) {
+	o := startWithFilePolicy(t, 2, "pay*", policy.Policy{"dedupe": "/id"})
+	o.run("channel", "create", "pay/c")
+	o.post(0, "/pub?topic=pay", `{"id":1}`)
+	o.says(0, `no home of pay* is down`, "policy", "change", "pay*", "home=auto")
+
+	if o.found("message", "find", "pay")[0].Places[0].Node == "node1" {
+		o.nodes[0], o.nodes[1] = o.nodes[1], o.nodes[0] // commands go to the first
+	}
+	o.nodes[1].Stop()
+	o.await(0, "would give up the homes of pay that are down\n.*is given up", "policy", "change", "pay", "home=auto", "--preview")
+	o.says(0, "gave up the homes of pay* that were down", "policy", "change", "pay*", "home=auto", "--yes")
+	o.post(0, "/pub?topic=pay", `{"id":2}`)
+	if listed := o.run("policy", "list"); strings.Contains(listed, policy.Mesh) {
+		t.Errorf("a policy of the mesh now hides the file's:\n%s", listed)
+	}
+}
+
+func TestAdviceNamesTheConfigFileThatHasAPolicy(t *testing.T) {
+	o := startWithFilePolicy(t, 1, "t", policy.Policy{"schedule": "@daily"})
+	o.says(1, "the policy for t is in a config file", "policy", "unset", "t", "schedule")
+	o.says(1, "the policy for t is in a config file", "policy", "delete", "t")
+	o.run("topic", "create", "t")
+	o.says(0, "remove it from the config file of each node", "topic", "delete", "t")
+}
