@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/timetable"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
@@ -55,9 +54,8 @@ func (p Policy) excess() (advice string, tooLong bool) {
 	counted := maps.Clone(p)
 	delete(counted, HomeSetting)
 	delete(counted, Restoring)
-	counted[ScheduleSetting] = table.String()
-	// Entries that are off count like the others, so that they can be switched on.
-	over := len(counted.Encode()) + len(table.Entries)*timetable.StartSize + spareSize - maxSize
+	counted[ScheduleSetting] = table.Longest() // so that no switch is refused
+	over := len(counted.Encode()) + spareSize - maxSize
 	if over <= 0 {
 		return "", tooLong
 	}

@@ -76,25 +76,27 @@ func TestNewSchedulesWaitForAllNodes(t *testing.T) {
 	}
 }
 
-func TestLongestScheduleCanBeStoredSwitchedOnAndRestored(t *testing.T) {
-	var longest string
-	for i := 0; ; i++ {
-		value := longest + fmt.Sprintf(`off @every 1h {"job":"<%d>"};`, i)
-		if err := scheduleChange(value).Check(); err != nil {
-			if !strings.Contains(err.Error(), "is too long by") || i < 20 {
-				t.Errorf("entry %d is refused with %v", i+1, err)
-			}
-			break
+func TestLongestScheduleCanBeSwitchedMovedAndRestored(t *testing.T) {
+	entries := `%[1]s@every 1h {"job":"<%[2]s>"};`
+	for i := range 19 {
+		entries += fmt.Sprintf(`%%[1]s@every 1h {"job":"%d"};`, i)
+	}
+	padding := ""
+	for scheduleChange(fmt.Sprintf(entries, "", padding+"x")).Check() == nil {
+		padding += "x"
+	}
+	if err := scheduleChange(fmt.Sprintf(entries, "", padding+"x")).Check(); !strings.Contains(err.Error(), "is too long by 1 byte:") {
+		t.Errorf("one byte more is refused with %v", err)
+	}
+	for _, off := range []string{"", "off "} {
+		c := scheduleChange(fmt.Sprintf(entries, off, padding))
+		c.Set[HomeSetting], c.Set[Restoring] = "journal3/"+strings.Repeat("f", 64), "20270104-030000.000-0123abcd/100"
+		if err := c.Check(); err != nil {
+			t.Fatal(err)
 		}
-		longest = value
-	}
-	c := scheduleChange(strings.ReplaceAll(longest, "off ", ""))
-	c.Set[HomeSetting], c.Set[Restoring] = "journal3/"+strings.Repeat("f", 64), "20270104-030000.000-0123abcd/100"
-	if err := c.Check(); err != nil {
-		t.Fatal(err)
-	}
-	c.Set[ScheduleSetting] = c.Set.crontab().Stored(nil, time.Now())
-	if size := len(c.Set.Encode()); size > maxSize {
-		t.Errorf("the stored policy has %d bytes", size)
+		c.Set[ScheduleSetting] = c.Set.crontab().Stored(nil, time.Now())
+		if size := len(c.Set.Encode()); size > maxSize {
+			t.Errorf("the stored policy has %d bytes", size)
+		}
 	}
 }

@@ -118,3 +118,13 @@ func TestOnlyPoliciesInForceCountTowardsTheLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestEntryWhoseTicksCannotBeMessagesIsRefused(t *testing.T) {
+	const large = `@daily {"text":"more than the limit"}`
+	for value, refused := range map[string]bool{"@daily": false, "@hourly; " + large: true, "off " + large: false} {
+		err := (&Options{MaxMsgSize: 40}).checkTickSizes(policy.Change{Set: policy.Policy{policy.ScheduleSetting: value}})
+		if (err != nil) != refused {
+			t.Errorf("%s: got %v", value, err)
+		}
+	}
+}

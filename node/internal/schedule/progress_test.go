@@ -112,3 +112,16 @@ func FuzzParseProgress(f *testing.F) {
 		}
 	})
 }
+
+func TestEntryThatIsSetAgainForgetsAClockThatWasFast(t *testing.T) {
+	const a, b = "@every 1m", "@every 10s"
+	p := progress{}.under(jobOf(t, a+since100+";"+b+since100, nil, 100).plan, time.Unix(100, 0))
+	for i := range p.marks {
+		p.marks[i].through, p.marks[i].last = 6000, 6000
+	}
+	j := jobOf(t, a+since500+";"+b+since100, nil, 500)
+	v := visit{o: &Options{}, plan: j.plan, now: time.Unix(540, 0), progress: p.under(j.plan, time.Unix(500, 0))}
+	if ticks, obstacle := v.owed(); len(ticks) != 1 || ticks[0].entry != 0 || obstacle == nil {
+		t.Errorf("got %v and the obstacle %v, want a tick of the first entry, and a report of the second", ticks, obstacle)
+	}
+}

@@ -10,9 +10,6 @@ import (
 
 const startMark = " #since "
 
-// StartSize is the number of bytes that a start adds to an entry.
-const StartSize = len(startMark + "2006-01-02T15:04:05Z")
-
 // Stored returns the entry with its start, if it has one.
 func (e Entry) Stored() string {
 	if e.Start.IsZero() {
@@ -35,6 +32,16 @@ func (t *Table) Stored(inForce *Table, now time.Time) string {
 		default:
 			e.Start = now
 		}
+		all[i] = e.Stored()
+	}
+	return strings.Join(all, separator)
+}
+
+// Longest returns a stored form that is as long as any that the schedule can have, whichever entries are switched.
+func (t *Table) Longest() string {
+	all := make([]string, len(t.Entries))
+	for i, e := range t.Entries {
+		e.Off, e.Start = false, time.Unix(0, 0) // a start is longer than the word that switches it off
 		all[i] = e.Stored()
 	}
 	return strings.Join(all, separator)
