@@ -7,6 +7,7 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 
 from django.core.management import call_command
@@ -29,7 +30,7 @@ class Project(ExitStack):
         from shop import tasks
 
         self.node, self.prefix, self.folder = node, prefix, folder
-        self.mesh = self.enter_context(Client(node.address))
+        self.mesh = self.enter_context(Client(node.address, timeout=PATIENCE))
         self.configure()
         tasks.calls.clear()
         tasks.release.clear()
@@ -42,7 +43,8 @@ class Project(ExitStack):
         self.signals.append(f"{SIGNALS[signal]} {task_result.status}")
 
     def configure(self, queues=("default", "mail"), **options):
-        options = {"nodes": [self.node.address], "prefix": self.prefix, **options}
+        # With the default timeout, a slow node would get a request twice.
+        options = {"nodes": [self.node.address], "prefix": self.prefix, "timeout": PATIENCE, **options}
         self.tasks = {"default": {"BACKEND": "nsqmesh.django.Backend", "QUEUES": queues, "OPTIONS": options}}
         self.enter_context(override_settings(TASKS=self.tasks))
 
@@ -90,7 +92,7 @@ class Project(ExitStack):
         output, warnings = io.StringIO(), io.StringIO()
         pool = self.enter_context(ThreadPoolExecutor())
         self.worker = pool.submit(call_command, "nsqmesh_worker", *words, stdout=output, stderr=warnings)
-        self.stop_worker = task_backends["default"]._mesh.close
+        self.stop_worker = partial(_stop, task_backends["default"]._mesh, self.worker)
         self.callback(self.stop_worker)
         self.callback(tasks.release.set)
         wait(lambda: output.getvalue() or self.worker.done())
@@ -111,6 +113,12 @@ class Project(ExitStack):
         return self.enter_context(
             running(*command, cwd=self.folder, env=env, start_new_session=True, **pipes)
         )
+
+
+def _stop(mesh, command):
+    """The command closes the shared client as it ends, which must not stop the next worker."""
+    mesh.close()
+    command.exception(PATIENCE)
 
 
 def reach(result, status):

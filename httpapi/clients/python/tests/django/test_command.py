@@ -145,7 +145,8 @@ def test_reload_outlasts_a_syntax_error(bare):
     bare.publish({"task": "fresh.tasks.touch"})
     # The reloader misses a change before its first look, so the file is saved until the worker reacts.
     for _ in range(PATIENCE // 3):
-        (app / "tasks.py").write_text(source)
+        (app / "draft").write_text(source)
+        (app / "draft").replace(app / "tasks.py")  # Otherwise the worker could import an empty file.
         if select.select([worker.stdout], [], [], 3)[0]:
             break
     wait((bare.folder / "ran").exists)

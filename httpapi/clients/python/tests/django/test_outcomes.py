@@ -3,7 +3,7 @@
 import pytest
 from django import db
 from django.tasks.signals import task_finished, task_started
-from harness import wait
+from harness import PATIENCE, wait
 from project import classes_of, output_of, reach
 from shop import tasks
 
@@ -179,6 +179,7 @@ def test_a_stop_gives_a_task_with_a_refused_success_back(project, caplog):
 
 def test_a_task_that_raises_after_its_time_limit_has_failed(project, monkeypatch):
     jobs = []
+    monkeypatch.setattr("nsqmesh._time_limit._GRACE", PATIENCE)  # A slow test must not leave the task stuck.
     monkeypatch.setattr(_attempt, "record_of", lambda job, queue: jobs.append(job) or record_of(job, queue))
     project.set_policy(".*", "max-attempts=1")
     project.start_worker("default", "--time-limit=0.05")

@@ -96,7 +96,7 @@ def hold(context, fails=False):
 
 @task
 def slow(seconds):
-    print("began")
+    print("began\n", end="")  # In two writes, the output of another thread could split the line.
     time.sleep(seconds)
 
 
