@@ -5,7 +5,7 @@ import uuid
 from collections.abc import Mapping, Sequence
 from datetime import timedelta
 from functools import cache
-from typing import Any
+from typing import Any, Final
 
 from django.core.exceptions import ImproperlyConfigured
 from django.tasks import Task, TaskResult
@@ -21,6 +21,8 @@ from ._message import is_result_id, message_of
 from ._record import Record
 from ._results import Results
 from ._topics import Topics, is_topic
+
+_REFUSALS: Final = range(400, 500)
 
 
 class Backend(BaseTaskBackend):
@@ -110,9 +112,15 @@ class Backend(BaseTaskBackend):
         try:
             self._mesh.publish(self._topics.of_queue(record.queue), message, delay=delay or None)
         except RequestError as error:
+            # A caller that keeps trying a full queue must not fill the results. In an outage, it would wait.
+            if self._results and error.status in _REFUSALS and not error.unconfirmed:
+                self._results.discard(record.id)
             if error.code == "INVALID_DEFER":
                 command = f"nsqmesh policy change '{self._topics.prefix}.*' max-defer=30d"
-                error.add_note(f"To allow a later run_after, raise the limit, as with: {command}")
+                error.add_note(
+                    "A later run_after needs replicas=3 or durability=disk, and a higher limit, "
+                    f"as with: {command}"
+                )
             raise
 
 

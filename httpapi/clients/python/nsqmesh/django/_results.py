@@ -1,6 +1,7 @@
 """Keeps records in a topic with `replace` and no channel, where each write replaces the one before."""
 
 import logging
+from contextlib import suppress
 from functools import cache
 from http import HTTPStatus
 from typing import Final
@@ -24,7 +25,7 @@ def is_too_big(error: RequestError) -> bool:
 
 
 class Results:
-    """All methods raise RequestError. Those that read raise ImproperlyConfigured without `replace`."""
+    """All methods but `discard` raise RequestError. Reads raise ImproperlyConfigured without `replace`."""
 
     def __init__(self, mesh: Client, topics: Topics) -> None:
         self._mesh = mesh
@@ -37,13 +38,20 @@ class Results:
         self._can_read_letters()
 
     def write(self, record: Record) -> None:
-        key = record.id + _SUCCESS if record.status == "SUCCESSFUL" else record.id
-        try:
-            self._mesh.publish(self._topics.results, record.encode(key))
-        except RequestError as error:
-            if not is_too_big(error):
-                raise
-            self._mesh.publish(self._topics.results, record.shortened().encode(key))
+        if record.status == "SUCCESSFUL":
+            try:
+                self._publish(record, record.id + _SUCCESS)
+                return
+            except RequestError as error:
+                # A full topic refuses new ids, but lets the success replace the record of its start.
+                if error.status != HTTPStatus.TOO_MANY_REQUESTS:
+                    raise
+        self._publish(record, record.id)
+
+    def discard(self, id: str) -> None:
+        """Free the id of a task that was never published. If that fails, it expires."""
+        with suppress(RequestError):
+            self._mesh.cancel(self._topics.results, id)
 
     def read(self, id: str) -> Record | None:
         """Return what was last written, or a success if there ever was one."""
@@ -63,6 +71,14 @@ class Results:
         if latest and latest == record:
             latest.fail_as_dead_letter(died_at)
         return latest
+
+    def _publish(self, record: Record, key: str) -> None:
+        try:
+            self._mesh.publish(self._topics.results, record.encode(key))
+        except RequestError as error:
+            if not is_too_big(error):
+                raise
+            self._mesh.publish(self._topics.results, record.shortened().encode(key))
 
     def _time_of_death(self, record: Record) -> float | None:
         try:

@@ -9,7 +9,7 @@ from django.tasks import Task, default_task_backend, task_backends
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist, TaskResultMismatch
 from django.test import override_settings
 from django.utils import timezone
-from harness import wait
+from harness import PATIENCE, wait
 from project import reach
 from shop import tasks
 
@@ -115,13 +115,39 @@ def test_a_run_after_in_the_past_runs_now(project):
     reach(tasks.echo.using(run_after=datetime(2001, 1, 1, tzinfo=UTC)).enqueue(), "SUCCESSFUL")
 
 
-def test_a_run_after_beyond_the_limit_names_the_command(project):
+def test_a_run_after_beyond_the_limit_names_the_command(bare):
     later = tasks.echo.using(run_after=timezone.now() + timedelta(days=2))
-    with pytest.raises(RequestError, match=r"policy change 'p\d+x\.\*' max-defer="):
+    with pytest.raises(RequestError, match=r"durability=disk.*policy change 'p\d+x\.\*' max-defer="):
         later.enqueue()
-    assert project.signals == []
-    project.set_policy(".*", "max-defer=30d")
+    assert bare.signals == []
+    bare.set_policy(".*", "durability=disk max-defer=30d")
     later.enqueue()
+
+
+def test_a_refused_task_leaves_no_result(project):
+    project.set_policy(".default", "max-depth=1")
+    project.set_policy("-results", "max-depth=2")
+    tasks.echo.enqueue()
+    for _ in range(2):
+        with pytest.raises(RequestError, match=f"{project.prefix}.default"):
+            tasks.echo.enqueue()
+    tasks.echo.using(queue_name="mail").enqueue()
+
+
+def test_a_task_that_may_have_been_published_keeps_its_result(project, proxy):
+    def lose_the_task(exchange):
+        if exchange.query["topic"].endswith("-results"):
+            proxy.faults["/pub"] = lose_the_task
+            exchange.pass_on()
+        else:
+            proxy.faults["/pub"] = lambda exchange: exchange.respond(429, b'{"message": "QUEUE_FULL"}')
+            exchange.lose_response()
+
+    proxy.faults["/pub"] = lose_the_task
+    project.configure(results=True, nodes=[proxy.address], retry_for=PATIENCE)
+    with pytest.raises(RequestError, match=r"QUEUE_FULL.*may have taken effect"):
+        tasks.echo.enqueue()
+    assert proxy.requests("/cancel") == []
 
 
 def test_a_refused_result_publishes_no_task(project):

@@ -7,7 +7,7 @@ from harness import PATIENCE, wait
 from project import classes_of, output_of, reach
 from shop import tasks
 
-from nsqmesh import Client
+from nsqmesh import Client, RequestError
 from nsqmesh.django import _attempt
 from nsqmesh.django._message import record_of
 
@@ -155,21 +155,40 @@ def test_a_task_waits_while_its_start_cannot_be_stored(project, monkeypatch, cap
     assert wait(lambda: tasks.calls) == [1]
 
 
+def test_tasks_that_were_accepted_succeed_although_the_results_are_full(project):
+    project.set_policy("-results", "max-depth=2")
+    results = [tasks.echo.enqueue(number) for number in range(2)]
+    project.start_worker("default")
+    assert [reach(result, "SUCCESSFUL").return_value for result in results] == [[[0], {}], [[1], {}]]
+    project.publish({"task": "shop.tasks.echo", "args": [0], "id": results[0].id})
+    project.await_count("finish", 3)
+    assert len(tasks.calls) == 2
+
+
 def test_a_refused_success_does_not_run_the_task_again(project, monkeypatch, caplog):
     monkeypatch.setattr("nsqmesh.django._attempt._WRITE_PAUSE", 0.01)
-    project.configure(results=True, retry_for=0)
-    project.set_policy("-results", "max-depth=1")  # The success needs a second id.
-    result = tasks.flaky.enqueue(0)
     project.start_worker("default")
+    result = reach(tasks.hold.enqueue(), "RUNNING")
+    project.mesh.cancel(f"{project.prefix}-results", result.id)  # Now the success can replace nothing.
+    project.mesh.publish(f"{project.prefix}-results", {"id": "filler"})
+    project.set_policy("-results", "max-depth=1")
+    tasks.release.set()
     wait(lambda: "has run, and waits" in caplog.text)
     project.set_policy("-results", "max-depth=0")
+    wait(lambda: "finished SUCCESSFUL" in project.signals)
     assert (reach(result, "SUCCESSFUL").errors, tasks.calls) == ([], [1])
 
 
-def test_a_stop_gives_a_task_with_a_refused_success_back(project, caplog):
-    project.configure(results=True, retry_for=0)
+def test_a_stop_gives_a_task_with_a_refused_success_back(project, monkeypatch, caplog):
+    publish = Client.publish
+
+    def refuse_success(client, topic, body, **options):
+        if b"SUCCESSFUL" in body:
+            raise RequestError("no majority", code="NO_QUORUM", status=503)
+        return publish(client, topic, body, **options)
+
+    monkeypatch.setattr(Client, "publish", refuse_success)
     project.set_policy(".*", "max-attempts=1")
-    project.set_policy("-results", "max-depth=1")
     result = tasks.flaky.enqueue(0)
     project.start_worker("default", "--stop-timeout=0")
     wait(lambda: "has run, and waits" in caplog.text)
@@ -205,6 +224,14 @@ def test_a_stuck_task_that_fails_later_leaves_the_result_to_the_next_attempt(pro
     tasks.release.set()
     wait(lambda: "has ended after all" in caplog.text)
     assert reach(result, "RUNNING").errors == []
+
+
+def test_a_stuck_task_that_returns_later_has_succeeded(project):
+    project.set_policy(".*", "max-attempts=1")
+    project.start_worker("default", "--time-limit=0.05", "--concurrency=2")
+    result = reach(tasks.hold.enqueue(), "FAILED")
+    tasks.release.set()
+    assert reach(result, "SUCCESSFUL").return_value == "released" and project.await_letters()
 
 
 def test_a_receiver_that_raises_changes_no_outcome(project):
