@@ -3,7 +3,7 @@
 import json
 import shlex
 from collections.abc import Iterator
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any, Final
@@ -30,21 +30,40 @@ def warnings_for(mesh: Client, topics: Topics, queues: list[str], *, has_results
     affected: dict[str, list[str]] = {}
     try:
         for topic in map(topics.of_queue, queues):
-            for trouble in _troubles_of_queue(_policy_of(mesh, topic), topics, has_results):
+            for trouble in _troubles_of_queue(topic, _policy_of(mesh, topic), topics, has_results):
                 affected.setdefault(trouble, []).append(topic)
-        if has_results and "message-ttl" not in _policy_of(mesh, topics.results):
-            command = _command(topics.results, "message-ttl=7d alert-depth=0")
-            affected[f"results never expire. Run:\n{command}"] = [topics.results]
+        if has_results:
+            for topic, trouble in _troubles_of_results(mesh, topics):
+                affected[trouble] = [topic]
     except OSError as error:
         return [f"the policies of {topics.prefix}* could not be checked: {error}"]
     return [f"in {', '.join(names)}, {trouble}" for trouble, names in affected.items()]
 
 
-def _troubles_of_queue(policy: dict[str, _Setting], topics: Topics, has_results: bool) -> Iterator[str]:
+def _troubles_of_results(mesh: Client, topics: Topics) -> Iterator[tuple[str, str]]:
+    """Yield each trouble after the topic that has it."""
+    policies = {topics.results: _policy_of(mesh, topics.results)}
+    with suppress(OSError):  # A worker needs no right on the dead letters.
+        policies[topics.dead] = _policy_of(mesh, topics.dead)
+    for topic, policy in policies.items():
+        if (replace := policy.get("replace")) and replace.value != "/id":
+            command = _command(topic, "replace=/id")
+            yield topic, f"tasks cannot be found by their id, as replace is {replace.value}. Run:\n{command}"
+    if "message-ttl" not in policies[topics.results]:
+        command = _command(topics.results, "message-ttl=7d alert-depth=0")
+        yield topics.results, f"results never expire. Run:\n{command}"
+
+
+def _troubles_of_queue(
+    topic: str, policy: dict[str, _Setting], topics: Topics, has_results: bool
+) -> Iterator[str]:
     """A setting that was turned off on purpose is no trouble, unless failed tasks would vanish."""
     if not any(name in policy for name in _DURABLE):
-        command = _command(f"{topics.prefix}*", "replicas=3  # or durability=disk, with a single node")
-        yield f"tasks are kept in memory, where a node's crash loses them. Run:\n{command}"
+        command = _command(f"{topics.prefix}*", "replicas=3")
+        yield (
+            "tasks are kept in memory, where a node's crash loses them. "
+            f"Run this, but on a single node with durability=disk as its setting:\n{command}"
+        )
 
     limit, dead = policy.get("max-attempts"), policy.get("dead-letter-topic")
     if not (dead and dead.is_on()):
@@ -63,8 +82,16 @@ def _troubles_of_queue(policy: dict[str, _Setting], topics: Topics, has_results:
     pattern = f"{topics.prefix}.*"
     if not (dead and dead.is_on()) or (has_results and dead.value != topics.dead):
         settings.append(f"dead-letter-topic={topics.dead}")
-        pattern = dead.pattern if dead and dead.pattern.startswith(f"{topics.prefix}.") else pattern
+        if dead and dead.pattern.startswith(f"{topics.prefix}."):
+            pattern = dead.pattern
+        elif dead and _may_override(dead.pattern, pattern):  # Other projects may rely on that policy.
+            pattern = f"{topic}:{CHANNEL}"
     yield f"{trouble}. Run:\n{_command(pattern, ' '.join(settings))}"
+
+
+def _may_override(pattern: str, other: str) -> bool:
+    """A channel's pattern wins over a topic's, and otherwise the one with more characters besides stars."""
+    return ":" in pattern or len(pattern.replace("*", "")) >= len(other.replace("*", ""))
 
 
 def _command(pattern: str, settings: str) -> str:

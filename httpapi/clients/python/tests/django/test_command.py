@@ -22,7 +22,7 @@ def follow_advice(project, text):
     commands = re.findall(r"^  nsqmesh (.*)", text.replace("replicas=3", "durability=disk"), re.MULTILINE)
     assert commands
     for command in commands:
-        project.tool(*shlex.split(command, comments=True))
+        project.tool(*shlex.split(command))
 
 
 def test_the_advice_at_the_start_leads_to_a_silent_one(bare):
@@ -55,6 +55,28 @@ def test_the_policy_of_one_queue_is_checked_too(project, pattern, settings, word
     project.stop_worker()
     follow_advice(project, warnings)
     assert project.start_worker() == ""
+
+
+@pytest.mark.parametrize("pattern", ["*:django", "*.default"])
+def test_the_advice_overrides_a_policy_that_others_share(tmp_path, pattern):
+    with start_node(tmp_path) as node, Project(node, "t", tmp_path) as project:
+        project.set_up()
+        project.tool("policy", "change", pattern, "dead-letter-topic=off")
+        warnings = project.start_worker("default")
+        assert pattern not in warnings
+        project.stop_worker()
+        follow_advice(project, warnings)
+        assert project.start_worker("default") == ""
+
+
+@pytest.mark.parametrize("suffix", ["-results", "-dead"])
+def test_results_need_replace_by_the_id(project, suffix):
+    project.set_policy(suffix, "replace=/task")
+    warnings = project.start_worker("default")
+    assert f"{suffix}, tasks cannot be found" in warnings
+    project.stop_worker()
+    follow_advice(project, warnings)
+    assert project.start_worker("default") == ""
 
 
 def test_results_need_replace_on_the_dead_letters_too(project):
