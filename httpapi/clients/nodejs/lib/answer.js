@@ -47,20 +47,20 @@ function delayOf(thrown) {
  * Returns a request that tries each node once. Its result lists the stale receipts.
  * @param {Answer} answer
  * @param {{receipt: string}[]} batch
- * @param {Record<string, string>} [more] Further arguments.
+ * @param {string} [encodedQuery] The arguments of a finish, which has none of its own.
  * @returns {import('./request.js').Request}
  */
-function requestFor({route, delayMs, error, trace, timeoutMs}, batch, more) {
+function requestFor({route, delayMs, error, trace, timeoutMs}, batch, encodedQuery) {
   const receipts = batch.map(delivery => delivery.receipt).join('\n')
-  const query = {
-    ...more,
-    ...(delayMs !== undefined && {delay: `${delayMs}ms`}),
-    ...(error && {error}),
-    ...(trace && {receipt: receipts, body: 'trace'}),
-  }
+  /** @type {Record<string, string>} */
+  const query = {}
+  if (delayMs !== undefined) query.delay = `${delayMs}ms`
+  if (error) query.error = error
+  if (trace) Object.assign(query, {receipt: receipts, body: 'trace'})
   return {
     route,
     query,
+    encodedQuery,
     body: trace || receipts,
     resultField: 'stale',
     timeoutMs,

@@ -48,6 +48,7 @@ class Consumer {
   #handler
   #label
   #query
+  #queryOfFinishes
   #concurrency
   #stopTimeoutMs
   #inFlight
@@ -78,6 +79,7 @@ class Consumer {
     this.#log = transport.settings.log
     this.#handler = handler
     this.#query = {topic, channel, timeout: `${timeoutMs}ms`, client_id: name || newName()}
+    this.#queryOfFinishes = `${new URLSearchParams({...this.#query, wait: NEXT_WAIT})}`
     this.#concurrency = concurrency
     this.#stopTimeoutMs = timerMilliseconds('stopTimeoutMs', stopTimeoutMs)
     const limitMs = timeLimitMs === undefined ? 0 : timerMilliseconds('timeLimitMs', timeLimitMs, 1)
@@ -121,7 +123,7 @@ class Consumer {
   queryForNext(places) {
     // While a poll waits, the channel is probably empty, and a finish would wait for nothing.
     if (this.#isPolling || this.#unstarted > 0 || this.#stopping.signal.aborted) return undefined
-    return {...this.#query, next: `${places}`, wait: NEXT_WAIT}
+    return `${this.#queryOfFinishes}&next=${places}`
   }
 
   /** @param {Delivery[]} deliveries */

@@ -28,7 +28,7 @@ const TOO_LONG =
 /**
  * The worker whose jobs are in flight.
  * @typedef {object} Owner
- * @property {(places: number) => Record<string, string> | undefined} queryForNext Returns the arguments by
+ * @property {(places: number) => string | undefined} queryForNext Returns the encoded arguments by
  *   which a finish asks for jobs to take its places, unless it must not.
  * @property {(deliveries: Delivery[]) => Promise<void>} startHandlers Runs the jobs that a finish has brought.
  */
@@ -200,20 +200,20 @@ class InFlight {
    */
   async #sendWhileAlive(answer, batch) {
     const backoff = new Backoff()
-    let {trace} = answer
     let resent = false
     let forNext = answer === FINISH ? this.#owner.queryForNext(batch.length) : undefined
     for (;;) {
-      const request = requestFor({...answer, trace}, batch, forNext)
+      const request = requestFor(answer, batch, forNext)
       forNext = undefined // A stop may begin meanwhile, so a repeat only finishes.
       try {
         const response = await this.#answerRequests.run(() => this.#transport.send(request))
-        return {...response, resent: resent || response.resent}
+        response.resent ||= resent
+        return response
       } catch (error) {
         const {status = 0, unconfirmed} = /** @type {RequestError} */ (error)
         resent ||= unconfirmed
-        if (trace) {
-          trace = undefined // A proxy may refuse so large a body.
+        if (answer.trace) {
+          answer = {...answer, trace: undefined} // A proxy may refuse so large a body.
           continue
         }
         const expired = batch.every(({touchedAt}) => performance.now() > touchedAt + this.#msgTimeoutMs)

@@ -104,8 +104,8 @@ class Node {
   }
 
   /** @param {Request} request */
-  #encode({route, query, epoch, body = ''}) {
-    const target = `${this.#path}/${route}?${new URLSearchParams(query)}${epoch ? `&producer_epoch=${epoch}` : ''}`
+  #encode({route, query, encodedQuery, epoch, body = ''}) {
+    const target = `${this.#path}/${route}?${encodedQuery ?? new URLSearchParams(query)}${epoch ? `&producer_epoch=${epoch}` : ''}`
     const head = `POST ${target} HTTP/1.1\r\n${this.#headers}\r\nContent-Length: ${Buffer.byteLength(body)}\r\n\r\n`
     return typeof body === 'string' ? head + body : Buffer.concat([Buffer.from(head), body])
   }

@@ -6,6 +6,7 @@
  * @typedef {object} Request
  * @property {string} route
  * @property {Record<string, string>} query
+ * @property {string} [encodedQuery] It replaces `query`, whose encoding would cost a busy worker too much.
  * @property {Buffer | string} [body]
  * @property {string} [resultField] The JSON field by which a node's response is recognized. Without it,
  *   that is "OK".

@@ -73,7 +73,8 @@ class Transport {
             this.settings.log.warn(`failed over from ${first.name} to ${node.name}: ${reason}`)
           }
           this.#succeededAt = performance.now()
-          return {...response, resent: tries.unconfirmed}
+          response.resent = tries.unconfirmed
+          return response
         } catch (failure) {
           if (!(failure instanceof FailedTry)) throw failure
           tries.record(node, failure)
