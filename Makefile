@@ -277,7 +277,7 @@ govulncheck: ## look for known vulnerabilities in what the program calls
 ##@ Measurements
 
 .PHONY: peers
-peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ and BullMQ in all workloads of docs/performance.md (an hour; or SHAPES=1kB,tls TURN=5s ROUNDS=1 SYSTEMS=redis LEVELS=fsync)
+peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ, BullMQ and Celery in all workloads of docs/performance.md (an hour; or SHAPES=1kB,tls TURN=5s ROUNDS=1 SYSTEMS=redis LEVELS=fsync)
 	cmd/bench/peers/install bin/peers
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
 		-shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json

@@ -35,7 +35,7 @@ var everydaySystems = []system{
 }
 
 // measureEveryday prints what the servers of each system cost at each rate, and returns those systems.
-func measureEveryday(w io.Writer, chosen *regexp.Regexp, turn time.Duration) []system {
+func measureEveryday(w io.Writer, chosen *regexp.Regexp, _ int, turn time.Duration) []system {
 	fmt.Fprint(w, "\n`everyday`: the cost of all servers together, each second.\n\n")
 	fmt.Fprintln(w, "| queue | messages | % of a core | wake-ups | fsyncs | kB written | median latency (ms) |\n|---|---|---|---|---|---|---|")
 	measured := installed(everydaySystems, chosen)

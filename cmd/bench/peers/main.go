@@ -136,7 +136,7 @@ func main() {
 			}
 		}
 		for _, load := range loads {
-			here = append(here, load.measure(os.Stdout, chosen, *length)...)
+			here = append(here, load.measure(os.Stdout, chosen, *rounds, *length)...)
 		}
 	}
 	if err != nil {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -14,117 +13,179 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strconv"
+	"strings"
 	"time"
 )
 
-// The packages workload compares libraries for Python and Node.js. One worker process works off a
-// backlog with empty handlers, so its rate shows what the library and its server cost.
+// The packages workload compares libraries for Python and Node.js. One process works off a backlog
+// with empty handlers, or only publishes, so its rate shows what the library and its server cost.
 
-const (
-	packagesTurn   = 3 * time.Second
-	packagesRounds = 3
-)
+const packagesTurn = 3 * time.Second
 
-// A library is a system together with the worker that uses it.
+// A library is a system together with the programs that use it.
 type library struct {
 	system
 
-	// command runs a program of the folder packages.
-	command []string
+	// interpreter runs worker and publisher, which are in the folder packages. A library that is not
+	// compared as a publisher lacks the second.
+	interpreter, worker, publisher string
+
+	// argument tells those programs which library to use.
+	argument string
 }
 
 // libraries begins with the one that the others are compared with.
 var libraries = []library{
-	{variant("redis-server", "BullMQ", startRedisForBullMQ), []string{"node", "worker.js", "bullmq"}},
-	{variant("nsqmesh", "nsqjs", startNsqmesh), []string{"node", "worker.js", "nsqjs"}},
-	{variant("nsqmesh", "nsqmesh for Node.js", startNsqmesh), []string{"node", "worker.js", "nsqmesh"}},
-	{variant("nsqmesh", "nsqmesh for Python, threads", startNsqmesh), []string{"python3", "-B", "worker.py", "threads"}},
-	{variant("nsqmesh", "nsqmesh for Python, asyncio", startNsqmesh), []string{"python3", "-B", "worker.py", "asyncio"}},
+	{variant("redis-server", "BullMQ", startLoneRedis), "node", "worker.js", "publisher.js", "bullmq"},
+	{variant("redis-server", "Celery", startLoneRedis), "python-with-celery", "worker.py", "publisher.py", "celery"},
+	{variant("nsqmesh", "nsqmesh for Node.js", startNsqmesh), "node", "worker.js", "publisher.js", "nsqmesh"},
+	{variant("nsqmesh", "nsqmesh for Python, threads", startNsqmesh), "python3", "worker.py", "publisher.py", "threads"},
+	{variant("nsqmesh", "nsqmesh for Python, asyncio", startNsqmesh), "python3", "worker.py", "publisher.py", "asyncio"},
+	{variant("nsqmesh", "nsqjs", startNsqmesh), "node", "worker.js", "", "nsqjs"},
 }
 
-// startRedisForBullMQ has one Redis with fsync stand in for replicas, because Redis confirms before it replicates.
-func startRedisForBullMQ(v *server, l level) (broker, error) {
+// startLoneRedis has one Redis with fsync stand in for replicas, because Redis confirms before it replicates.
+func startLoneRedis(v *server, l level) (broker, error) {
 	if l == copies {
 		l = fsync
 	}
 	return startRedis(v, l)
 }
 
-// A workerReading is a line that a worker prints. Its times are in seconds, and its memory in bytes.
-type workerReading struct{ Jobs, Seconds, CPU, Memory float64 }
+// A libraryLoad is a column of a table: work that each library does with a fresh server.
+type libraryLoad struct {
+	title string
+	level level
+	run   func(lib library, v *server, b broker, turn time.Duration) (programRun, error)
+}
 
-// A workerRun holds the readings after the warm-up and after the last job.
-type workerRun struct{ first, last workerReading }
+var workerLoads = []libraryLoad{
+	{"in memory, ten handlers", memory, workingWith(10)},
+	{"one handler", memory, workingWith(1)},
+	{"three replicas, ten handlers", copies, workingWith(10)},
+	{"one handler", copies, workingWith(1)},
+}
 
-func (r workerRun) jobs() float64      { return r.last.Jobs - r.first.Jobs }
-func (r workerRun) rate() float64      { return r.jobs() / (r.last.Seconds - r.first.Seconds) }
-func (r workerRun) cpuPerJob() float64 { return (r.last.CPU - r.first.CPU) / r.jobs() }
+func publisherLoads(l level, place string) []libraryLoad {
+	return []libraryLoad{
+		{place + ", one at a time", l, publishingWith(1, 1)},
+		{"50 at once", l, publishingWith(50, 1)},
+		{"100 in a call", l, publishingWith(1, 100)},
+	}
+}
 
-// measurePackages prints a row for each library, level and number of handlers, and returns the systems.
-func measurePackages(w io.Writer, chosen *regexp.Regexp, turn time.Duration) (measured []system) {
+// workingWith runs a worker, which publishes some thousands of jobs and then handles them. It tries
+// again with more until they last at least half a turn, because a short run is slower while code is being compiled.
+func workingWith(handlers int) func(library, *server, broker, time.Duration) (programRun, error) {
+	return func(lib library, v *server, b broker, turn time.Duration) (programRun, error) {
+		for thousands := 1; ; {
+			run, err := lib.runProgram(lib.worker, v, b, patience+10*turn, handlers, thousands)
+			if err != nil || run.seconds() >= turn.Seconds()/2 {
+				return run, err
+			}
+			thousands = 1 + int(float64(thousands)*turn.Seconds()/run.seconds())
+		}
+	}
+}
+
+// publishingWith runs a publisher. A backlog grows meanwhile, so it gets only half a turn.
+func publishingWith(callers, jobsInCall int) func(library, *server, broker, time.Duration) (programRun, error) {
+	return func(lib library, v *server, b broker, turn time.Duration) (programRun, error) {
+		return lib.runProgram(lib.publisher, v, b, patience+turn, callers, jobsInCall, turn.Seconds()/2)
+	}
+}
+
+// A programReading is a line that a program prints. Its times are in seconds, and its memory in bytes.
+type programReading struct {
+	Jobs, Seconds, CPU, Memory float64
+
+	// serverCPU is what all processes of the server had used when the line arrived.
+	serverCPU float64
+}
+
+// A programRun holds the readings after the warm-up and after the last job.
+type programRun struct{ first, last programReading }
+
+func (r programRun) jobs() float64    { return r.last.Jobs - r.first.Jobs }
+func (r programRun) seconds() float64 { return r.last.Seconds - r.first.Seconds }
+func (r programRun) rate() float64    { return r.jobs() / r.seconds() }
+
+// cell formats a run. It leaves the ratio out if the peer has not run.
+func (r programRun) cell(peer programRun) string {
+	if r.jobs() == 0 {
+		return ""
+	}
+	var ratio string
+	if peer.jobs() > 0 && r != peer {
+		ratio = fmt.Sprintf(" (%.2f)", r.rate()/peer.rate())
+	}
+	perJob := func(seconds float64) string { return formatNumber(seconds / r.jobs() * 1e6) }
+	return fmt.Sprintf("%s%s, %s + %s µs", formatNumber(r.rate()), ratio, perJob(r.last.CPU-r.first.CPU), perJob(r.last.serverCPU-r.first.serverCPU))
+}
+
+// measurePackages prints a table for workers and two for publishers, and returns the systems.
+func measurePackages(w io.Writer, chosen *regexp.Regexp, rounds int, turn time.Duration) (measured []system) {
 	var here []library
 	for _, lib := range libraries {
 		if len(installed([]system{lib.system}, chosen)) > 0 {
 			here, measured = append(here, lib), append(measured, lib.system)
 		}
 	}
-	fmt.Fprint(w, "\n`packages`: one worker with empty handlers. For replicas, BullMQ has one Redis with fsync.\n\n")
-	fmt.Fprintln(w, "| stored in | handlers | library | jobs/s | beside BullMQ | worker's CPU (µs a job) | jobs | its MB before and after |")
-	fmt.Fprintln(w, "|---|---|---|---|---|---|---|---|")
-	for _, l := range memoryAndReplicated {
-		for _, concurrency := range []int{10, 1} {
-			medians := medianRuns(here, l, concurrency, cmp.Or(turn, packagesTurn))
-			for _, lib := range here {
-				if run, ok := medians[lib.name]; ok {
-					fmt.Fprintf(w, "| %s | %d | %s | %s |\n", l, concurrency, lib.name, run.cells(medians[libraries[0].name]))
-				}
-			}
-		}
-	}
+	turn = cmp.Or(turn, packagesTurn)
+	fmt.Fprint(w, "\n`packages`: jobs a second, their ratio to BullMQ, and the CPU for a job in the program and in the servers. "+
+		"For replicas, BullMQ and Celery have one Redis with fsync.\n")
+	printLibraries(w, "worker", here, workerLoads, rounds, turn)
+	here = slices.DeleteFunc(here, func(lib library) bool { return lib.publisher == "" })
+	printLibraries(w, "publisher", here, publisherLoads(memory, "in memory"), rounds, turn)
+	printLibraries(w, "publisher", here, publisherLoads(copies, "three replicas"), rounds, turn)
 	return measured
 }
 
-// cells formats a run. It leaves the ratio out if the peer has not run.
-func (r workerRun) cells(peer workerRun) string {
-	var ratio string
-	if peer.jobs() > 0 {
-		ratio = formatNumber(r.rate() / peer.rate())
+// printLibraries measures and prints a table with a row for each library.
+func printLibraries(w io.Writer, title string, here []library, loads []libraryLoad, rounds int, turn time.Duration) {
+	rows := make([]string, len(here))
+	for _, load := range loads {
+		title += " | " + load.title
+		medians := load.medianRuns(here, rounds, turn)
+		for i, lib := range here {
+			rows[i] += " | " + medians[lib.name].cell(medians[libraries[0].name])
+		}
 	}
-	return fmt.Sprintf("%s | %s | %s | %s | %.0f, %.0f", formatNumber(r.rate()), ratio, formatNumber(r.cpuPerJob()*1e6),
-		formatNumber(r.jobs()), r.first.Memory/1e6, r.last.Memory/1e6)
+	fmt.Fprintf(w, "\n| %s |\n|---|%s\n", title, strings.Repeat("---|", len(loads)))
+	for i, lib := range here {
+		fmt.Fprintf(w, "| %s%s |\n", lib.name, rows[i])
+	}
 }
 
 // medianRuns lets the libraries take turns, and returns by name the run with the median rate.
-func medianRuns(here []library, l level, concurrency int, turn time.Duration) map[string]workerRun {
-	runs := map[string][]workerRun{}
-	for range packagesRounds {
+func (load libraryLoad) medianRuns(here []library, rounds int, turn time.Duration) map[string]programRun {
+	runs := map[string][]programRun{}
+	for range rounds {
 		for _, lib := range here {
-			err := withServer(lib.system, l, false, func(_ *server, b broker) error {
-				run, err := lib.workOff(b, concurrency, 5, patience) // to learn how many jobs fill a turn
-				if err == nil {
-					run, err = lib.workOff(b, concurrency, 1+int(run.rate()*turn.Seconds()/1000), patience+10*turn)
-				}
-				if err == nil {
-					runs[lib.name] = append(runs[lib.name], run)
-				}
+			var run programRun
+			err := withServer(lib.system, load.level, false, func(v *server, b broker) (err error) {
+				run, err = load.run(lib, v, b, turn)
 				return err
 			})
 			if err != nil {
-				log.Printf("%s, %s: %v", lib.name, l, err)
+				log.Printf("%s, %s: %v", lib.name, load.title, err)
+				continue
 			}
+			log.Printf("%s, %s: %s; %s jobs, from %.0f to %.0f MB", lib.name, load.title, run.cell(run), formatNumber(run.jobs()),
+				run.first.Memory/1e6, run.last.Memory/1e6)
+			runs[lib.name] = append(runs[lib.name], run)
 		}
 	}
-	medians := map[string]workerRun{}
+	medians := map[string]programRun{}
 	for name, all := range runs {
-		slices.SortFunc(all, func(a, b workerRun) int { return cmp.Compare(a.rate(), b.rate()) })
+		slices.SortFunc(all, func(a, b programRun) int { return cmp.Compare(a.rate(), b.rate()) })
 		medians[name] = all[len(all)/2]
 	}
 	return medians
 }
 
-// workOff runs the library's worker, which publishes some thousands of jobs and then handles them.
-func (lib library) workOff(b broker, concurrency, thousands int, limit time.Duration) (run workerRun, _ error) {
+// runProgram runs the library's worker or publisher with some numbers as its last arguments.
+func (lib library) runProgram(name string, v *server, b broker, limit time.Duration, numbers ...any) (run programRun, _ error) {
 	self, err := os.Executable()
 	if err != nil {
 		return run, err
@@ -132,16 +193,25 @@ func (lib library) workOff(b broker, concurrency, thousands int, limit time.Dura
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
 	tcp, web := addressesOf(b)
-	worker := exec.CommandContext(ctx, lib.command[0], lib.command[1:]...)
-	worker.Args = append(worker.Args, tcp, web, strconv.Itoa(concurrency), strconv.Itoa(thousands))
-	worker.Dir, worker.Stderr = filepath.Join(self, "../../packages"), os.Stderr // where install has put it
-	out, err := worker.Output()
+	program := exec.CommandContext(ctx, lib.interpreter, name, lib.argument, tcp, web)
+	for _, number := range numbers {
+		program.Args = append(program.Args, fmt.Sprint(number))
+	}
+	program.Env = append(os.Environ(), "PYTHONDONTWRITEBYTECODE=1")
+	program.Dir, program.Stderr = filepath.Join(self, "../../packages"), os.Stderr // where install has put it
+	out, err := program.StdoutPipe()
+	if err == nil {
+		err = program.Start()
+	}
 	if err != nil {
 		return run, err
 	}
-	readings := json.NewDecoder(bytes.NewReader(out))
-	err = errors.Join(readings.Decode(&run.first), readings.Decode(&run.last))
-	return run, err
+	lines := json.NewDecoder(out)
+	for _, r := range []*programReading{&run.first, &run.last} {
+		err = cmp.Or(err, lines.Decode(r))
+		r.serverCPU = v.cpu().Seconds()
+	}
+	return run, errors.Join(program.Wait(), err)
 }
 
 func addressesOf(b broker) (tcp, web string) {

@@ -62,7 +62,7 @@ var shapes = []shape{
 // A workload is work for a cluster, with a table and systems of its own.
 type workload struct {
 	name    string
-	measure func(w io.Writer, chosen *regexp.Regexp, turn time.Duration) (measured []system)
+	measure func(w io.Writer, chosen *regexp.Regexp, rounds int, turn time.Duration) (measured []system)
 }
 
 var workloads = []workload{

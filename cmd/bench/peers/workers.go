@@ -142,7 +142,7 @@ func waitCell(tasks []task, waits []time.Duration) string {
 }
 
 // measure prints the Markdown table of the workload, each row as soon as it is known. It returns the systems in it.
-func (l taskLoad) measure(w io.Writer, chosen *regexp.Regexp, turn time.Duration) (measured []system) {
+func (l taskLoad) measure(w io.Writer, chosen *regexp.Regexp, _ int, turn time.Duration) (measured []system) {
 	length := taskWarmUp + max(cmp.Or(turn, taskTurn), time.Second)
 	tasks := drawTasks(length)
 	fmt.Fprintf(w, "\n`%s`: milliseconds that %d jobs waited, as mean (99th percentile).\n", l.name, len(tasks))

@@ -2,10 +2,11 @@
 // Usage: node worker.js LIBRARY TCP_ADDRESS HTTP_URL HANDLERS THOUSANDS_OF_JOBS
 
 const {Client} = require('nsqmesh')
+const {openBullMQ, orders, printReading} = require('./common')
 
 const [library, address, url] = process.argv.slice(2)
 const [concurrency, thousands] = process.argv.slice(5).map(Number)
-const batch = Array.from({length: 1000}, (_, order) => ({order, note: 'x'.repeat(80)}))
+const batch = orders(1000)
 
 /** @typedef {(handle: (order: unknown) => void) => Promise<() => unknown>} Start It returns the stop. */
 
@@ -36,11 +37,8 @@ const libraries = {
   },
 
   async bullmq(handle) {
-    const {Queue, Worker} = require('bullmq')
-    const [host, port] = address.split(':')
-    const connection = {host, port: Number(port)}
-    // Like a channel, the queue keeps no finished jobs.
-    const queue = new Queue('bench', {connection, defaultJobOptions: {removeOnComplete: true}})
+    const {Worker} = require('bullmq')
+    const {connection, queue} = openBullMQ(address)
     for (let i = 0; i < thousands; i++) await queue.addBulk(batch.map(data => ({name: 'bill', data})))
     await queue.close()
     const worker = new Worker('bench', async job => handle(job.data), {connection, concurrency})
@@ -52,10 +50,6 @@ let jobs = 0
 const started = libraries[library](() => {
   jobs++
   // The first fifth warms up.
-  if (jobs === thousands * 200 || jobs === thousands * 1000) {
-    const {user, system} = process.cpuUsage()
-    const memory = process.memoryUsage.rss()
-    console.log(JSON.stringify({jobs, seconds: process.uptime(), cpu: (user + system) / 1e6, memory}))
-  }
+  if (jobs === thousands * 200 || jobs === thousands * 1000) printReading(jobs)
   if (jobs === thousands * 1000) started.then(stop => setTimeout(stop, 100))
 })

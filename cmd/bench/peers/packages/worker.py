@@ -1,55 +1,75 @@
 """Fills a queue, works it off with empty handlers, and prints two readings of the process as JSON.
 
-Usage: python3 worker.py threads|asyncio TCP_ADDRESS HTTP_URL HANDLERS THOUSANDS_OF_JOBS
+Usage: python3 worker.py threads|asyncio|celery TCP_ADDRESS HTTP_URL HANDLERS THOUSANDS_OF_JOBS
 """
 
 import asyncio
 import itertools
-import json
-import resource
+import os
 import sys
 import threading
-import time
-from pathlib import Path
+import warnings
+
+from common import Order, open_celery, orders, print_reading, publish_by_celery
 
 from nsqmesh import AsyncClient, Client, Job
 
-
-def print_reading(jobs: int) -> None:
-    memory = int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
-    print(
-        json.dumps({"jobs": jobs, "seconds": time.monotonic(), "cpu": time.process_time(), "memory": memory})
-    )
+library, address, url = sys.argv[1:4]
+concurrency, thousands = int(sys.argv[4]), int(sys.argv[5])
+counter, done = itertools.count(1), threading.Event()
 
 
-def main(kind: str, url: str, concurrency: int, thousands: int) -> None:
-    counter, done = itertools.count(1), threading.Event()
+def count_job() -> None:
+    jobs = next(counter)
+    if jobs in (thousands * 200, thousands * 1000):  # The first fifth warms up.
+        print_reading(jobs)
+    if jobs == thousands * 1000:
+        done.set()
 
-    def handle(job: Job) -> None:
-        job.json()
-        jobs = next(counter)
-        if jobs in (thousands * 200, thousands * 1000):  # The first fifth warms up.
-            print_reading(jobs)
-        if jobs == thousands * 1000:
-            done.set()
 
-    async def handle_async(job: Job) -> None:
-        handle(job)
+def handle(job: Job) -> None:
+    job.json()
+    count_job()
 
-    async def work_async() -> None:
-        async with AsyncClient(url) as mesh:
-            await mesh.work("bench", "c", handle_async, concurrency=concurrency)
-            await asyncio.to_thread(done.wait)
 
+async def handle_async(job: Job) -> None:
+    handle(job)
+
+
+async def work_async() -> None:
+    async with AsyncClient(url) as mesh:
+        await mesh.work("bench", "c", handle_async, concurrency=concurrency)
+        await asyncio.to_thread(done.wait)
+
+
+def work_with_nsqmesh() -> None:
     with Client(url) as mesh:
         for _ in range(thousands):
-            mesh.publish_many("bench", [{"order": order, "note": "x" * 80} for order in range(1000)])
-        if kind == "asyncio":
+            mesh.publish_many("bench", orders(1000))
+        if library == "asyncio":
             asyncio.run(work_async())
         else:
             mesh.work("bench", "c", handle, concurrency=concurrency)
             done.wait()
 
 
+def work_with_celery() -> None:
+    def bill(order: Order) -> None:
+        count_job()
+        if done.is_set():
+            os._exit(0)  # The worker's own stop takes seconds.
+
+    warnings.filterwarnings("ignore", ".*superuser privileges")  # The usual user of a container.
+    app = open_celery(address)
+    app.task(name="bill")(bill)
+    publish_by_celery(app, orders(1000) * thousands)
+    pool = "solo" if concurrency == 1 else "threads"  # Both stay in one process, as the other workers do.
+    quiet = {"quiet": True, "without_gossip": True, "without_mingle": True, "without_heartbeat": True}
+    app.Worker(pool=pool, concurrency=concurrency, loglevel="ERROR", **quiet).start()
+
+
 if __name__ == "__main__":
-    main(sys.argv[1], sys.argv[3], int(sys.argv[4]), int(sys.argv[5]))
+    if library == "celery":
+        work_with_celery()
+    else:
+        work_with_nsqmesh()

@@ -1,0 +1,42 @@
+"""What worker.py and publisher.py share."""
+
+import json
+import resource
+import time
+from pathlib import Path
+from typing import Any
+
+Order = dict[str, object]
+
+
+def orders(count: int) -> list[Order]:
+    return [{"order": order, "note": "x" * 80} for order in range(count)]
+
+
+def print_reading(jobs: int) -> None:
+    memory = int(Path("/proc/self/statm").read_text().split()[1]) * resource.getpagesize()
+    reading = {"jobs": jobs, "seconds": time.monotonic(), "cpu": time.process_time(), "memory": memory}
+    print(json.dumps(reading), flush=True)
+
+
+def open_celery(address: str) -> Any:
+    """Returns an application that loses no job in a crash, like ours, and is otherwise set for speed."""
+    from celery import Celery  # type: ignore[import-not-found]  # Only make peers installs it.
+
+    app = Celery(broker=f"redis://{address}")
+    app.conf.update(
+        task_acks_late=True,
+        task_ignore_result=True,
+        broker_pool_limit=50,
+        worker_prefetch_multiplier=0,  # No limit, so that it never waits for an acknowledgement.
+        worker_enable_remote_control=False,
+        worker_redirect_stdouts=False,
+    )
+    return app
+
+
+def publish_by_celery(app: Any, batch: list[Order]) -> None:
+    """Sends the jobs one by one, as a group of Celery does. They only share a producer."""
+    with app.producer_or_acquire() as producer:
+        for order in batch:
+            app.send_task("bill", (order,), producer=producer, ignore_result=True)
