@@ -256,7 +256,7 @@ func (m *Model) Rejected(c Consumer, body string) {
 
 // Postponed says that a consumer postpones a message. That is like Returned, with a delay.
 func (m *Model) Postponed(c Consumer, body string, delay time.Duration) {
-	m.Returned(c, body)
+	m.refundAttempt(c, body)
 	if msg := m.messages[body]; msg != nil && msg.topic == m.topic(c.Topic) {
 		d := msg.debt(c.Channel)
 		d.notBefore, d.postponed = m.now()+m.leastDelay(c, delay), true
@@ -265,6 +265,13 @@ func (m *Model) Postponed(c Consumer, body string, delay time.Duration) {
 
 // Returned says that a consumer gives a message back unhandled. That uses up no attempt, and no retry-delay follows.
 func (m *Model) Returned(c Consumer, body string) {
+	if d := m.refundAttempt(c, body); d != nil {
+		d.delivery.returned = true
+	}
+}
+
+// refundAttempt records an answer that uses up no attempt. It returns the debt that is answered, or nil.
+func (m *Model) refundAttempt(c Consumer, body string) *debt {
 	d := m.debtOfAnswer(c, body)
 	if d != nil {
 		m.answered(m.messages[body], d, false)
@@ -275,6 +282,7 @@ func (m *Model) Returned(c Consumer, body string) {
 		}
 		d.state, d.since, d.notBefore, d.attempts = waiting, m.now(), m.now(), d.attempts-1
 	}
+	return d
 }
 
 // refund is the last answer that has given an exact debt its attempt back.

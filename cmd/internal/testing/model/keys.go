@@ -169,6 +169,9 @@ type delivery struct {
 	// late is set if an answer may have come after its timeout, and so have ended a later attempt.
 	late bool
 
+	// returned is set once a consumer has given it back unrun.
+	returned bool
+
 	// attempt is the highest number so far. The fields below are about that attempt.
 	attempt int
 
@@ -209,7 +212,7 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 	}
 	before := d.delivery
 	d.delivery = delivery{
-		delivered: true, finished: before.finished, late: before.late,
+		delivered: true, finished: before.finished, late: before.late, returned: before.returned,
 		attempt: attempts, held: true, sent: msg.began, seen: m.now(), holder: c,
 	}
 	if m.faultFreeFor(Settle) {
@@ -222,7 +225,7 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		m.Broken(promise, "%s/%s delivered %s on node %d, attempt %d, although "+format,
 			append([]any{c.Topic, c.Channel, msg, c.Node, attempts}, args...)...)
 	}
-	if m.holds(msg, d, before) {
+	if m.holds(msg, d, before) && !m.mayBeFreedByHandover(msg, before) {
 		broken("key-in-flight", "a consumer has it and its timeout has not passed")
 	}
 	limit := m.keyInFlight(msg.topic.channel(c.Channel), msg)
@@ -253,6 +256,13 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 	if len(others) >= limit && m.holds(msg, d, d.delivery) {
 		broken("key-in-flight", "%v of its key are in flight, and %d may be", others, limit)
 	}
+}
+
+// mayBeFreedByHandover reports whether a delivery meets a fault that docs/known-issues.md lists: the job
+// had been returned unrun, and its next consumer has left just as the topic moved to another home.
+func (m *Model) mayBeFreedByHandover(msg *message, t delivery) bool {
+	left, moved := msg.topic.channel(t.holder.Channel).consumerLeft[t.holder.Node], msg.topic.lastHomeChange
+	return t.returned && left >= t.seen && moved > 0 && (left-moved).Abs() < Settle
 }
 
 // lastFinish describes what crossedFIN goes by, which tells a lost FIN from a delivery that a stall has held up.

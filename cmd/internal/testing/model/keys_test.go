@@ -275,3 +275,60 @@ func TestTheModelObjectsToRepeatsThatCountTwiceOrNever(t *testing.T) {
 		}},
 	})
 }
+
+func TestTheModelExcusesOnlyTheKnownEarlyRepeatOfAKeyedJob(t *testing.T) {
+	for lacks, isExcused := range map[string]bool{"nothing": true, "return": false, "disconnect": false, "move": false, "coincidence": false} {
+		s := newStory(Settings{"key": "/key"})
+		body := s.send("a", "", OK)
+		disconnect := s.Connect(billing)
+		if lacks != "return" {
+			s.Delivered(billing, body, 1)
+			s.Returned(billing, body)
+		}
+		s.Delivered(billing, body, 1)
+		s.SetPolicy(1, "orders", Settings{"key": "/key", "home": either(lacks == "move", "", "node2")})(OK)
+		s.wait(either(lacks == "coincidence", Settle+time.Second, time.Second))
+		if lacks != "disconnect" {
+			disconnect()
+		}
+		other := Consumer{2, "orders", "billing"}
+		s.Connect(other)
+		s.Delivered(other, body, 1)
+		if got := s.Breach(); (got == nil) != isExcused || (got != nil && got.Promise != "key-in-flight") {
+			t.Errorf("the situation lacks %s, and the model finds %v", lacks, got)
+		}
+	}
+}
+
+func TestTheModelExcusesOnlyTheKnownShortfallOfAWeight(t *testing.T) {
+	for _, c := range []struct {
+		replicas, inFlight, round string
+		isExcused                 bool
+	}{
+		{"3", "1", "aaab", true},
+		{"3", "1", "aab", false},
+		{"3", "2", "aaab", false},
+		{"1", "1", "aaab", false},
+	} {
+		s := newStory(Settings{"key": "/key", "replicas": c.replicas, "key-in-flight": c.inFlight})
+		s.SetChannelPolicy(1, "orders", "billing", Settings{"key-weight": "a:4"})(OK)
+		s.wait(2 * Settle)
+		s.ExpectReports()
+		backlog := map[rune][]string{}
+		for _, key := range strings.Repeat("ab", 50) {
+			backlog[key] = append(backlog[key], s.send(string(key), "", OK))
+		}
+		s.Connect(billing)
+		s.wait(Settle)
+		for _, key := range strings.Repeat(c.round, 15) {
+			s.Reported(1, invariants.Queue{Topic: "orders", Channel: "billing"}, invariants.Sent, backlog[key][0])
+			s.handle(backlog[key][0], 1)
+			backlog[key] = backlog[key][1:]
+			s.Ready(billing, 1)
+			s.wait(time.Second / 10)
+		}
+		if got := s.Breach(); (got == nil) != c.isExcused || (got != nil && got.Promise != "weight") {
+			t.Errorf("%+v: the model finds %v", c, got)
+		}
+	}
+}

@@ -49,6 +49,9 @@ type topic struct {
 	// lastChange is when something last began that takes a while to reach its queues on all nodes.
 	lastChange time.Duration
 
+	// lastHomeChange is when a policy last began that names a home or changes the replicas, or 0.
+	lastHomeChange time.Duration
+
 	// trimmed counts the messages that drop-oldest has dropped unread, by channel.
 	trimmed map[string]int
 

@@ -111,6 +111,10 @@ func (m *Model) Configure(node int, topic string, s Settings) {
 func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	t := m.topic(topic)
 	c, end := m.begin(node)
+	next := effective(t.config[EveryNode], s)
+	if s["home"] != "" || m.anyPolicy(t, func(p policy) bool { return p.replicas != next.replicas }) {
+		t.lastHomeChange = m.now()
+	}
 	t.formerPolicies = append(t.formerPolicies, m.policies(t)...)
 	t.policy.add(m, node, c, &s)
 	m.noteDeadLetterTopic(s)
@@ -120,7 +124,6 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 			c.spreading = nil
 		}
 	}
-	next := effective(t.config[EveryNode], s)
 	for _, msg := range t.messages { // it may be moved to another journal
 		msg.markInexact()
 		msg.raisedTo = min(msg.raisedTo, next.survives)
