@@ -37,7 +37,7 @@ func TestChannelIsEstablishedOnceItIsOldAndWhereverItsTopicIs(t *testing.T) {
 		goDown(r, other)
 		want("c", true, "while the node without it is down")
 
-		holder.RemoveTopic("t")
+		goDown(r, holder) // so its registration outlives the delete below
 		createChannel(r, "t", "declared")
 		createChannel(r, "t", "c")
 		want("declared", false, "just after a create")
