@@ -134,7 +134,7 @@ var allowedImports = map[string][]string{
 	"node/internal/policies":   {"node/internal/timetable", "httpapi/api", "node/internal/durable", "node/internal/fieldcheck", "node/internal/homes", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/replicas", "node/seeded"},
 	"node/internal/intents":    {"node/standing", "httpapi/api", "node/internal/durable", "node/internal/homes", "node/internal/peers", "node/internal/policies", "node/internal/transfer", "node/internal/twins", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/seeded"},
 	"node/internal/drain":      {"httpapi/api", "node/internal/durable", "node/internal/homes", "node/internal/move", "node/internal/policies", "node/internal/transfer", "node/message", "node/names", "node/queue", "node/registry"},
-	"node/internal/receiver":   {"node/internal/abridge", "node/internal/traces", "httpapi/api", "node/internal/peers", "node/message", "node/names", "node/queue"},
+	"node/internal/receiver":   {"node/internal/abridge", "node/internal/traces", "httpapi/api", "node/internal/peers", "node/message", "node/names", "node/queue", "node/registry"},
 	"node/internal/witnesses":  {"node/internal/peers"},
 	"node/internal/fence":      {"node/message", "node/policy", "node/queue"},
 	"node/internal/twins":      {"node/files", "node/names", "node/policy", "node/queue", "node/registry"},
