@@ -69,6 +69,22 @@ func TestANodeSendsOnlyTheTracesOfTheNamedErrors(t *testing.T) {
 	}
 }
 
+func TestATraceIsCleanedOverEachProtocol(t *testing.T) {
+	t.Parallel()
+	_, b := startWith(t, nil, func(*Options) {})
+	at := b.Addresses().HTTP
+	mustPost(t, "", at+"/pub?topic=jobs", "x")
+	consumer := testkit.Dial(t, b.Addresses().TCP)
+	consumer.Send("SUB jobs c\n")
+	consumer.Answer()
+	consumer.Send("RDY 1\n")
+	consumer.Sendf("RDY 0\nREQ %s 0 error over\\nTCP\a\n", consumer.Message().ID)
+	mustPost(t, "", at+"/reject?body=trace&receipt="+receiveOne(t, "", at+pollJobs).Receipt, "over\nHTTP\a")
+	if got := tracesAt(t, at); len(got) != 2 || got[0].Text != "over\nHTTP\\a" || got[1].Text != "over\nTCP\\a" {
+		t.Errorf("got %#v", got)
+	}
+}
+
 func TestTracesSurviveARestartAndGoWithTheirChannel(t *testing.T) {
 	t.Parallel()
 	for _, deleted := range []string{"/channel/delete?topic=jobs&channel=c", "/topic/delete?topic=jobs"} {
