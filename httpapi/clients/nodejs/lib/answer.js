@@ -16,6 +16,10 @@ const MAX_BATCH = 1000
 // A node cuts a delay to its own limit, but cannot read one of several centuries.
 const LONGEST_DELAY_MS = 100 * 365 * 86_400_000
 
+// How long a finish waits for the next jobs. A replicated or relayed job is never at hand at once.
+// Other finishes may wait behind it.
+const NEXT_WAIT_MS = 100
+
 const FINISH = {route: 'finish'}
 const TOUCH = {route: 'touch'}
 
@@ -47,7 +51,7 @@ function delayOf(thrown) {
  * Returns a request that tries each node once. Its result lists the stale receipts.
  * @param {Answer} answer
  * @param {{receipt: string}[]} batch
- * @param {string} [encodedQuery] The arguments of a finish, which has none of its own.
+ * @param {string} [encodedQuery] The arguments by which a finish asks for the next jobs.
  * @returns {import('./request.js').Request}
  */
 function requestFor({route, delayMs, error, trace, timeoutMs}, batch, encodedQuery) {
@@ -63,10 +67,11 @@ function requestFor({route, delayMs, error, trace, timeoutMs}, batch, encodedQue
     encodedQuery,
     body: trace || receipts,
     resultField: 'stale',
+    waitMs: encodedQuery ? NEXT_WAIT_MS : 0,
     timeoutMs,
     retryForMs: 0,
     idempotent: true,
   }
 }
 
-module.exports = {FINISH, GIVE_BACK, MAX_BATCH, TOUCH, answerTo, requestFor}
+module.exports = {FINISH, GIVE_BACK, MAX_BATCH, NEXT_WAIT_MS, TOUCH, answerTo, requestFor}

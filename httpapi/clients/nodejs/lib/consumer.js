@@ -5,7 +5,7 @@ const {hostname} = require('node:os')
 const {setImmediate: nextTurn} = require('node:timers/promises')
 const {inspect, types} = require('node:util')
 const {threadId} = require('node:worker_threads')
-const {FINISH, GIVE_BACK, MAX_BATCH} = require('./answer.js')
+const {FINISH, GIVE_BACK, MAX_BATCH, NEXT_WAIT_MS} = require('./answer.js')
 const {Failures} = require('./failures.js')
 const {InFlight} = require('./in-flight.js')
 const {TimeLimit} = require('./time-limit.js')
@@ -15,10 +15,6 @@ const {checkOptions, checkString, timerMilliseconds} = require('./values.js')
 /** @import {Delivery} from './delivery.js' */
 
 const POLL_WAIT_MS = 5000
-
-// How long a finish waits for the next jobs. A replicated or relayed job is never at hand at once.
-// Other finishes may wait behind it.
-const NEXT_WAIT = '100ms'
 
 // An interrupted job may still run for this long.
 const INTERRUPT_GRACE_MS = 5000
@@ -79,7 +75,7 @@ class Consumer {
     this.#log = transport.settings.log
     this.#handler = handler
     this.#query = {topic, channel, timeout: `${timeoutMs}ms`, client_id: name || newName()}
-    this.#queryOfFinishes = `${new URLSearchParams({...this.#query, wait: NEXT_WAIT})}`
+    this.#queryOfFinishes = `${new URLSearchParams({...this.#query, wait: `${NEXT_WAIT_MS}ms`})}`
     this.#concurrency = concurrency
     this.#stopTimeoutMs = timerMilliseconds('stopTimeoutMs', stopTimeoutMs)
     const limitMs = timeLimitMs === undefined ? 0 : timerMilliseconds('timeLimitMs', timeLimitMs, 1)

@@ -163,12 +163,18 @@ class InFlight {
    * @param {Answer} answer
    */
   async #empty(outbox, answer) {
-    while (outbox.length > 0) await this.#sendAnswer(answer, outbox.splice(0, MAX_BATCH))
+    const sendNext = () => outbox.length > 0 && this.#sendAnswer(answer, outbox.splice(0, MAX_BATCH))
+    for (let sending = sendNext(); sending; ) {
+      const arrived = await sending
+      // No finish waits for a handler, which may block. A crash would repeat its job.
+      sending = sendNext()
+      if (arrived.length > 0) void this.#owner.startHandlers(arrived)
+    }
     this.#outboxes.delete(answer)
   }
 
   /**
-   * Answers some jobs, and frees their places or gives them to the jobs that the response has.
+   * Answers some jobs, and frees their places or gives them to the jobs that the response has. Returns those.
    * @param {Answer} answer
    * @param {Delivery[]} batch
    */
@@ -188,9 +194,8 @@ class InFlight {
       for (const delivery of batch) this.#reportLoss(delivery, `${error}`)
     }
     for (const delivery of batch) this.deliveries.delete(delivery)
-    // This does not wait for the handlers, or a crash would repeat the jobs whose finishes it held back.
-    if (arrived.length > 0) void this.#owner.startHandlers(arrived)
     if (arrived.length < batch.length) this.wake()
+    return arrived
   }
 
   /**

@@ -3,6 +3,7 @@
 
 const assert = require('node:assert/strict')
 const {test} = require('node:test')
+const {Socket} = require('node:net')
 const {Rig, blockEventLoop, wait} = require('./harness.js')
 
 async function withBacklog(t, count, program) {
@@ -66,6 +67,23 @@ test('a finish goes alone while other jobs wait for their turn', async t => {
   await mesh.work('t', 'c', () => blockEventLoop(20), {concurrency: 10})
   await rig.awaitCount('finish', 20)
   assert.deepEqual(proxy.requests('/finish')[0].query, {})
+})
+
+test('a finish that has waited leaves before the next handler begins', async t => {
+  const {rig, proxy, mesh} = await withBacklog(t, 3)
+  const write = t.mock.method(Socket.prototype, 'write')
+  const isOwnFinish = ({this: socket, arguments: [data]}) =>
+    `${data}`.startsWith('POST /finish') && proxy.address.endsWith(`:${socket.remotePort}`)
+  const finishes = []
+  async function handler() {
+    finishes.push(write.mock.calls.filter(isOwnFinish).length)
+    if (finishes.length !== 2) return
+    const first = await new Promise(resolve => Object.assign(proxy.faults, {'/finish': resolve}))
+    setImmediate(first.passOn)
+  }
+  await mesh.work('t', 'c', handler, {concurrency: 2})
+  await rig.awaitCount('finish', 3)
+  assert.equal(finishes[2], 2)
 })
 
 test('a node of the last release works off a backlog', async t => {

@@ -12,6 +12,10 @@ from ._values import milliseconds, seconds
 # A node takes this number of receipts in a request, and gives out as many for a poll.
 MAX_BATCH: Final = 1000
 
+# The seconds for which a finish waits for the next jobs. A replicated or relayed job is never at hand at
+# once. Other finishes may wait behind it.
+_NEXT_WAIT: Final = 0.1
+
 # A node cuts a delay to its own limit, but cannot read one of several centuries.
 _LONGEST_DELAY: Final = 100 * 365 * 86_400
 
@@ -26,9 +30,12 @@ class Answer:
     trace: bytes = b""
     timeout: float | None = None
 
-    def request(self, receipts: list[str], more: Query | None = None) -> Request:
-        """Return a request that tries each node once, with `more` arguments. It lists the stale receipts."""
-        query = dict(more or {})
+    def request(self, receipts: list[str], for_next: Query | None = None) -> Request:
+        """Return a request that tries each node once. Its response lists the stale receipts.
+
+        `for_next` has the arguments by which a finish asks for the next jobs.
+        """
+        query: Query = {**for_next, "wait": f"{milliseconds(_NEXT_WAIT)}ms"} if for_next else {}
         if self.delay is not None:
             query["delay"] = f"{milliseconds(self.delay)}ms"
         if self.error:
@@ -37,7 +44,14 @@ class Answer:
             query |= {"receipt": " ".join(receipts), "body": "trace"}
         body = self.trace or "\n".join(receipts).encode()
         return Request(
-            self.route, query, body, result_field="stale", timeout=self.timeout, retry_for=0, idempotent=True
+            self.route,
+            query,
+            body,
+            result_field="stale",
+            wait=_NEXT_WAIT if for_next else 0,
+            timeout=self.timeout,
+            retry_for=0,
+            idempotent=True,
         )
 
 

@@ -36,10 +36,6 @@ else:
 _POLL_WAIT: Final = 5
 _INTERRUPT_GRACE: Final = 5
 
-# How long a finish waits for the next jobs. A replicated or relayed job is never at hand at once.
-# Other finishes may wait behind it.
-_NEXT_WAIT: Final = "100ms"
-
 _numbers: Final = itertools.count(1)
 
 
@@ -109,7 +105,7 @@ class Consumer:
             limit = timer_seconds("time_limit", time_limit, least=0.001)
             self._time_limit = TimeLimit(limit, self._label, concurrency, in_flight, handlers, on_all_stuck)
         self._stopping = Cancellation()
-        self._is_polling = False
+        self._is_polling = self._has_finished_a_job = False
         self._polls_ended = Event()
         self.started: Future[None] = uncancellable_future()
         self.stopped: Future[None] = uncancellable_future()
@@ -152,10 +148,15 @@ class Consumer:
         return self._time_limit.stuck_places() if self._time_limit else 0
 
     def query_for_next(self, places: int) -> Query | None:
+        # A program that runs one job closes on another thread, just after it. A next job would go back, and
+        # so to the end of the queue.
+        if not self._has_finished_a_job:
+            self._has_finished_a_job = True
+            return None
         # While a poll waits, the channel is probably empty, and a finish would wait for nothing.
         if self._is_polling or self._stopping.is_set() or self.stuck_places() >= self._concurrency:
             return None
-        return {**self._query, "next": places, "wait": _NEXT_WAIT}
+        return {**self._query, "next": places}
 
     def start_handlers(self, deliveries: list[Delivery]) -> None:
         self._start(deliveries, self._stopping.is_set())

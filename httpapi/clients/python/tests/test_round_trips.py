@@ -7,11 +7,19 @@ import pytest
 from harness import LAST_RELEASE, PATIENCE, Queue, start_node, wait
 
 from nsqmesh import AsyncClient, Client
+from nsqmesh._worker import Consumer
 
 
 def put_backlog(queue, count):
     queue.put(*map(str, range(count)))
     wait(lambda: queue.stats()["depth"] == count)
+
+
+@pytest.fixture
+def not_the_first(monkeypatch):
+    """Make workers treat their first finish like any other."""
+    start = Consumer.start
+    monkeypatch.setattr(Consumer, "start", lambda self: (self.query_for_next(1), start(self)))
 
 
 @pytest.mark.parametrize("is_async", [False, True])
@@ -33,11 +41,11 @@ def test_a_busy_worker_needs_one_request_for_each_job(proxy, queue, is_async):
     queue.set_policy({"max-attempts": "1"})
     put_backlog(queue, 20)
     asyncio.run(main())
-    assert polls == [1] * 20
+    assert polls == [1] + [2] * 19  # The first finish goes alone.
     assert proxy.seen[0].query["brief"] == "true"
 
 
-def test_a_finish_goes_alone_while_a_poll_waits(proxied, proxy, queue):
+def test_a_finish_goes_alone_while_a_poll_waits(proxied, proxy, queue, not_the_first):
     is_polling, release = threading.Event(), threading.Event()
 
     def hold(exchange):
@@ -56,14 +64,14 @@ def test_a_finish_goes_alone_while_a_poll_waits(proxied, proxy, queue):
     assert proxy.requests("/finish")[0].query == {}
 
 
-def test_a_finish_goes_alone_during_a_stop(proxied, proxy, queue):
+def test_a_finish_goes_alone_during_a_stop(proxied, proxy, queue, not_the_first):
     put_backlog(queue, 2)
     proxied.work(queue.topic, "c", lambda _: proxied.close())
     proxied.run()
     assert (proxy.requests("/finish")[0].query, queue.count("postpone")) == ({}, 0)
 
 
-def test_a_job_that_a_finish_brings_after_the_stop_goes_back(proxied, proxy, queue):
+def test_a_job_that_a_finish_brings_after_the_stop_goes_back(proxied, proxy, queue, not_the_first):
     ran = []
     proxy.faults["/finish"] = lambda exchange: (proxied._session.begin_close(), exchange.pass_on())
     put_backlog(queue, 2)
@@ -72,7 +80,7 @@ def test_a_job_that_a_finish_brings_after_the_stop_goes_back(proxied, proxy, que
     assert (len(ran), queue.count("postpone"), queue.next_attempt()) == (1, 1, 1)
 
 
-def test_a_repeated_finish_asks_for_no_jobs(proxied, proxy, queue):
+def test_a_repeated_finish_asks_for_no_jobs(proxied, proxy, queue, not_the_first):
     proxy.faults["/finish"] = lambda exchange: exchange.respond(503, b"")
     put_backlog(queue, 2)
     proxied.work(queue.topic, "c", id)
