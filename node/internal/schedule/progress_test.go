@@ -8,7 +8,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/internal/timetable"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // Times in these tests are small Unix seconds.
@@ -98,6 +100,24 @@ func TestOversizedTickHoldsUpNoOther(t *testing.T) {
 	v := visit{o: &Options{MaxMsgSize: 40}, plan: j.plan, now: time.Unix(120, 0), progress: progress{}.under(j.plan, time.Unix(100, 0))}
 	if ticks, obstacle := v.owed(); len(ticks) != 1 || ticks[0].entry != 1 || obstacle == nil {
 		t.Errorf("got %v and the obstacle %v", ticks, obstacle)
+	}
+}
+
+func TestJobsThatReplaceTakeTurnsAtComingFirst(t *testing.T) {
+	j := jobOf(t, `@every 1s {"job":"a"}; @every 1s {"job":"b"}; @every 1s {"job":"a","full":true}`, nil, 100)
+	byJob, err := field.Parse("/job")
+	if err != nil {
+		t.Fatal(err)
+	}
+	orders := map[string]int{}
+	for second := range int64(100) {
+		v := visit{o: &Options{}, plan: j.plan, now: time.Unix(101+second, 0), limits: &policy.Limits{Replace: byJob}}
+		v.progress = progress{}.under(j.plan, time.Unix(100, 0))
+		ticks, _ := v.owed()
+		orders[fmt.Sprint(ticks[0].entry, ticks[1].entry, ticks[2].entry)]++
+	}
+	if len(orders) != 2 || orders["0 2 1"] < 30 || orders["1 0 2"] < 30 {
+		t.Errorf("the entries came in these orders: %v", orders)
 	}
 }
 

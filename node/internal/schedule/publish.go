@@ -2,6 +2,8 @@ package schedule
 
 import (
 	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
@@ -18,11 +20,15 @@ type tick struct {
 
 	at   time.Time
 	body string
+
+	// lot orders the ticks of one second.
+	lot uint64
 }
 
 // publish stores the latest tick that the home lacks of each entry, and the starts of new entries.
 func (v *visit) publish() error {
 	note := v.home.TickNote()
+	v.limits = v.queue.Policy()
 	v.progress = parseProgress(note).under(v.plan, v.now)
 	if text := v.progress.String(); text != note {
 		v.home.SetTickNote(text)
@@ -57,11 +63,23 @@ func (v *visit) owed() (ticks []tick, obstacle error) {
 		case v.o.MaxMsgSize > 0 && int64(len(body)) > v.o.MaxMsgSize:
 			obstacle = fmt.Errorf("the tick of %s has %d bytes, and --max-msg-size allows %d", e.Times, len(body), v.o.MaxMsgSize)
 		default:
-			ticks = append(ticks, tick{i, at, body})
+			ticks = append(ticks, tick{i, at, body, v.lotOf(body, at)})
 		}
 	}
-	slices.SortStableFunc(ticks, func(a, b tick) int { return a.at.Compare(b.at) })
+	slices.SortStableFunc(ticks, func(a, b tick) int { return cmp.Or(a.at.Compare(b.at), cmp.Compare(a.lot, b.lot)) })
 	return ticks, obstacle
+}
+
+// lotOf draws a tick's place among those of its second. A tick that replaces another goes to the end of the queue, so
+// in a fixed order, a job that outlasts its period would always come next, and the others never. Ticks with one id, or
+// without any, get the same lot, and keep the order of their entries.
+func (v *visit) lotOf(body string, at time.Time) uint64 {
+	id, replaces := v.jobID(body)
+	if !replaces {
+		return 0
+	}
+	sum := sha256.Sum256(fmt.Append(nil, at.Unix(), " ", id))
+	return binary.BigEndian.Uint64(sum[:])
 }
 
 // put stores ticks in one write with the progress that they make.
@@ -126,10 +144,9 @@ func (v *visit) compare(t tick, marks []mark) (outdated, repeated bool) {
 
 // jobID returns the id by which a message of the topic replaces others, if it does.
 func (v *visit) jobID(body string) (id string, replaces bool) {
-	p := v.queue.Policy()
-	if p == nil || p.Replace.IsZero() {
+	if v.limits == nil || v.limits.Replace.IsZero() {
 		return "", false
 	}
-	id, presence := p.Replace.JobID(body, p.RequireFields)
+	id, presence := v.limits.Replace.JobID(body, v.limits.RequireFields)
 	return id, presence == field.Set
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -44,6 +45,9 @@ type visit struct {
 
 	// progress is what the home has stored, from the start of publish on.
 	progress progress
+
+	// limits is the topic's policy at that time, or nil.
+	limits *policy.Limits
 }
 
 // run publishes the ticks if this node leads the home. Otherwise it creates a missing topic, or says
