@@ -149,11 +149,12 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 		// A form that is not filled in has no plan, and its error is shown when it is sent.
 		form.Plan, _ = p.planOf(v.ctx(), form.Action)
 	}
-	v.Title, v.Body = kindLabel(a.Kind)+" "+subject(a), form
+	v.Title = kindLabel(a.Kind) + " " + subject(a)
 	if form.Switch != nil {
 		v.Title = "Switch " + form.Switch.To + " an entry of " + a.Pattern
 		form.Plan.Notes = slices.DeleteFunc(form.Plan.Notes, form.Switch.isBeside)
 	}
+	v.Body = form
 	return err
 }
 

@@ -51,11 +51,21 @@ func (p *Pages) entryRows(v *visit, t *admin.TopicDetail) []entryRow {
 
 // tickNow returns the message of an entry for the present time. Workers need not tell it from a tick.
 func tickNow(e api.ScheduleEntry) string {
-	at := `{"at":"` + time.Now().In(e.NextTick.Location()).Format(time.RFC3339) + `"`
+	at := `{"at":"` + time.Now().In(zoneOf(e)).Format(time.RFC3339) + `"`
 	if members, hasBody := strings.CutPrefix(e.Body, "{"); hasBody {
 		return at + "," + members
 	}
 	return at + "}"
+}
+
+// zoneOf returns the zone of an entry's ticks. Its next tick has only an offset, and an entry that is off has none.
+func zoneOf(e api.ScheduleEntry) *time.Location {
+	first, _, _ := strings.Cut(e.Times, " ")
+	_, name, _ := strings.Cut(first, "TZ=")
+	if zone, err := time.LoadLocation(name); err == nil { // no name means UTC
+		return zone
+	}
+	return e.NextTick.Location()
 }
 
 // entrySwitch is a change of a policy that only switches an entry of its schedule.

@@ -43,8 +43,8 @@ func (o operator) shows(path, pattern string) {
 	o.serves(o.nodes[0].AdminHTTP+path, pattern)
 }
 
-// serves waits until the answer to a GET matches a pattern.
-func (o operator) serves(target, pattern string) {
+// serves waits until the answer to a GET matches a pattern, and returns it.
+func (o operator) serves(target, pattern string) (page string) {
 	o.Helper()
 	testkit.Retry(o, func() error {
 		resp, err := http.Get("http://" + target)
@@ -52,11 +52,13 @@ func (o operator) serves(target, pattern string) {
 			return err
 		}
 		defer resp.Body.Close()
-		if got, _ := io.ReadAll(resp.Body); !regexp.MustCompile(pattern).Match(got) {
+		got, _ := io.ReadAll(resp.Body)
+		if page = string(got); !regexp.MustCompile(pattern).Match(got) {
 			return fmt.Errorf("%s lacks %s:\n%s", target, pattern, got)
 		}
 		return nil
 	})
+	return page
 }
 
 // fileOfLines writes n lines to a new file, and returns its name.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"net/url"
 	"strings"
 	"testing"
 
@@ -41,10 +42,21 @@ func TestOwnerSeesAndSteersTheEntriesOfASchedule(t *testing.T) {
 	o.says(0, "note: the schedule of t goes on", "channel", "pause", "t/c")
 	o.shows("/actions/pause-topic?topic=t", "the schedule of t goes on")
 
+	confirmation := o.nodes[0].AdminHTTP + "/actions/change-policy?pattern=t&switch=off&entry=" + url.QueryEscape(often)
+	if page := o.serves(confirmation, "Switch off"); strings.Contains(page, "Note: <") {
+		t.Errorf("the confirmation has an empty note:\n%s", page)
+	}
 	o.switchesEntry(often, "off", "changed for the whole mesh")
 	o.await(0, `@every 1s +off +20\S+Z +\{"job":"a;b"\}\n0 0 29 2 \* +20`, "topic", "info", "t")
 	o.shows("/topics/t", ">Switch on<")
 	o.shows("/actions/change-policy?pattern=t&switch=off&entry=@daily", "no longer has this entry")
+}
+
+func TestRunNowHasTheZoneOfAnEntryThatIsOff(t *testing.T) {
+	o := startOperator(t)
+	o.run("topic", "create", "t")
+	o.run("policy", "change", "t", "schedule=off CRON_TZ=Asia/Kolkata 30 2 * * *")
+	o.shows("/topics/t", `%2B05%3A30%22%7D[^>]*>Run now`)
 }
 
 // A policy of the mesh would hide all later edits of the file.
