@@ -44,9 +44,11 @@ class Transport {
           `/${request.route} was not sent, because the requests ahead of it have found no working node`,
         )
       }
-      if (request.idempotent) return this.send({...request, retryForMs})
+      request.retryForMs = retryForMs
+      if (request.idempotent) return this.send(request)
       const epoch = this.#epochs.take(request.query.topic)
-      return this.send({...request, retryForMs, epoch}).catch(error => {
+      request.epoch = epoch
+      return this.send(request).catch(error => {
         this.#epochs.passOn(request.query.topic, epoch)
         throw error
       })
