@@ -106,16 +106,23 @@ func (r Retries) AttemptsToOutlast() uint16 { return uint16(r >> outlastShift) }
 // Retries returns what the channel's policy does with failed messages. It takes no lock.
 func (s *Subscription) Retries() Retries { return Retries(s.channel.retries.Load()) }
 
-// MaxAttempts returns the channel's max-attempts, or 0 if it has none. It takes no lock.
-func (s *Subscription) MaxAttempts() int { return int(s.channel.maxAttempts.Load()) }
+// MaxAttempts returns the channel's max-attempts, or 0 if it has none.
+func (s *Subscription) MaxAttempts() int {
+	c := s.channel
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.policy == nil {
+		return 0
+	}
+	return int(c.policy.MaxAttempts)
+}
 
 // setRetries caches what the policy says about max-attempts and retry-delay in c.retries, which
 // connections read without the lock. c.mu is held.
 func (c *Channel) setRetries() {
 	var r Retries
-	var maxAttempts uint16
 	if c.policy != nil && c.policy.MaxAttempts > 0 {
-		r, maxAttempts = LimitsAttempts, c.policy.MaxAttempts
+		r |= LimitsAttempts
 	}
 	if c.policy != nil && c.policy.MaxAttempts == 1 {
 		r |= NeverRetries
@@ -124,5 +131,4 @@ func (c *Channel) setRetries() {
 		r |= DelaysRetries | Retries(c.policy.AttemptsToOutlast())<<outlastShift
 	}
 	c.retries.Store(uint32(r))
-	c.maxAttempts.Store(uint32(maxAttempts))
 }
