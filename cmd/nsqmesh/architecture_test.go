@@ -130,7 +130,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/testing/sim":    {"admin", "cmd/cluster", "httpapi/nodehttp", "node/access", "node/seeded", "cmd/internal/testing/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup", "node/message"},
 
 	"node/internal/timetable":  {},
-	"node/internal/schedule":   {"node/internal/clocks", "node/internal/durable", "node/internal/homes", "node/internal/peers", "node/internal/policies", "node/internal/timetable", "node/queue", "node/registry"},
+	"node/internal/schedule":   {"node/internal/clocks", "node/internal/durable", "node/internal/homes", "node/internal/peers", "node/internal/policies", "node/internal/timetable", "node/policy", "node/queue", "node/registry"},
 	"node/internal/policies":   {"node/internal/timetable", "httpapi/api", "node/internal/durable", "node/internal/fieldcheck", "node/internal/homes", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/replicas", "node/seeded"},
 	"node/internal/intents":    {"node/standing", "httpapi/api", "node/internal/durable", "node/internal/homes", "node/internal/peers", "node/internal/policies", "node/internal/transfer", "node/internal/twins", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/seeded"},
 	"node/internal/drain":      {"httpapi/api", "node/internal/durable", "node/internal/homes", "node/internal/move", "node/internal/policies", "node/internal/transfer", "node/message", "node/names", "node/queue", "node/registry"},
