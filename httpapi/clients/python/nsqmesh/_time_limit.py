@@ -67,9 +67,9 @@ class TimeLimit:
             self._watch(self._in_flight.deliveries())
             if are_all_stuck := self.stuck_places() >= self._concurrency:
                 message = f"the handlers of {self._label} are stuck, so it runs no job until one returns"
-                self._on_all_stuck(TimeoutError(message))
-                if not were_all_stuck:
+                if not were_all_stuck:  # This comes first, because the process may end soon afterwards.
                     log.aside(partial(log.error, "%s", message))
+                self._on_all_stuck(TimeoutError(message))
             were_all_stuck = are_all_stuck
 
     def _watch(self, deliveries: list[Delivery]) -> None:

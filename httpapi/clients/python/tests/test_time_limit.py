@@ -11,6 +11,14 @@ from nsqmesh import AsyncClient, Client, Postpone, _time_limit
 LIMIT_ERROR = "TimeoutError: the job ran longer than its time limit of 0.5 s"
 
 
+@pytest.fixture(autouse=True)
+def no_thread_is_left(queue):
+    """A stuck handler outlives its worker, and must not write into the log of the next test."""
+    yield
+    names = f"nsqmesh {queue.topic}/", "nsqmesh log"
+    wait(lambda: not any(thread.name.startswith(names) for thread in threading.enumerate()))
+
+
 @pytest.fixture
 def release(monkeypatch):
     """An event for which stuck handlers wait. Later jobs have no limit, however busy the machine is."""
