@@ -13,6 +13,7 @@ var (
 	channelArg = openapi.Text("channel", "name of the channel").Required()
 	scopeArg   = openapi.Text("scope", "local is this node alone; not in NSQ", "local", "mesh")
 	reportArg  = openapi.Switch("report", "answer with the counters that the queue had on each node; not in NSQ")
+	jobIDArg   = openapi.Text("id", "value of the field that replace names, without JSON's quotes and escapes; several as in CSV; at most 4,096 bytes").Required()
 	epochArg   = openapi.Text("producer_epoch", "HEX.NUMBER: a random id of up to 16 hex digits, and how many of its tries were given up; "+
 		"a topic with replace then refuses its lower numbers; not in NSQ")
 
@@ -67,12 +68,8 @@ var (
 		ID: "cancelJob", Route: "POST /cancel", Tag: openapi.Publishing,
 		Summary: "Remove the unfinished job with an id from all channels",
 		Details: "The topic's policy must have replace. Any node takes the request. A job in flight runs on, and is not retried.",
-		Args: []openapi.Arg{
-			topicArg,
-			openapi.Text("id", "value of the field that replace names, without JSON's quotes and escapes; several as in CSV; at most 4,096 bytes").Required(),
-			epochArg,
-		},
-		Answer: api.Cancellation{},
+		Args:    []openapi.Arg{topicArg, jobIDArg, epochArg},
+		Answer:  api.Cancellation{},
 		Errors: openapi.Errors{
 			400: "INVALID_TOPIC, INVALID_ID, INVALID_PRODUCER_EPOCH; MISSING_FIELD, if the id has another number of parts than replace",
 			404: "TOPIC_NOT_FOUND, by auto-create=false",
@@ -85,13 +82,13 @@ var (
 		Summary: "Return the latest unfinished job with an id",
 		Details: "The topic's policy must have replace. Any node takes the request, and its answer includes every acknowledged " +
 			"publish and cancel. The job may be waiting, deferred or in flight, and stays so. No topic is created.",
-		Args:   opCancelJob.Args,
+		Args:   []openapi.Arg{topicArg, jobIDArg},
 		Answer: api.FoundJob{},
 		Errors: openapi.Errors{
-			400: opCancelJob.Errors[400],
+			400: "INVALID_TOPIC, INVALID_ID; MISSING_FIELD, if the id has another number of parts than replace",
 			403: "FORBIDDEN, also for a dead letter from a channel that you may not consume",
 			404: opCancelJob.Errors[404],
-			409: opCancelJob.Errors[409],
+			409: "NO_REPLACE, if the topic lacks that setting",
 			503: "RESTORING, NO_QUORUM, EXITING; UPGRADE_REQUIRED, while the mesh has nodes of 1.0.0",
 		},
 	}
