@@ -152,7 +152,7 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 	v.Title = kindLabel(a.Kind) + " " + subject(a)
 	if form.Switch != nil {
 		v.Title = "Switch " + form.Switch.To + " an entry of " + a.Pattern
-		form.Plan.Notes = slices.DeleteFunc(form.Plan.Notes, form.Switch.isBeside)
+		form.Plan.Notes = slices.DeleteFunc(form.Plan.Notes, form.Switch.hidesNote)
 	}
 	v.Body = form
 	return err

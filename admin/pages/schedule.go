@@ -77,8 +77,9 @@ type entrySwitch struct {
 	Possible bool
 }
 
-// isBeside reports whether a note of the preview is beside the point. That has a note for each entry.
-func (s *entrySwitch) isBeside(note string) bool {
+// hidesNote reports whether the confirmation leaves out a note of the preview. The preview has one for each entry, but
+// only the next ticks of an entry that is switched on are news.
+func (s *entrySwitch) hidesNote(note string) bool {
 	return s.To == "off" || !strings.Contains(note, s.Entry)
 }
 
