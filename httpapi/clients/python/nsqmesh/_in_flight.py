@@ -169,9 +169,7 @@ class InFlight:
                     cause = stale.get(delivery.receipt)
                     if cause and not (cause == "ended" and response.resent):  # An earlier try has ended it.
                         self._report_loss(delivery, cause)
-        except (
-            BaseException
-        ) as error:  # On a handler's thread, that may be a timeout which it has left behind.
+        except BaseException as error:  # A handler may have left a timeout behind on this thread.
             for delivery in batch:
                 self._report_loss(delivery, str(error))
         self._replace(batch, arrived)

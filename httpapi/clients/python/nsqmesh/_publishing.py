@@ -52,9 +52,8 @@ def batch_request(topic: str, bodies: Iterable[object]) -> Request | None:
 def cancel_request(topic: str, job_id: JobId) -> Request:
     try:
         text = id_text(job_id)
-    except (
-        TypeError
-    ):  # Programs publish str(key) for the keys of their database, and cancel by the key itself.
+    except TypeError:
+        # Programs publish str(key) for the keys of their database, and cancel by the key itself.
         text = str(job_id)
     return Request("cancel", {"topic": check_name("topic", topic), "id": text}, result_field="result")
 

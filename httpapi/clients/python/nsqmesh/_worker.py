@@ -247,9 +247,8 @@ class Consumer:
         elif state == "waiting":
             self._in_flight.answer(delivery, GIVE_BACK)
         elif self._concurrency == 1 and not delivery.is_on_loop and os.getpid() == self._pid:
-            self._in_flight.finish_now(
-                delivery
-            )  # The only handler's thread would just wait for its next job.
+            # The only handler's thread would just wait for its next job.
+            self._in_flight.finish_now(delivery)
         else:
             self._in_flight.answer(delivery, FINISH)
 

@@ -269,10 +269,8 @@ def test_a_signal_ends_a_process_that_one_stuck_handler_would_keep_alive(queue):
     """) as process:
         queue.await_error()
         process.terminate()
-        assert process.wait(PATIENCE) in (
-            1,
-            -signal.SIGTERM,
-        )  # On a busy machine, it may not have reached run.
+        # On a busy machine, it may not have reached run.
+        assert process.wait(PATIENCE) in (1, -signal.SIGTERM)
 
 
 def test_a_loop_that_goes_from_one_blocking_job_to_the_next_is_not_stuck(node, queue, monkeypatch, caplog):
