@@ -57,3 +57,10 @@ func TestABrokenWorkerStandsOutWhateverItsName(t *testing.T) {
 		}
 	}
 }
+
+func TestOneErrorWithTwoReasonsHasTwoRows(t *testing.T) {
+	all := []api.FailureTally{{Failure: api.Failure{Reason: "requeued", Error: "e"}}, {Failure: api.Failure{Reason: "rejected", Error: "e"}}}
+	if got := sumByError(all); len(got) != 2 {
+		t.Errorf("got %+v", got)
+	}
+}

@@ -83,6 +83,11 @@ func TestATraceIsCleanedOverEachProtocol(t *testing.T) {
 	if got := tracesAt(t, at); len(got) != 2 || got[0].Text != "over\nHTTP\\a" || got[1].Text != "over\nTCP\\a" {
 		t.Errorf("got %#v", got)
 	}
+	mustPost(t, "", at+"/pub?topic=jobs", "x")
+	mustPost(t, "", at+"/reject?error=its+own%0Atrace%07&receipt="+receiveOne(t, "", at+pollJobs).Receipt, "")
+	if got := tracesAt(t, at); got[0].Text != "its own\ntrace\\a" {
+		t.Errorf("got %#v", got)
+	}
 }
 
 func TestTracesSurviveARestartAndGoWithTheirChannel(t *testing.T) {

@@ -155,3 +155,29 @@ func FuzzFile(f *testing.F) {
 		}
 	})
 }
+
+func TestADeleteIsSavedSoonAndAStopSavesNewerExamples(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		f := load(dir)
+		go f.Run(t.Context())
+		f.store.Add(jobs, example("a", "no order 1"))
+		f.store.Add(mails, example("b", "second"))
+		time.Sleep(time.Minute)
+		f.store.Forget(mails)
+		time.Sleep(time.Minute)
+		if got := load(dir).store.Of(mails); len(got) > 0 {
+			t.Errorf("after a delete, the file has %+v", got)
+		}
+		f.store.Add(jobs, example("a", "no order 2"))
+		f.store.Add(api.QueueName{Topic: "t", Channel: "c#ephemeral"}, example("c", "third"))
+		time.Sleep(time.Minute)
+		if got := load(dir).store.Of(jobs); got[0].Text != "no order 1" {
+			t.Errorf("the trace of an ephemeral channel has caused a save of %+v", got)
+		}
+		f.Close()
+		if got := load(dir).store.Of(jobs); got[0].Text != "no order 2" {
+			t.Errorf("after a stop, the file has %+v", got)
+		}
+	})
+}
