@@ -169,7 +169,7 @@ type delivery struct {
 	// late is set if an answer may have come after its timeout, and so have ended a later attempt.
 	late bool
 
-	// returned is set once a consumer has given it back unrun.
+	// returned is set if a consumer has given this attempt back unrun.
 	returned bool
 
 	// attempt is the highest number so far. The fields below are about that attempt.
@@ -212,7 +212,7 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 	}
 	before := d.delivery
 	d.delivery = delivery{
-		delivered: true, finished: before.finished, late: before.late, returned: before.returned,
+		delivered: true, finished: before.finished, late: before.late, returned: before.returned && attempts == before.attempt,
 		attempt: attempts, held: true, sent: msg.began, seen: m.now(), holder: c,
 	}
 	if m.faultFreeFor(Settle) {

@@ -332,3 +332,74 @@ func TestTheModelExcusesOnlyTheKnownShortfallOfAWeight(t *testing.T) {
 		}
 	}
 }
+
+func TestTheExcuseForAnEarlyRepeatIsNarrow(t *testing.T) {
+	move := func(s *story) { s.SetPolicy(1, "orders", Settings{"key": "/key", "home": "node2"})(OK) }
+	returned := func(s *story, body string) {
+		s.Delivered(billing, body, 1)
+		s.Returned(billing, body)
+	}
+	for name, c := range map[string]struct {
+		isExcused bool
+		tell      func(s *story, body string, leave func())
+	}{
+		"replicas change": {true, func(s *story, body string, leave func()) {
+			returned(s, body)
+			s.Delivered(billing, body, 1)
+			s.SetPolicy(1, "orders", Settings{"key": "/key", "replicas": "3"})(OK)
+			leave()
+		}},
+		"it was postponed": {false, func(s *story, body string, leave func()) {
+			s.Delivered(billing, body, 1)
+			s.Postponed(billing, body, 0)
+			s.Delivered(billing, body, 1)
+			move(s)
+			leave()
+		}},
+		"only an earlier attempt was returned": {false, func(s *story, body string, leave func()) {
+			returned(s, body)
+			s.Delivered(billing, body, 1)
+			s.Requeued(billing, body, 0)
+			s.Delivered(billing, body, 2)
+			move(s)
+			leave()
+		}},
+		"the move is refused": {false, func(s *story, body string, leave func()) {
+			returned(s, body)
+			s.Delivered(billing, body, 1)
+			s.SetPolicy(1, "orders", Settings{"key": "/key", "home": "node2"})(Refused)
+			leave()
+		}},
+		"the mesh may keep the home": {false, func(s *story, body string, leave func()) {
+			returned(s, body)
+			s.Delivered(billing, body, 1)
+			s.SetPolicy(1, "orders", Settings{"key": "/key", "home": "auto"})(OK)
+			leave()
+		}},
+		"only an earlier worker has left": {false, func(s *story, body string, leave func()) {
+			returned(s, body)
+			leave()
+			s.wait(time.Second)
+			s.Connect(billing)
+			s.Delivered(billing, body, 1)
+			move(s)
+		}},
+		"its worker has left long before the move": {false, func(s *story, body string, leave func()) {
+			returned(s, body)
+			s.Delivered(billing, body, 1)
+			leave()
+			s.wait(Settle + time.Second)
+			move(s)
+		}},
+	} {
+		s := newStory(Settings{"key": "/key"})
+		body := s.send("a", "", OK)
+		c.tell(s, body, s.Connect(billing))
+		other := Consumer{2, "orders", "billing"}
+		s.Connect(other)
+		s.Delivered(other, body, s.messages[body].debt("billing").attempts)
+		if got := s.Breach(); (got == nil) != c.isExcused || (got != nil && got.Promise != "key-in-flight") {
+			t.Errorf("%s: the model finds %v", name, got)
+		}
+	}
+}

@@ -112,9 +112,11 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	t := m.topic(topic)
 	c, end := m.begin(node)
 	next := effective(t.config[EveryNode], s)
-	if s["home"] != "" || m.anyPolicy(t, func(p policy) bool { return p.replicas != next.replicas }) {
+	earlierHomeChange := t.lastHomeChange
+	if m.mayMoveHome(t, s) {
 		t.lastHomeChange = m.now()
 	}
+	ownHomeChange := t.lastHomeChange
 	t.formerPolicies = append(t.formerPolicies, m.policies(t)...)
 	t.policy.add(m, node, c, &s)
 	m.noteDeadLetterTopic(s)
@@ -138,6 +140,9 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	}
 	return func(o Outcome) {
 		end(o)
+		if o == Refused && t.lastHomeChange == ownHomeChange {
+			t.lastHomeChange = earlierHomeChange
+		}
 		for _, msg := range t.messages {
 			config := t.configOf(msg.node)
 			if msg.survives == Wipe { // any node may lead its journal when the change arrives
@@ -148,6 +153,13 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 			}
 		}
 	}
+}
+
+// mayMoveHome reports whether a topic's new policy changes its replicas, or names a node as its home. That may be the
+// node that it named before, because a failover can have moved the home since.
+func (m *Model) mayMoveHome(t *topic, s Settings) bool {
+	replicas, namesNode := effective(t.config[EveryNode], s).replicas, s["home"] != "" && s["home"] != "auto"
+	return namesNode || m.anyPolicy(t, func(p policy) bool { return p.replicas != replicas })
 }
 
 // allowForOldHome allows for a home that goes on with its old safety until a stable mesh has had the time for a handover.
