@@ -25,13 +25,19 @@ func TestHomeAutoWorksForAPolicyOfConfigFiles(t *testing.T) {
 	o.run("channel", "create", "pay/c")
 	o.post(0, "/pub?topic=pay", `{"id":1}`)
 	o.says(0, `no home of pay* is down`, "policy", "change", "pay*", "home=auto")
+	o.says(0, `no home of pay is down`, "policy", "change", "pay", "home=auto")
+	o.says(1, "is in a config file", "policy", "unset", "pay*", "dedupe")
 
 	if o.found("message", "find", "pay")[0].Places[0].Node == "node1" {
 		o.nodes[0], o.nodes[1] = o.nodes[1], o.nodes[0] // commands go to the first
 	}
 	o.nodes[1].Stop()
 	o.await(0, "would give up the homes of pay that are down\n.*is given up", "policy", "change", "pay", "home=auto", "--preview")
-	o.says(0, "gave up the homes of pay* that were down", "policy", "change", "pay*", "home=auto", "--yes")
+	o.says(0, "pay: the home is down and is given up", "policy", "change", "*", "home=auto", "--preview")
+	status, out, errOut := o.try("policy", "change", "pay*", "home=auto", "--yes")
+	if status != 0 || !strings.Contains(out, "gave up the homes of pay* that were down") || !strings.Contains(errOut, "is given up") {
+		t.Errorf("got status %d and\n%s%s", status, out, errOut)
+	}
 	o.post(0, "/pub?topic=pay", `{"id":2}`)
 	if listed := o.run("policy", "list"); strings.Contains(listed, policy.Mesh) {
 		t.Errorf("a policy of the mesh now hides the file's:\n%s", listed)
@@ -39,9 +45,17 @@ func TestHomeAutoWorksForAPolicyOfConfigFiles(t *testing.T) {
 }
 
 func TestAdviceNamesTheConfigFileThatHasAPolicy(t *testing.T) {
-	o := startWithFilePolicy(t, 1, "t", policy.Policy{"schedule": "@daily"})
+	o := startWithFilePolicy(t, 1, "t", policy.Policy{"schedule": "@daily", "home": "auto"})
 	o.says(1, "the policy for t is in a config file", "policy", "unset", "t", "schedule")
 	o.says(1, "the policy for t is in a config file", "policy", "delete", "t")
 	o.run("topic", "create", "t")
 	o.says(0, "remove it from the config file of each node", "topic", "delete", "t")
+	o.run("policy", "change", "t", "schedule=@hourly")
+	o.run("topic", "create", "t")
+	o.says(0, "each node, and run `nsqmesh policy unset t schedule`", "topic", "delete", "t")
+	o.says(0, "the config file still sets schedule=@daily", "policy", "delete", "t", "--preview")
+	o.says(0, "the config file still sets schedule=@daily", "policy", "unset", "t", "schedule")
+	if out := o.run("policy", "change", "t", "max-depth=5"); strings.Contains(out, "config file") {
+		t.Errorf("a change of another setting says:\n%s", out)
+	}
 }

@@ -180,12 +180,10 @@ func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, patte
 	err = explainStock(c.Do(ctx, "/actions/preview", act, &admin.Result{Policy: &report}))
 	storesNothing := err == nil && len(report.Before)+len(report.After) == 0
 	if code, _ := cluster.Refused(err); code == "INVALID_PATTERN" || cluster.IsNotFound(err) || storesNothing {
-		inFile := len(readableRules(ctx, c, "").InFile(pattern)) > 0
-		asksForHomes := strings.EqualFold(act.Policy[policy.HomeSetting], policy.AutoHome)
 		switch {
-		case storesNothing && (len(report.Ends) > 0 || inFile && asksForHomes):
+		case storesNothing && strings.EqualFold(act.Policy[policy.HomeSetting], policy.AutoHome):
 			return t.giveUpHomes(ctx, c, act, report, std)
-		case inFile:
+		case len(readableRules(ctx, c, "").InFile(pattern)) > 0:
 			return cli.NotFound("the policy for %s is in a config file, so edit it there", pattern)
 		}
 		return cli.NotFound("there is no policy for %s", pattern)
@@ -218,8 +216,8 @@ func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, patte
 	return awaitSafety(ctx, c, std, pattern)
 }
 
-// giveUpHomes applies home=auto to topics whose policy is in config files. That stores no policy, but the
-// topics whose homes are down get new ones.
+// giveUpHomes applies home=auto to topics whose policy is in config files, or has a wider pattern. That
+// stores no policy, but the topics whose homes are down get new ones.
 func (t *policyTool) giveUpHomes(ctx context.Context, c *cluster.Cluster, act admin.Action, report api.PolicyChange, std cli.Stdio) error {
 	outcome, warnings := "would give up the homes of %s that are down\n", report.Warnings()
 	if !t.preview {

@@ -88,6 +88,18 @@ func noEffectNotes(own Policy, l Limits) (all []string) {
 	return all
 }
 
+// leftInFile returns the settings that a change removes, but that a config file has for the same pattern. It leaves out
+// home, which a node also unsets in changes that do not name it.
+func (r Rules) leftInFile(c Change) Policy {
+	left := Policy{}
+	for name, value := range r.InFile(c.Pattern) {
+		if name != HomeSetting && (c.Verb == Delete || slices.Contains(c.Unset, name)) {
+			left[name] = value
+		}
+	}
+	return left
+}
+
 // notes returns warnings for the user about a change. r holds the rules after it, and own the pattern's new policy.
 func (r Rules) notes(c Change, own Policy) (all []string) {
 	if c.Verb == Replace {
@@ -98,6 +110,9 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		if len(carriedOver) > 0 {
 			all = append(all, fmt.Sprintf("kept %v; nsqmesh policy unset removes such settings", carriedOver))
 		}
+	}
+	if stillSet := r.leftInFile(c); len(stillSet) > 0 {
+		all = append(all, fmt.Sprintf("the config file still sets %v; to remove that, edit the file of each node", stillSet))
 	}
 	l := r.ForPattern(c.Pattern)
 	all = slices.Concat(all, noEffectNotes(own, l), c.Set.separatorNotes(), l.tickNotes(c))

@@ -79,25 +79,42 @@ func givesUpHomes(c policy.Change) bool { return c.Set[policy.HomeSetting] == po
 // explainHomes adds to a report what a change does to homes that are down: it gives them up, or their handover has to
 // wait.
 func (pc *Changer) explainHomes(c policy.Change, changed policy.Rules, report *api.PolicyChange) {
-	lost := "new messages may overtake the stored ones of their key, and dedupe may forget the ids that it has seen"
-	now, next := pc.policies.now.Load().ForPattern(c.Pattern), changed.ForPattern(c.Pattern)
-	if !now.Homed() || !next.Homed() {
+	if givesUpHomes(c) {
+		report.Ends = append(report.Ends, givenUpWarnings(pc.homes.Down(c.Pattern), changed)...)
 		return
 	}
-	if !next.Replace.IsZero() {
-		lost = "its stored jobs cannot be rescheduled or cancelled until they are back, and may then run beside their replacements"
+	now, next := pc.policies.now.Load().ForPattern(c.Pattern), changed.ForPattern(c.Pattern)
+	if !now.Homed() || !next.Homed() || (next.Home == now.Home && next.Safety() == now.Safety()) {
+		return
 	}
-	if next.Schedule != "" {
-		lost += "; the latest tick may come again"
-	}
-	down := pc.homes.Down(c.Pattern)
-	switch {
-	case len(down) == 0:
-	case givesUpHomes(c):
-		report.Ends = append(report.Ends, fmt.Sprintf("%s: the home is down and is given up, so %s", SomeOf(down), lost))
-	case next.Home != now.Home || next.Safety() != now.Safety():
+	if down := pc.homes.Down(c.Pattern); len(down) > 0 {
 		report.Notes = append(report.Notes, SomeOf(down)+": the home is down, and is handed over when it returns; if it is gone for good, set home=auto")
 	}
+}
+
+// givenUpWarnings says what some topics lose with their homes. That depends on the policy of each, and not on the
+// change's own, whose pattern may be a wider one that needs no home.
+func givenUpWarnings(down []string, rules policy.Rules) (all []string) {
+	topicsByLoss := map[string][]string{}
+	for _, topic := range down {
+		l := rules.For(topic)
+		if !l.Homed() {
+			continue
+		}
+		lost := "new messages may overtake the stored ones of their key, and dedupe may forget the ids that it has seen"
+		if !l.Replace.IsZero() {
+			lost = "its stored jobs cannot be rescheduled or cancelled until they are back, and may then run beside their replacements"
+		}
+		if l.Schedule != "" {
+			lost += "; the latest tick may come again"
+		}
+		topicsByLoss[lost] = append(topicsByLoss[lost], topic)
+	}
+	for lost, topics := range topicsByLoss {
+		all = append(all, fmt.Sprintf("%s: the home is down and is given up, so %s", SomeOf(topics), lost))
+	}
+	slices.Sort(all)
+	return all
 }
 
 // giveUpHomes gives new homes to the matching topics whose homes are down, if a change sets home=auto.
