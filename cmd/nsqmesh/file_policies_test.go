@@ -44,6 +44,16 @@ func TestHomeAutoWorksForAPolicyOfConfigFiles(t *testing.T) {
 	}
 }
 
+func TestHomeAutoOverridesTheNodeThatConfigFilesName(t *testing.T) {
+	o := startWithFilePolicy(t, 2, "pay", policy.Policy{"dedupe": "/id", "home": "node2"})
+	o.post(0, "/pub?topic=pay", `{"id":1}`)
+	o.nodes[1].Stop()
+	o.await(0, "is given up", "policy", "change", "pay", "home=auto", "--preview")
+	o.says(0, "after:  home=auto", "policy", "change", "pay", "home=auto", "--yes")
+	o.post(0, "/pub?topic=pay", `{"id":2}`)
+	o.says(0, "after:  home=auto max-depth=5", "policy", "change", "pay", "max-depth=5")
+}
+
 func TestAdviceNamesTheConfigFileThatHasAPolicy(t *testing.T) {
 	o := startWithFilePolicy(t, 1, "t", policy.Policy{"schedule": "@daily", "home": "auto"})
 	o.says(1, "the policy for t is in a config file", "policy", "unset", "t", "schedule")

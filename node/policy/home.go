@@ -159,7 +159,8 @@ func (r Rules) OpenWish(c Change) (wish string, replicas int) {
 		return wish, replicas
 	}
 	ifUnset := r.With(c.Pattern, c.WithHome("").Apply(r.Of(c.Pattern))).ForPattern(c.Pattern)
-	meshChooses := ifUnset.Home.IsZero()
+	overridesNode := named == AutoHome && ifUnset.NamesNode(ifUnset.homeText) // a config file has its name, and no id
+	meshChooses := ifUnset.Home.IsZero() && !overridesNode
 	inheritsFittingHome := named == "" && ifUnset.Home.Replicas == replicas
 	if ifUnset.Homed() && (meshChooses || inheritsFittingHome) {
 		return "", replicas
