@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -52,6 +53,20 @@ func TestHomeAutoOverridesTheNodeThatConfigFilesName(t *testing.T) {
 	o.says(0, "after:  home=auto", "policy", "change", "pay", "home=auto", "--yes")
 	o.post(0, "/pub?topic=pay", `{"id":2}`)
 	o.says(0, "after:  home=auto max-depth=5", "policy", "change", "pay", "max-depth=5")
+}
+
+func TestARestoreGetsPastTheTicksOfConfigFiles(t *testing.T) {
+	ticking := policy.Policy{"schedule": "0 0 29 2 *"}
+	old, file := startWithFilePolicy(t, 1, "leap", ticking), filepath.Join(t.TempDir(), "backup")
+	old.post(0, "/pub?topic=leap", "from the backup")
+	old.run("backup", "create", file)
+
+	o := startWithFilePolicy(t, 1, "leap", ticking)
+	o.post(0, "/pub?topic=leap", "stands for a tick")
+	o.says(1, "delete it, and restore before its next tick", "backup", "restore", file)
+	o.run("topic", "delete", "leap")
+	o.run("backup", "restore", file)
+	o.says(0, "from the backup", "message", "list", "leap")
 }
 
 func TestAdviceNamesTheConfigFileThatHasAPolicy(t *testing.T) {

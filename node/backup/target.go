@@ -131,7 +131,7 @@ func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
 		case r.marks.owns(t.Name): // its messages are from an interrupted run of this restore
 		case r.backup.whole:
 			if published[t.Name] || t.InMemory > 0 || len(streams[t.Name]) > 0 {
-				return fmt.Errorf("%w: it has the topic %s, and %s", ErrNotEmpty, t.Name, useANewMesh)
+				return fmt.Errorf("%w: it has the topic %s, and %s%s", ErrNotEmpty, t.Name, useANewMesh, s.adviceOnTicks(t.Name))
 			}
 		case r.backup.has(t.Name):
 			stored, err := r.mesh.hasRecords(ctx, streams[t.Name])
@@ -144,6 +144,14 @@ func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
 		}
 	}
 	return nil
+}
+
+// adviceOnTicks returns a further sentence if config files give a topic a schedule, which publishes into any new mesh.
+func (s *survey) adviceOnTicks(topic string) string {
+	if s.policies().InFile(topic)[policy.ScheduleSetting] == "" {
+		return ""
+	}
+	return ". If this mesh is new and the topic has only the ticks of its schedule, delete it, and restore before its next tick"
 }
 
 // checkPolicies returns an error if the mesh already has a policy that differs from the plan. When a restore is resumed,
