@@ -16,6 +16,14 @@ import (
 // Enforce calls Options.Policy again for every topic and applies the result.
 func (b *Broker) Enforce() { EnforceAll(b.Topics()) }
 
+// PoliciesChanged applies a change of policies to the topics that are being opened. The caller then looks up the others,
+// and enforces it on those.
+func (b *Broker) PoliciesChanged() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.policyChanges++
+}
+
 // EnforceAll calls Enforce for several topics at once.
 func EnforceAll(topics []*Topic) {
 	const together = 512 // topics that share a write to a journal

@@ -49,6 +49,25 @@ func TestTopicGetsAPolicyThatIsSetWhileItIsOpened(t *testing.T) {
 	}
 }
 
+func TestNoPublisherFindsANewTopicUnderAnOutdatedPolicy(t *testing.T) {
+	var b *Broker
+	var current *policy.Limits
+	o := testOptions(t)
+	o.Policy = func(string) *policy.Limits {
+		if found := b.FindTopic("t"); found != nil && found.Policy() != current {
+			t.Errorf("a publisher could use the topic under the policy %+v", found.Policy())
+		}
+		old := current
+		if old == nil {
+			current = &policy.Limits{MaxDepth: 1}
+			b.PoliciesChanged()
+		}
+		return old
+	}
+	b = loadBroker(t, o)
+	topicOf(t, b, "t")
+}
+
 func TestMaxDepthRefusesOrDropsMessages(t *testing.T) {
 	small := func(o *Options) { o.MemQueueSize = 2 }
 	for name, tc := range map[string]struct {

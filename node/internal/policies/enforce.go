@@ -93,6 +93,7 @@ func (p *Store) enforce(newFile bool) {
 // announce applies the changed policies of some patterns to the local topics, and notifies the
 // callers of Watch and Changes. With newFile it wakes all of the latter. The caller holds p.mu.
 func (p *Store) announce(before, after *snapshot, patterns []string, newFile bool) {
+	p.o.Broker.PoliciesChanged()
 	topics := p.concerned(before.Index, after.Index, patterns)
 	queue.EnforceAll(p.localTopics(topics))
 	for _, w := range p.watchers {
