@@ -15,7 +15,7 @@ import (
 // PublishOnce stores a client's batch under dedupe and replace: it leaves out messages whose ids are
 // in the window, and revokes those that the rest replace. It implements queue.Stream.
 func (s *stream) PublishOnce(batch []message.Message) (once queue.Once, err error) {
-	store := func(batch []message.Message) error { return s.publishReplacing(batch, s.stored.Replace, &once) }
+	store := func(batch []message.Message) error { return s.publishReplacing(batch, s.stored.Replace, 0, &once) }
 	result := dedupe.Result{Stored: batch}
 	if w := s.window.Load(); w != nil {
 		result, err = w.Publish(batch, store)

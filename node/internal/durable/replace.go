@@ -48,8 +48,9 @@ func (s *stream) setIndex(f field.Field, required bool) {
 	s.index.Store(index)
 }
 
-// publishReplacing stores a client's batch by store, and adds to once what that has replaced.
-func (s *stream) publishReplacing(batch []message.Message, store replace.Store, once *queue.Once) error {
+// publishReplacing stores a client's batch by store, and adds to once what that has replaced. assuredIDs is
+// that of replace.Index.Publish.
+func (s *stream) publishReplacing(batch []message.Message, store replace.Store, assuredIDs int64, once *queue.Once) error {
 	index := s.index.Load()
 	switch {
 	case index == nil && s.topic.state.Load().replaces(): // the home has left since the publisher chose this stream
@@ -57,7 +58,7 @@ func (s *stream) publishReplacing(batch []message.Message, store replace.Store, 
 	case index == nil:
 		return store(batch, nil)
 	}
-	revoked, withoutID, err := index.Publish(batch, store)
+	revoked, withoutID, err := index.Publish(batch, store, assuredIDs)
 	if err != nil {
 		return err
 	}

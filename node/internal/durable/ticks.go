@@ -13,6 +13,10 @@ import (
 
 const tickSuffix = "#ticks"
 
+// assuredTickIDs is more than the entries that fit into a policy. Their ids need no room in the memory budget, or the
+// backlog of another topic could stop a periodic job for as long as it lasts.
+const assuredTickIDs = 64
+
 // TickNote returns the text of the last SetTickNote or PutTicks, or "".
 func (p Part) TickNote() string {
 	_, text := noteIn(p.host.Journal, p.topic+tickSuffix)
@@ -50,7 +54,7 @@ func (w tickWriter) Publish(batch []message.Message, _ queue.Replaced) error {
 // lacking an id.
 func (w tickWriter) PublishOnce(batch []message.Message) (queue.Once, error) {
 	var once queue.Once
-	err := w.publishReplacing(batch, w.write, &once)
+	err := w.publishReplacing(batch, w.write, assuredTickIDs, &once)
 	return queue.Once{Stored: batch, Replaced: once.Replaced}, markUnstored(err)
 }
 

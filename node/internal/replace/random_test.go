@@ -143,7 +143,7 @@ func (h *history) step() {
 	case n < 21:
 		batch := h.batch()
 		h.disturbNextWrite()
-		_, _, err := h.index.Publish(batch, h.index.sink.Replace)
+		_, _, err := h.index.Publish(batch, h.index.sink.Replace, 0)
 		h.must(err)
 		for _, m := range batch {
 			h.revoke(m.Body[:1])
@@ -169,7 +169,7 @@ func (h *history) disturbNextWrite() {
 func (h *history) failWrite() {
 	h.must(h.index.catchUp())
 	h.disk.Failures.Store(1000)
-	if _, _, err := h.index.Publish(h.batch(), h.index.sink.Replace); err == nil {
+	if _, _, err := h.index.Publish(h.batch(), h.index.sink.Replace, 0); err == nil {
 		h.t.Fatal("a publish has succeeded on a failing disk")
 	}
 	h.disk.Failures.Store(0)

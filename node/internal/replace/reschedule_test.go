@@ -19,7 +19,7 @@ func (h *history) one(body string) []message.Message {
 
 func (h *history) publishOne(body string) message.ID {
 	batch := h.one(body)
-	_, _, err := h.index.Publish(batch, h.index.sink.Replace)
+	_, _, err := h.index.Publish(batch, h.index.sink.Replace, 0)
 	h.must(err)
 	return batch[0].ID
 }

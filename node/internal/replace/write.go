@@ -30,8 +30,9 @@ func (x *Index) idOf(m *message.Message) messageID {
 type Store func([]message.Message, journal.Revoker) error
 
 // Publish stores a batch, and revokes the earlier unfinished messages with its ids. It returns those, with some that
-// were finished already, and counts the messages of the batch that cannot replace any.
-func (x *Index) Publish(batch []message.Message, store Store) (revoked []journal.Revocation, withoutID int, _ error) {
+// were finished already, and counts the messages of the batch that cannot replace any. The budget refuses no batch that
+// leaves the index with at most assured ids.
+func (x *Index) Publish(batch []message.Message, store Store, assured int64) (revoked []journal.Revocation, withoutID int, _ error) {
 	w := write{index: x, why: message.ByReplace, ids: make([]messageID, len(batch))}
 	for i := range batch {
 		if w.ids[i] = x.idOf(&batch[i]); !w.ids[i].replaces {
@@ -41,7 +42,7 @@ func (x *Index) Publish(batch []message.Message, store Store) (revoked []journal
 	if err := x.catchUp(); err != nil {
 		return nil, 0, err
 	}
-	if err := x.admit(w.ids); err != nil {
+	if err := x.admit(w.ids, assured); err != nil {
 		return nil, 0, err
 	}
 	err := w.storeBy(store, batch)
@@ -59,12 +60,16 @@ func (x *Index) Cancel(id string) ([]journal.Revocation, error) {
 }
 
 // admit refuses a batch with new ids that do not fit into memory. Known jobs can always be rescheduled.
-func (x *Index) admit(ids []messageID) error {
+func (x *Index) admit(ids []messageID, assured int64) error {
 	if x.budget.RoomForIDs(int64(len(ids))*idBytes) == nil || x.countNew(ids) == 0 {
 		return nil
 	}
 	x.sweep()
-	return x.budget.RoomForIDs(x.countNew(ids) * idBytes)
+	added := x.countNew(ids)
+	if x.Len()+added <= assured {
+		return nil
+	}
+	return x.budget.RoomForIDs(added * idBytes)
 }
 
 // countNew counts the ids that would make the index grow.
