@@ -1,6 +1,7 @@
 package node
 
 import (
+	"errors"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -9,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // resetUnseenBy deletes the topic t, or its channel c, and creates both again. The other node learns
@@ -113,6 +115,44 @@ func TestDrainedBatchOfADeletedQueueStaysOutOfItsSuccessor(t *testing.T) {
 			a.resetUnseenBy(t, b, what)
 			move([]message.Message{{ID: 1, Body: "old"}})
 			b.wantAfterGossip(t, a)
+		})
+	}
+}
+
+func TestPublishersWaitForADeleteThatTheirNodeIsToldOf(t *testing.T) {
+	keepsItsTopic := entrance{"on an old connection", func(n *testNode, batch []message.Message) error {
+		if err := n.Publish(n.broker.FindTopic("t"), batch); !errors.Is(err, queue.ErrExiting) {
+			return err
+		}
+		return published.send(n, batch)
+	}}
+	for _, way := range append([]entrance{keepsItsTopic}, ofClients...) {
+		t.Run(way.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				a, stalled := newNode(t, 1), newNode(t, 2)
+				stalled.configure(onDisk)
+				stalled.channel(t, "t", "c")
+				stalled.put(t, "t", "old", "older")
+				synctest.Wait()
+				syncRegistries(t, a, stalled)
+				must(t, a.DeleteTopic(t.Context(), "t"))
+
+				stalled.intents.Local.Applying.Lock() // an earlier change waits for the disk
+				time.AfterFunc(time.Minute, stalled.intents.Local.Applying.Unlock)
+				syncRegistries(t, a, stalled)
+				go func() { _ = stalled.intents.Obey(t.Context(), "t") }()
+				synctest.Wait()
+				began := time.Now()
+				if stalled.put(t, "other", "x"); time.Since(began) > 0 {
+					t.Errorf("the publisher of another topic has waited for %v", time.Since(began))
+				}
+				must(t, way.send(stalled, []message.Message{{Body: "new"}}))
+
+				time.Sleep(2 * time.Minute)
+				if topic := stalled.broker.FindTopic("t"); topic == nil || topic.Holding() != 1 {
+					t.Errorf("the node has %q, want the new message alone", stalled.contents())
+				}
+			})
 		})
 	}
 }

@@ -25,6 +25,8 @@ type Applier struct {
 	dropCounts *dropCounts
 	log        *slog.Logger
 
+	doomed doomedTopics
+
 	// applyingAll is held by ApplyChanged, and is taken before Applying.
 	applyingAll sleep.Mutex
 
