@@ -6,8 +6,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
-	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -56,15 +54,7 @@ func TestChannelThatItsNodeCouldNotCreateGetsForwardedMessages(t *testing.T) {
 func TestEveryEntranceBringsAllLocallyDeletedChannelsBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		other, n := pairWithChannels(t, fsynced, "a", "b", "c")
-		inGroup := entrance{"forwarded", func(n *testNode, batch []message.Message) error {
-			var g queue.PutGroup
-			defer g.Wait()
-			if b := (transfer.Batch{Topic: "t", Messages: batch}); !n.startForwarded(&g, b, func(error) {}) {
-				return n.receiveForwarded(b).Err
-			}
-			return nil
-		}}
-		for _, e := range []entrance{published, pipelined, movedByUser, deadLettered, inGroup} {
+		for _, e := range []entrance{published, pipelined, movedByUser, deadLettered, forwardedInGroup} {
 			t.Log(e.name)
 			n.deleteAlone(t, "a")
 			n.deleteAlone(t, "b")

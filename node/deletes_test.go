@@ -126,7 +126,7 @@ func TestPublishersWaitForADeleteThatTheirNodeIsToldOf(t *testing.T) {
 		}
 		return published.send(n, batch)
 	}}
-	for _, way := range append([]entrance{keepsItsTopic}, ofClients...) {
+	for _, way := range append([]entrance{keepsItsTopic, forwardedInGroup}, ofClients...) {
 		t.Run(way.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				a, stalled := newNode(t, 1), newNode(t, 2)

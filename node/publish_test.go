@@ -41,6 +41,14 @@ var (
 		g.Wait()
 		return <-result
 	}}
+	forwardedInGroup = entrance{"forwarded", func(n *testNode, batch []message.Message) error {
+		var g queue.PutGroup
+		defer g.Wait()
+		if b := (transfer.Batch{Topic: "t", Messages: batch}); !n.startForwarded(&g, b, func(error) {}) {
+			return n.receiveForwarded(b).Err
+		}
+		return nil
+	}}
 	movedByUser = entrance{"moved", func(n *testNode, batch []message.Message) error {
 		return n.republish(queue.Again{Topic: "t", Messages: batch})
 	}}
