@@ -148,7 +148,7 @@ func (r *Restorer) checkEmpty(ctx context.Context, s *survey) error {
 
 // adviceOnTicks returns a further sentence if config files give a topic a schedule, which publishes into any new mesh.
 func (s *survey) adviceOnTicks(topic string) string {
-	if s.policies().InFile(topic)[policy.ScheduleSetting] == "" {
+	if rules := s.policies(); rules.InFile(topic)[policy.ScheduleSetting] == "" || rules.For(topic).Schedule == "" {
 		return ""
 	}
 	return ". If this mesh is new and the topic has only the ticks of its schedule, delete it, and restore before its next tick"
