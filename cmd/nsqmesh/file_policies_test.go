@@ -27,6 +27,7 @@ func TestHomeAutoWorksForAPolicyOfConfigFiles(t *testing.T) {
 	o.post(0, "/pub?topic=pay", `{"id":1}`)
 	o.says(0, `no home of pay* is down`, "policy", "change", "pay*", "home=auto")
 	o.says(0, `no home of pay is down`, "policy", "change", "pay", "home=auto")
+	o.says(1, "there is no policy for payy", "policy", "change", "payy", "home=auto")
 	o.says(1, "is in a config file", "policy", "unset", "pay*", "dedupe")
 
 	if o.found("message", "find", "pay")[0].Places[0].Node == "node1" {
@@ -48,11 +49,31 @@ func TestHomeAutoWorksForAPolicyOfConfigFiles(t *testing.T) {
 func TestHomeAutoOverridesTheNodeThatConfigFilesName(t *testing.T) {
 	o := startWithFilePolicy(t, 2, "pay", policy.Policy{"dedupe": "/id", "home": "node2"})
 	o.post(0, "/pub?topic=pay", `{"id":1}`)
+	o.says(0, "no home of pay is down, so nothing changes", "policy", "change", "pay", "home=auto")
+
 	o.nodes[1].Stop()
 	o.await(0, "is given up", "policy", "change", "pay", "home=auto", "--preview")
-	o.says(0, "after:  home=auto", "policy", "change", "pay", "home=auto", "--yes")
+	o.says(0, "this overrides home=node2 of the config files", "policy", "change", "pay", "home=auto", "--yes")
 	o.post(0, "/pub?topic=pay", `{"id":2}`)
 	o.says(0, "after:  home=auto max-depth=5", "policy", "change", "pay", "max-depth=5")
+}
+
+func TestHomeAutoFailsIfANarrowerPolicyStillNamesTheNode(t *testing.T) {
+	started := 0
+	o := operator{T: t, nodes: servertest.StartMesh(t, 2, func(o *server.Options) {
+		started++
+		o.NodeName = fmt.Sprint("node", started)
+		o.Policies = []policy.Rule{
+			{Pattern: "pay*", Policy: policy.Policy{"dedupe": "/id"}, Source: policy.File},
+			{Pattern: "pay", Policy: policy.Policy{"home": "node2"}, Source: policy.File},
+		}
+	})}
+	o.post(0, "/pub?topic=pay", `{"id":1}`)
+	o.nodes[1].Stop()
+	o.await(0, "is given up", "policy", "change", "pay*", "home=auto", "--preview")
+	o.says(1, "is still down", "policy", "change", "pay*", "home=auto", "--yes")
+	o.run("policy", "change", "pay", "home=auto", "--yes")
+	o.post(0, "/pub?topic=pay", `{"id":2}`)
 }
 
 func TestARestoreGetsPastTheTicksOfConfigFiles(t *testing.T) {
@@ -64,6 +85,11 @@ func TestARestoreGetsPastTheTicksOfConfigFiles(t *testing.T) {
 	o := startWithFilePolicy(t, 1, "leap", ticking)
 	o.post(0, "/pub?topic=leap", "stands for a tick")
 	o.says(1, "delete it, and restore before its next tick", "backup", "restore", file)
+	o.run("policy", "change", "leap", "schedule=off")
+	if status, _, errOut := o.try("backup", "restore", file); status != 1 || strings.Contains(errOut, "tick") {
+		t.Errorf("with the schedule off, got status %d and %s", status, errOut)
+	}
+	o.run("policy", "delete", "leap", "--yes")
 	o.run("topic", "delete", "leap")
 	o.run("backup", "restore", file)
 	o.says(0, "from the backup", "message", "list", "leap")

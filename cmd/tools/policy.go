@@ -180,10 +180,12 @@ func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, patte
 	err = explainStock(c.Do(ctx, "/actions/preview", act, &admin.Result{Policy: &report}))
 	storesNothing := err == nil && len(report.Before)+len(report.After) == 0
 	if code, _ := cluster.Refused(err); code == "INVALID_PATTERN" || cluster.IsNotFound(err) || storesNothing {
+		inFile := len(readableRules(ctx, c, "").InFile(pattern)) > 0
+		asksForHomes := storesNothing && strings.EqualFold(act.Policy[policy.HomeSetting], policy.AutoHome)
 		switch {
-		case storesNothing && strings.EqualFold(act.Policy[policy.HomeSetting], policy.AutoHome):
+		case asksForHomes && (inFile || len(report.Ends) > 0 || mayMatchATopic(ctx, c, pattern)):
 			return t.giveUpHomes(ctx, c, act, report, std)
-		case len(readableRules(ctx, c, "").InFile(pattern)) > 0:
+		case inFile:
 			return cli.NotFound("the policy for %s is in a config file, so edit it there", pattern)
 		}
 		return cli.NotFound("there is no policy for %s", pattern)
@@ -214,28 +216,6 @@ func (t *policyTool) change(ctx context.Context, c *cluster.Cluster, verb, patte
 		return err
 	}
 	return awaitSafety(ctx, c, std, pattern)
-}
-
-// giveUpHomes applies home=auto to topics whose policy is in config files, or has a wider pattern. That
-// stores no policy, but the topics whose homes are down get new ones.
-func (t *policyTool) giveUpHomes(ctx context.Context, c *cluster.Cluster, act admin.Action, report api.PolicyChange, std cli.Stdio) error {
-	outcome, warnings := "would give up the homes of %s that are down\n", report.Warnings()
-	if !t.preview {
-		if err := t.consent.Ask(ctx, std, "Give up the homes of "+act.Pattern+" that are down?", warnings); err != nil {
-			return err
-		}
-		if err := c.DoHere(ctx, act, nil); err != nil {
-			return err
-		}
-		outcome, warnings = "gave up the homes of %s that were down\n", nil
-	}
-	if len(report.Ends) == 0 {
-		outcome = "no home of %s is down, so nothing changes\n"
-	}
-	return std.Show(report, func(std cli.Stdio) {
-		fmt.Fprintf(std.Out, outcome, act.Pattern)
-		cli.PrintLines(std.Out, "  warning: ", warnings)
-	})
 }
 
 // noteUnmatched points out new patterns that may be mistyped. That is no error, since a policy often comes before its

@@ -158,14 +158,28 @@ func (r Rules) OpenWish(c Change) (wish string, replicas int) {
 	if wish == "" || (wish == named && wish != AutoHome) {
 		return wish, replicas
 	}
-	ifUnset := r.With(c.Pattern, c.WithHome("").Apply(r.Of(c.Pattern))).ForPattern(c.Pattern)
-	overridesNode := named == AutoHome && ifUnset.NamesNode(ifUnset.homeText) // a config file has its name, and no id
+	ifUnset := r.withoutOwnHome(c)
+	overridesNode := named == AutoHome && r.NodeInFiles(c) != ""
 	meshChooses := ifUnset.Home.IsZero() && !overridesNode
 	inheritsFittingHome := named == "" && ifUnset.Home.Replicas == replicas
 	if ifUnset.Homed() && (meshChooses || inheritsFittingHome) {
 		return "", replicas
 	}
 	return AutoHome, replicas
+}
+
+// NodeInFiles returns the node that config files name as the home of a change's pattern, or "" if that pattern would
+// have no such home without a setting of its own. Unlike the mesh's policies, files have a node's name, and no id.
+func (r Rules) NodeInFiles(c Change) string {
+	if l := r.withoutOwnHome(c); l.Homed() && l.Home.IsZero() && l.NamesNode(l.homeText) {
+		return l.homeText
+	}
+	return ""
+}
+
+// withoutOwnHome returns the limits that a pattern would have after a change if its own policy did not set home.
+func (r Rules) withoutOwnHome(c Change) Limits {
+	return r.With(c.Pattern, c.WithHome("").Apply(r.Of(c.Pattern))).ForPattern(c.Pattern)
 }
 
 // WithHome returns a copy of the change that also sets home, or unsets it if home is empty.

@@ -23,7 +23,12 @@ func (pc *Changer) resolveHome(ctx context.Context, rules policy.Rules, c policy
 	}
 	requested, replicas := rules.OpenWish(c) // the value of home after the change
 	switch requested {
-	case "", policy.AutoHome:
+	case "":
+		return c.WithHome(""), nil
+	case policy.AutoHome:
+		if pc.leavesHomeToFiles(rules, c) {
+			requested = ""
+		}
 		return c.WithHome(requested), nil
 	case policy.NoHome:
 		return c, nil
@@ -61,6 +66,16 @@ func (pc *Changer) resolveHome(ctx context.Context, rules policy.Rules, c policy
 	return c.WithHome(home.String()), nil
 }
 
+// leavesHomeToFiles reports whether home=auto need not be stored, because the node that config files name is up. A stored
+// setting would hide that name, and also every later edit of it.
+func (pc *Changer) leavesHomeToFiles(rules policy.Rules, c policy.Change) bool {
+	node := rules.NodeInFiles(c)
+	if node == "" || rules.Of(c.Pattern)[policy.HomeSetting] == policy.AutoHome {
+		return false
+	}
+	return slices.ContainsFunc(pc.peers.Members(), func(m peers.Member) bool { return m.Name == node && m.Alive && !m.Remembered })
+}
+
 // retryWhileForming repeats a call for up to 5 seconds while it fails because a new journal does not have its voters
 // yet.
 func retryWhileForming(ctx context.Context, call func() error) error {
@@ -81,6 +96,10 @@ func givesUpHomes(c policy.Change) bool { return c.Set[policy.HomeSetting] == po
 func (pc *Changer) explainHomes(c policy.Change, changed policy.Rules, report *api.PolicyChange) {
 	if givesUpHomes(c) {
 		report.Ends = append(report.Ends, givenUpWarnings(pc.homes.Down(c.Pattern), changed)...)
+		if node := changed.NodeInFiles(c); node != "" && changed.Of(c.Pattern)[policy.HomeSetting] != "" {
+			report.Notes = append(report.Notes, fmt.Sprintf("this overrides home=%s of the config files, also after you edit them; "+
+				"to end that, unset home in this policy", node))
+		}
 		return
 	}
 	now, next := pc.policies.now.Load().ForPattern(c.Pattern), changed.ForPattern(c.Pattern)
