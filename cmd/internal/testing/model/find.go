@@ -31,6 +31,9 @@ func (m *Model) Find(node int, topic, job string) func(o Outcome, body string) {
 			m.checkFound(node, t, job, body, removedBy)
 			return
 		}
+		if o == OK && slices.ContainsFunc(stored, (*message).keepsJobUnfinished) {
+			m.applyCallsUnderWay() // a delete takes the job before it returns
+		}
 		i := slices.IndexFunc(stored, (*message).keepsJobUnfinished)
 		if i < 0 || t.era() != e || t.homeMayBeLost {
 			return

@@ -33,6 +33,12 @@ func TestTheModelObjectsToWrongFinds(t *testing.T) {
 			s.cancel(Cancelled)
 			s.Find(2, "orders", "j")(OK, either(wrong, old, ""))
 		}},
+		{"a delete that is under way takes the jobs of its own topic", "find", replacing, func(s *story, wrong bool) {
+			s.job(OK)
+			end := s.Delete(1, either(wrong, "other", "orders"), "")
+			s.Find(2, "orders", "j")(OK, "")
+			end(OK)
+		}},
 		{"a sound mesh answers", "progress", replacing, func(s *story, wrong bool) {
 			body := s.job(OK)
 			s.Find(2, "orders", "j")(either(wrong, Unknown, OK), either(wrong, "", body))

@@ -41,10 +41,15 @@ func (m *Model) unlessRefused(effect func()) func(Outcome) {
 // outOfOperatorsReach reports whether a debt is still in its channel, whatever the calls under way have done by now. They may have reached
 // a message that was published after they began.
 func (m *Model) outOfOperatorsReach(msg *message, d *debt) bool {
+	m.applyCallsUnderWay()
+	return d.isOwed() && !msg.mayHaveLeftTopic
+}
+
+// applyCallsUnderWay applies the effects of the operators' calls that have not ended yet.
+func (m *Model) applyCallsUnderWay() {
 	for _, effect := range m.operatorCalls {
 		(*effect)()
 	}
-	return d.isOwed() && !msg.mayHaveLeftTopic
 }
 
 // Drop drops waiting messages. In a channel, those that are deferred or in flight stay.
