@@ -310,7 +310,9 @@ func (m *Model) Touched(c Consumer, body string) {
 		if d.exact && !m.messages[body].mayBeOn(c.Node) {
 			invariants.Sometimes("check: a TOUCH counts through the relay")
 		}
-		d.notBefore = m.now() + m.timeout - transit
+		if d.state != waiting { // a consumer that has lost a message may touch it after the next one has requeued it
+			d.notBefore = m.now() + m.timeout - transit
+		}
 		if m.hasReports && c == d.delivery.holder && m.now()+transit < m.heldSince(m.messages[body], d.delivery)+m.timeout {
 			d.delivery.touched = m.now()
 		}

@@ -165,6 +165,14 @@ func TestTheModelHoldsChannelsToTheirPolicies(t *testing.T) {
 			s.wait(either(wrong, time.Second, 2*time.Second))
 			s.Delivered(billing, body, 2)
 		}},
+		{"a late TOUCH neither lengthens nor shortens the wait of a retry", "early", nil, func(s *story, wrong bool) {
+			body := s.publish(0, OK)
+			s.Delivered(billing, body, 1)
+			s.Requeued(billing, body, 2*time.Second)
+			s.Touched(Consumer{2, "orders", "billing"}, body)
+			s.wait(either(wrong, time.Second, 2*time.Second))
+			s.Delivered(billing, body, 2)
+		}},
 		{"deliveries keep to max-rate", "limit", nil, func(s *story, wrong bool) {
 			set(s, "max-rate", "10/s")
 			for range 50 {
