@@ -15,6 +15,7 @@ func (m *Model) applyCrash(msg *message, node int, blow Blow) {
 		d.delivery.graceUntil = 0 // the node may not have stored the last answers of the one that stopped
 	}
 	m.forgive(msg, event{kind: crashed, node: node, blow: blow})
+	msg.delaySync(node, m.savedUntil(node), forever)
 	switch {
 	case blow <= msg.survives:
 	case blow == PowerCut && m.isSyncedFor(msg, blow):
@@ -34,6 +35,16 @@ func (m *Model) applyCrash(msg *message, node int, blow Blow) {
 			if blow == Wipe { // a part of the disk may be left, without the FINs
 				d.forbidden = ""
 			}
+		}
+	}
+}
+
+// delaySync lets the time for a node to sync the message's disk queues begin anew, unless it began before some time. A
+// killed process leaves its sync to the next one.
+func (msg *message) delaySync(node int, unlessBefore, to time.Duration) {
+	for channel, q := range msg.spooled {
+		if q.node == node && q.since >= unlessBefore {
+			msg.spooled[channel] = diskQueue{node, to}
 		}
 	}
 }

@@ -122,7 +122,8 @@ type message struct {
 	wasSpooled bool
 }
 
-// diskQueue says which node has written a message to a disk queue, and when.
+// diskQueue says which node has written a message to a disk queue, and since when it has had the time to sync it. That is
+// forever while a killed node is down.
 type diskQueue struct {
 	node  int
 	since time.Duration

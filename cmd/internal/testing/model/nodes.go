@@ -78,6 +78,9 @@ func (m *Model) Up(node int) {
 	for _, t := range m.topics {
 		m.noteRevivalAtStart(t)
 	}
+	for _, msg := range m.messages {
+		msg.delaySync(node, forever, m.now())
+	}
 }
 
 // Drained says that a node has left empty, and will return with its data directory.

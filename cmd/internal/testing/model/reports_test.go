@@ -104,6 +104,23 @@ func TestOnlyWhatIsNamedIsExcused(t *testing.T) {
 			s.crash(Kill)
 			s.end()
 		}},
+		{"a killed node needs time to sync its disk queue after the start", "lost", nil, func(s *story, wrong bool) {
+			s.report(invariants.Spooled, s.publish(0, OK))
+			s.Down(1, Kill)
+			s.wait(Recovery)
+			s.Up(1)
+			s.wait(either(wrong, Recovery, time.Second))
+			s.crash(PowerCut)
+			s.end()
+		}},
+		{"a kill does not undo the sync of a disk queue", "lost", nil, func(s *story, wrong bool) {
+			s.report(invariants.Spooled, s.publish(0, OK))
+			s.wait(either(wrong, Recovery, time.Second))
+			s.Down(1, Kill)
+			s.Up(1)
+			s.crash(PowerCut)
+			s.end()
+		}},
 		{"a power cut spares what was synced", "lost", Settings{"durability": "disk"}, func(s *story, wrong bool) {
 			s.Logged(either(wrong, Name(s.publish(0, OK)), "another"))
 			s.crash(PowerCut)
