@@ -311,12 +311,15 @@ func TestTheModelExcusesOnlyTheKnownEarlyRepeatOfAKeyedJob(t *testing.T) {
 func TestTheModelExcusesOnlyTheKnownShortfallOfAWeight(t *testing.T) {
 	for _, c := range []struct {
 		replicas, inFlight, round string
+		home                      int
 		isExcused                 bool
 	}{
-		{"3", "1", "aaab", true},
-		{"3", "1", "aab", false},
-		{"3", "2", "aaab", false},
-		{"1", "1", "aaab", false},
+		{"3", "1", "aaab", 1, true},
+		{"3", "1", "aab", 1, false},
+		{"3", "2", "aaab", 1, false},
+		{"1", "1", "aaab", 1, false},
+		{"1", "1", "aaab", 2, true},
+		{"1", "2", "aaab", 2, false},
 	} {
 		s := newStory(Settings{"key": "/key", "replicas": c.replicas, "key-in-flight": c.inFlight})
 		s.SetChannelPolicy(1, "orders", "billing", Settings{"key-weight": "a:4"})(OK)
@@ -329,7 +332,7 @@ func TestTheModelExcusesOnlyTheKnownShortfallOfAWeight(t *testing.T) {
 		s.Connect(billing)
 		s.wait(Settle)
 		for _, key := range strings.Repeat(c.round, 15) {
-			s.Reported(1, invariants.Queue{Topic: "orders", Channel: "billing"}, invariants.Sent, backlog[key][0])
+			s.Reported(c.home, invariants.Queue{Topic: "orders", Channel: "billing"}, invariants.Sent, backlog[key][0])
 			s.handle(backlog[key][0], 1)
 			backlog[key] = backlog[key][1:]
 			s.Ready(billing, 1)

@@ -16,8 +16,8 @@ const (
 	unhurried = 50 * time.Millisecond
 	// roundsAhead is by how many rounds one key may lead another, as a stretch begins and ends in the middle of a round.
 	roundsAhead = 2
-	// shareIfStrict is the part of its weight that a key of a replicated topic must get if key-in-flight is 1.
-	// docs/known-issues.md lists that it gets less than all.
+	// shareIfStrict is the part of its weight that a key must get if key-in-flight is 1, and its topic is replicated or its
+	// worker on another node. docs/known-issues.md lists that it gets less than all.
 	shareIfStrict = 0.75
 )
 
@@ -89,7 +89,8 @@ func (m *Model) checkWeights(c Consumer, msg *message, p channelPolicy) {
 		}
 		invariants.Sometimes("check: key-weight")
 		served := rounds(key)
-		if p.weightOf(key) > 1 && msg.replicas > 1 && m.keyInFlight(ch, msg) == 1 {
+		finishTravels := msg.replicas > 1 || (m.hasReports && msg.debts[c.Channel].sender != c.Node)
+		if p.weightOf(key) > 1 && finishTravels && m.keyInFlight(ch, msg) == 1 {
 			served /= shareIfStrict
 		}
 		if rounds(msg.key) > served+roundsAhead {
