@@ -55,6 +55,7 @@ var printedBy = map[string]string{
 	"tools/node_info.go":           "node info",
 	"tools/nodes.go":               "node list",
 	"tools/policy.go":              "policy",
+	"tools/policy_homes.go":        "policy",
 	"tools/pub.go":                 "pub",
 	"tools/replay.go":              "channel replay",
 	"tools/restore.go":             "backup restore",
