@@ -69,9 +69,11 @@ test('one failure does not fail the publishes that wait behind it', async t => {
   const rig = await Rig.withNode(t)
   const proxy = await rig.proxy()
   const mesh = rig.client(proxy.address, {retryForMs: 600_000})
-  proxy.faults['/pub'] = function failOne({passOn, respond}) {
+  // The body picks one that has waited. The first ones begin before the clock jumps, and may arrive in any order.
+  proxy.faults['/pub'] = function failOne({body, passOn, respond}) {
+    if (String(body) === '200') return respond(502)
     proxy.faults['/pub'] = failOne
-    return proxy.seen.length === 200 ? respond(502) : passOn()
+    return passOn()
   }
   const published = Array.from({length: 300}, (_, i) => mesh.publish('t', i))
   const now = performance.now.bind(performance)
