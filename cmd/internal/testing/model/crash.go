@@ -39,8 +39,8 @@ func (m *Model) applyCrash(msg *message, node int, blow Blow) {
 	}
 }
 
-// delaySync lets the time for a node to sync the message's disk queues begin anew, unless it began before some time. A
-// killed process leaves its sync to the next one.
+// delaySync restarts the wait for a node to sync the message, because a killed process leaves that to the next one. The
+// wait then begins at to. One that began before unlessBefore stays as it is.
 func (msg *message) delaySync(node int, unlessBefore, to time.Duration) {
 	for channel, q := range msg.spooled {
 		if q.node == node && q.since >= unlessBefore {
