@@ -162,7 +162,7 @@ func (b *backlog) check() {
 	if !b.killed {
 		b.awaitDeferred("retried")
 	}
-	b.await("channel retry PREFIX.retried/workers", "")
+	b.retryAll()
 	b.consume("retried", 2*backlogSize, "FIN %s")
 
 	b.awaitDeadLetters()
@@ -233,25 +233,43 @@ func (b *backlog) consume(topic string, count int, answer string) {
 // awaitDeferred waits until a topic's channel has backlogSize deferred messages in the whole mesh.
 func (b *backlog) awaitDeferred(topic string) {
 	b.t.Helper()
-	topic = b.prefix + "." + topic
 	testkit.Retry(b.t, func() error {
-		var deferred int64
-		for _, n := range b.nodes {
-			var stats api.Stats
-			if err := get(b.t.Context(), "http://"+n.where().http+"/stats?format=json&topic="+topic, &stats); err != nil {
-				return err
-			}
-			for _, t := range stats.Topics {
-				for _, c := range t.Channels {
-					deferred += c.Deferred
-				}
-			}
+		_, deferred, err := b.count(topic)
+		if err == nil && deferred != backlogSize {
+			return fmt.Errorf("%s.%s has %d deferred messages, want %d", b.prefix, topic, deferred, backlogSize)
 		}
-		if deferred != backlogSize {
-			return fmt.Errorf("%s has %d deferred messages, want %d", topic, deferred, backlogSize)
-		}
-		return nil
+		return err
 	})
+}
+
+// retryAll runs channel retry until all messages of PREFIX.retried wait for a consumer. One run may not be enough,
+// because the command misses the messages of a journal that is just returning to its owner (docs/known-issues.md).
+func (b *backlog) retryAll() {
+	b.t.Helper()
+	testkit.Retry(b.t, func() error {
+		b.await("channel retry PREFIX.retried/workers", "")
+		waiting, deferred, err := b.count("retried")
+		if err == nil && (waiting < 2*backlogSize || deferred > 0) {
+			return fmt.Errorf("%s.retried has %d waiting and %d deferred messages after a retry", b.prefix, waiting, deferred)
+		}
+		return err
+	})
+}
+
+// count returns how many waiting and deferred messages a topic's channel has in the whole mesh.
+func (b *backlog) count(topic string) (waiting, deferred int64, _ error) {
+	for _, n := range b.nodes {
+		var stats api.Stats
+		if err := get(b.t.Context(), "http://"+n.where().http+"/stats?format=json&topic="+b.prefix+"."+topic, &stats); err != nil {
+			return 0, 0, err
+		}
+		for _, t := range stats.Topics {
+			for _, c := range t.Channels {
+				waiting, deferred = waiting+c.Depth, deferred+c.Deferred
+			}
+		}
+	}
+	return waiting, deferred, nil
 }
 
 // awaitDeadLetters waits until all dead letters are listed with their origin and error.
