@@ -110,7 +110,8 @@ func (m *Model) judgeRoomToStop(node int) {
 	if free < c.size/4 {
 		invariants.Sometimes("check: a stop on a disk that is nearly full")
 	}
-	c.lacksRoomToStop[node] = c.takenByOthers[node] > 0 && free < stateFiles
+	wasFilled := c.takenByOthers[node] > 0 || c.lacksRoomToStop[node] // a stop that lacks room takes the last byte
+	c.lacksRoomToStop[node] = wasFilled && free < stateFiles
 	e := event{kind: stopped, node: node, memory: memory, lacking: memory - max(free-stateFiles, 0)}
 	defer delete(c.memoryAtOverflow, node) // the next process begins with empty memory
 	if e.lacking <= 0 {
