@@ -242,17 +242,21 @@ func (b *backlog) awaitDeferred(topic string) {
 	})
 }
 
-// retryAll runs channel retry until all messages of PREFIX.retried wait for a consumer. One run may not be enough,
-// because the command misses the messages of a journal that is just returning to its owner (docs/known-issues.md).
+// retryAll runs channel retry, and waits until all messages of PREFIX.retried wait for a consumer. Only a replicated topic
+// gets further runs, because the command misses a journal that is just returning to its owner (docs/known-issues.md).
 func (b *backlog) retryAll() {
 	b.t.Helper()
+	const retry = "channel retry PREFIX.retried/workers"
+	b.await(retry, "")
 	testkit.Retry(b.t, func() error {
-		b.await("channel retry PREFIX.retried/workers", "")
 		waiting, deferred, err := b.count("retried")
-		if err == nil && (waiting < 2*backlogSize || deferred > 0) {
-			return fmt.Errorf("%s.retried has %d waiting and %d deferred messages after a retry", b.prefix, waiting, deferred)
+		if err != nil || (waiting >= 2*backlogSize && deferred == 0) {
+			return err
 		}
-		return err
+		if strings.Contains(b.policy, "replicas=") {
+			b.await(retry, "")
+		}
+		return fmt.Errorf("%s.retried has %d waiting and %d deferred messages after a retry", b.prefix, waiting, deferred)
 	})
 }
 
