@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"io/fs"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -85,5 +86,28 @@ func TestARaiseReachesAQueueThatBecomesReadable(t *testing.T) {
 			t.Error("the message is in no journal")
 		}
 		wantInChannel(t, "t", "c", "x", n)
+	})
+}
+
+func TestAPreviewNamesANodeWhoseReadsFailAndCountsTheRest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1)
+		setPolicy(t, n, n, "jobs.stored", fsynced)
+		for _, topic := range []string{"jobs.stored", "jobs.loaded"} {
+			n.channel(t, topic, "c")
+			n.put(t, topic, "x")
+		}
+		wantPreview := func(warning string, uncounted ...string) {
+			t.Helper()
+			time.Sleep(time.Minute) // the messages age, and leave the journal's cache
+			report, err := n.PreviewPolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "jobs.*", Set: policy.Policy{"message-ttl": "1s"}})
+			noError(t, err)
+			if got := strings.Join(report.Warnings(), "; "); !strings.HasPrefix(got, warning) || !slices.Equal(report.Uncounted, uncounted) {
+				t.Errorf("the preview warns %q and lacks the nodes %q, want %q and %q", got, report.Uncounted, warning, uncounted)
+			}
+		}
+		wantPreview("jobs.loaded, jobs.stored: 2 messages")
+		n.disk.failsReads.Store(true)
+		wantPreview("jobs.loaded: 1 message", "1")
 	})
 }

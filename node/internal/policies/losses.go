@@ -35,7 +35,7 @@ const (
 // it among its Copies and nobody counts it, so a preview reports the node as uncounted.
 const hiddenJournal = "hidden"
 
-// uncountedJournal does the same for the stores that a node cannot count, and that no preview waits for.
+// uncountedJournal does the same for the stores that a node cannot count or read, and that no preview waits for.
 const uncountedJournal = "uncounted"
 
 // LossCall asks a node which of its messages a new policy would drop.
@@ -99,7 +99,7 @@ type topicLoss struct {
 
 // lossesHere answers LossCall: it counts the messages on this node that the proposed policies would drop or store less
 // safely. It compares with this node's own rules, which include those of its config file.
-func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss, readErr error) {
+func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
 	present := pc.policies.now.Load()
@@ -111,14 +111,12 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 		overRetainBytes = pc.history.expiring(proposed)
 	}
 	for _, t := range topics {
-		affected, wasHidden, stores := false, isHidden(t), uncounted.Of(t.Name(), "")
+		affected, lacks := false, countGaps{hidden: isHidden(t), stores: uncounted.Of(t.Name(), "")}
 		addLosses := func(channel string, count func(ctx context.Context, now, next policy.Limits) queue.Losses) {
 			if now, next := present.ForChannel(t.Name(), channel), proposed.ForChannel(t.Name(), channel); now.MayLoseUnder(next) {
 				l := count(ctx, now, next)
 				affected = true
-				if len(stores) == 0 { // otherwise the answer says what it lacks
-					readErr = cmp.Or(readErr, l.Unread)
-				}
+				lacks.unread = lacks.unread || l.Unread != nil
 				all = append(all, explainLosses(t.Name(), l, now, next)...)
 			}
 		}
@@ -141,10 +139,37 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 			}
 		}
 		if affected {
-			all = append(all, pc.coverageOf(t.Name(), wasHidden || isHidden(t), stores)...)
+			lacks.hidden = lacks.hidden || isHidden(t)
+			all = append(all, pc.coverageOf(t.Name(), lacks)...)
 		}
 	}
-	return all, readErr
+	return all, nil
+}
+
+// countGaps says which messages of a topic are missing from this node's count.
+type countGaps struct {
+	// hidden is set if a move has taken some out of use.
+	hidden bool
+
+	// unread is set if a read has failed. No other node counts those messages, even if it leads all of stores.
+	unread bool
+
+	// stores lists the disk queues and replicas that were out of use when the count began.
+	stores api.UncountedStores
+}
+
+// journals returns the ids under which the node lists the gaps among its Copies.
+func (g countGaps) journals() (ids []string) {
+	if g.hidden {
+		ids = append(ids, hiddenJournal)
+	}
+	if g.unread {
+		ids = append(ids, uncountedJournal)
+	}
+	for _, s := range g.stores {
+		ids = append(ids, cmp.Or(s.Journal, uncountedJournal))
+	}
+	return ids
 }
 
 // isHidden reports whether a move has taken some of a topic's messages on this node out of use.
@@ -158,22 +183,17 @@ func (pc *Changer) topicsUnder(q lossQuestion, present, proposed *snapshot) []*q
 
 // coverageOf lists this node's replicas of a topic, and which of them it leads and has thus counted in a preview. From
 // that the asking node finds the journals that nobody has counted. It returns nil if there is nothing to list.
-func (pc *Changer) coverageOf(topic string, hidden bool, uncounted api.UncountedStores) []topicLoss {
+func (pc *Changer) coverageOf(topic string, lacks countGaps) []topicLoss {
 	entry := topicLoss{Topic: topic, Copies: pc.o.Copies(topic)}
 	for _, c := range entry.Copies {
 		if pc.o.Journals.Leads(c.Journal) {
 			entry.Counted = append(entry.Counted, c.Journal)
 		}
 	}
-	if hidden {
+	if journals := lacks.journals(); len(journals) > 0 {
 		self, _ := pc.peers.Members().Find(pc.o.Registry.ID())
-		entry.Copies = append(entry.Copies, peers.Copy{Journal: hiddenJournal, Owner: self.Name})
-	}
-	if len(uncounted) > 0 {
-		self, _ := pc.peers.Members().Find(pc.o.Registry.ID())
-		entry.Uncounted = uncounted.On(self.Name)
-		for _, s := range uncounted {
-			id := cmp.Or(s.Journal, uncountedJournal)
+		entry.Uncounted = lacks.stores.On(self.Name)
+		for _, id := range journals {
 			if !slices.ContainsFunc(entry.Copies, func(c peers.Copy) bool { return c.Journal == id }) {
 				entry.Copies = append(entry.Copies, peers.Copy{Journal: id, Owner: self.Name})
 			}
