@@ -13,7 +13,7 @@ import (
 
 // Create creates them on one node.
 func (m *Model) Create(node int, topic, channel string) func(Outcome) {
-	return m.create(node, topic, channel, func() { m.topic(topic).channel(channel).usedOn[node] = true })
+	return m.createByRequest(node, topic, channel, func() { m.topic(topic).channel(channel).usedOn[node] = true })
 }
 
 // Subscribe is like Create, and the other nodes follow as far as the relay is on.
@@ -31,7 +31,7 @@ func (m *Model) Subscribe(node int, topic, channel string) func(Outcome) {
 // Declare creates them on a lookup port. In a stable mesh all nodes have the channel when the call returns.
 func (m *Model) Declare(node int, topic, channel string) func(Outcome) {
 	began, stable := m.now(), m.isStable()
-	return m.create(node, topic, channel, func() {
+	return m.createByRequest(node, topic, channel, func() {
 		c := m.topic(topic).channel(channel)
 		c.declared = true
 		m.spreadFrom(c, node)
@@ -42,6 +42,16 @@ func (m *Model) Declare(node int, topic, channel string) func(Outcome) {
 			}
 		}
 	})
+}
+
+// createByRequest is like create for a call that no consumer makes, and whose outcome is told exactly once.
+func (m *Model) createByRequest(node int, topic, channel string, then func()) func(Outcome) {
+	end, c := m.create(node, topic, channel, then), m.topic(topic).channel(channel)
+	c.openCreates++
+	return func(o Outcome) {
+		c.openCreates--
+		end(o)
+	}
 }
 
 // create calls then if a lasting channel is surely on the node in the end.

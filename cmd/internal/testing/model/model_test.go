@@ -103,6 +103,19 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 		{"bodies are those that were published", "invented", nil, func(s *story, wrong bool) {
 			s.Delivered(billing, s.publish(0, OK)+either(wrong, "x", ""), 1)
 		}},
+		{"a deleted channel gets a message only if its create is still under way", "invented", nil, func(s *story, wrong bool) {
+			s.Create(1, "orders", "audit")(OK)
+			created := s.Create(1, "orders", "billing")
+			if wrong {
+				created(OK)
+			}
+			s.Delete(1, "orders", "billing")(OK)
+			body := s.publish(0, OK)
+			if !wrong {
+				created(OK)
+			}
+			s.Delivered(billing, body, 1)
+		}},
 		{"a deferred message waits", "early", nil, func(s *story, wrong bool) {
 			body := s.publish(time.Minute, OK)
 			s.wait(either(wrong, 59*time.Second, time.Minute))

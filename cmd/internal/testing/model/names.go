@@ -78,6 +78,9 @@ type channel struct {
 	// usedOn holds those of them that surely have the topic too, as after a client has created it there.
 	usedOn map[int]bool
 
+	// openCreates counts the calls of Create and Declare without an outcome. Each may take effect after a later delete.
+	openCreates int
+
 	// spreading adds each node that learns of it to on. It is nil if the channel does not spread.
 	spreading *change
 

@@ -51,7 +51,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 			sends: map[string]int{}, spooled: map[string]diskQueue{}, trimmable: map[string]bool{},
 			debts: map[string]*debt{anyChannel: {promised: true}}}
 		for name, c := range t.channels {
-			if m.mayExist(t, &c.name) || len(c.consumers) > 0 {
+			if m.mayExist(t, &c.name) || len(c.consumers) > 0 || c.openCreates > 0 {
 				msg.debts[name] = &debt{promised: true, exact: true, since: b.began, notBefore: b.began + delay}
 			}
 		}
