@@ -82,7 +82,7 @@ func (d *disk) sumFiles(dir string, measure func(path string, size int64) int64)
 }
 
 // idleBytes returns what the journals of a disk may hold without any message: the "few megabytes" of the manual, at the
-// disk's scale, and the snapshots of each. The membership record of a journal outlasts it, for members that were away.
+// disk's scale, and the snapshots of each. Both copies of a journal's membership record outlast it, for absent members.
 func (d *disk) idleBytes() int64 {
 	const scaled, fixed, record = 4 << 20, 8 << 10, 1 << 10
 	count := func(pattern string) int {
@@ -91,7 +91,7 @@ func (d *disk) idleBytes() int64 {
 		return len(found)
 	}
 	journals := count("journal/*/log") + count("journal/replicas/*/*/log")
-	return int64(journals*(d.Scale(scaled)+fixed) + count("journal/replicas/*/group")*record)
+	return int64(journals*(d.Scale(scaled)+fixed) + count("journal/replicas/*/group*")*record)
 }
 
 // awaitTidy demands that the journals shrink to what the model allows. No client may be at work.
