@@ -203,6 +203,21 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.wait(time.Millisecond)
 			s.Delivered(billing, s.publish(0, OK), 1)
 		}},
+		{"a delete ends a pause only if that has begun earlier", "paused", nil, func(s *story, wrong bool) {
+			deleteChannel := func() { s.Delete(1, "orders", "billing")(OK) }
+			if wrong {
+				deleteChannel()
+				s.wait(Recovery)
+				s.Create(1, "orders", "billing")(OK)
+			}
+			answered := s.Pause(2, "orders", "billing", true)
+			if !wrong {
+				deleteChannel()
+			}
+			answered(OK)
+			s.Create(1, "orders", "billing")(OK)
+			s.Delivered(billing, s.publish(0, OK), 1)
+		}},
 		{"a crash does not end a pause", "paused", nil, func(s *story, wrong bool) {
 			s.Pause(2, "orders", "billing", true)(OK)
 			body := s.publish(0, OK)

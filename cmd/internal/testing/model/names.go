@@ -250,7 +250,7 @@ const answerTime = time.Second
 // lastPause returns the pause of a topic or channel, or nil if a resume or a delete may have ended it.
 func (t *topic) lastPause(n *name) *change {
 	for _, v := range slices.Backward(n.paused) {
-		mayBeDeleted := t.deletedSince(v.at) || n.deletedSince(v.at) || t.everIdleDeleted()
+		mayBeDeleted := t.deletedSince(v.began) || n.deletedSince(v.began) || t.everIdleDeleted()
 		switch {
 		case v.refused:
 		case !v.value || v.mayHaveNoEffect || v.mayBeOverruled || mayBeDeleted:
