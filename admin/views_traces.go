@@ -16,8 +16,7 @@ func (a *Admin) Traces(ctx context.Context, topic, channel string) (*TraceList, 
 	return a.traces(ctx, topic, channel, nil)
 }
 
-// TracesOfErrors is like Traces, but asks only for the traces of some of the channel's latest errors. A node
-// of release 1.0.0 sends its others too.
+// TracesOfErrors is like Traces, but asks only for the traces of some of the channel's latest errors.
 func (a *Admin) TracesOfErrors(ctx context.Context, of api.QueueName, failures []api.Failure) (*TraceList, error) {
 	var texts []string
 	for _, f := range failures {

@@ -89,7 +89,7 @@ var (
 			403: "FORBIDDEN, also for a dead letter from a channel that you may not consume",
 			404: opCancelJob.Errors[404],
 			409: "NO_REPLACE, if the topic lacks that setting",
-			503: "RESTORING, NO_QUORUM, EXITING; UPGRADE_REQUIRED, while the mesh has nodes of 1.0.0",
+			503: "RESTORING, NO_QUORUM, EXITING",
 		},
 	}
 	opCreateTopic = openapi.Operation{

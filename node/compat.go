@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"errors"
 	"net"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
@@ -20,6 +21,11 @@ import (
 // This file keeps released names working for importers. The program uses none of them.
 
 var _ Mesh = (*gossip.Mesh)(nil)
+
+// ErrOldNodes is never returned.
+//
+// Deprecated: every member can find a job by its id.
+var ErrOldNodes = errors.New("the mesh has nodes that cannot find a job by its id")
 
 // withMeshFromStreams takes the Mesh from Streams, if the caller has passed it there.
 func (o Options) withMeshFromStreams() Options {

@@ -12,9 +12,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// ErrOldNodes means that FindJob cannot ask a topic's home, because the mesh has nodes of an earlier release.
-var ErrOldNodes = transfer.ErrOldNodes
-
 // FindJob returns the latest unfinished message with an id in a topic with the setting replace, wherever its home is, or
 // nil. The answer includes every publish and cancel that any node had acknowledged before the call; a node that cannot
 // be sure of that fails. If the message is a dead letter, origins says where it has failed. FindJob creates no topic.

@@ -2,7 +2,6 @@ package node
 
 import (
 	"errors"
-	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -58,19 +57,6 @@ func TestFindFailsWithoutTheHome(t *testing.T) {
 		away.wantJob(t, "a", "a1", nil)
 		streams.cut.Store(true)
 		away.wantJob(t, "a", "", queue.ErrNoQuorum)
-	})
-}
-
-func TestFindAsksNoNodeOfAnEarlierRelease(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		away, home, _ := awayAndHomeOfJobs(t)
-		away.put(t, "t", "a1")
-		away.mesh.protocol.Store(15)
-		home.mesh.protocol.Store(15)
-		home.wantJob(t, "a", "a1", nil)
-		if _, _, err := away.FindJob(t.Context(), "t", "a"); !errors.Is(err, ErrOldNodes) || !strings.Contains(err.Error(), "upgrade") {
-			t.Errorf("got %v, want the advice to upgrade", err)
-		}
 	})
 }
 

@@ -16,8 +16,6 @@ import (
 
 // testMesh is the mesh of a testNode. Its calls reach only the neighbour; other nodes acknowledge them and do nothing.
 type testMesh struct {
-	protocol atomic.Int32 // of its oldest member, unless it is 0
-
 	t         *testing.T
 	of        *testNode
 	handlers  map[string]gossip.Handler
@@ -58,7 +56,7 @@ func (m *testMesh) Expect(string, time.Time)           {}
 func (m *testMesh) SilentSince(string, time.Time) bool { return false }
 func (m *testMesh) Members() []gossip.Member           { return m.crowd.get() }
 
-func (m *testMesh) LowestProtocol() int { return cmp.Or(int(m.protocol.Load()), gossip.Protocol) }
+func (m *testMesh) LowestProtocol() int { return gossip.Protocol }
 
 func (m *testMesh) Names() map[string]string {
 	all := map[string]string{}

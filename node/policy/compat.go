@@ -73,3 +73,8 @@ func (r Rules) CheckLists(c Change) error {
 	}
 	return nil
 }
+
+// CheckTicks returns nil.
+//
+// Deprecated: every member applies replace to ticks.
+func (r Rules) CheckTicks(_ Change, _ int) error { return nil }

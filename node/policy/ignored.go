@@ -12,21 +12,14 @@ func Ignored(r Rule) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r.Policy)), r.isSupported)
 }
 
-// CheckProtocol returns an error if p has a setting or a value that a node with this version of the protocol would ignore.
+// CheckProtocol returns an error if p has a setting that a node with this version of the protocol would ignore.
 func CheckProtocol(p Policy, protocol int) error {
 	for _, s := range settings {
 		if p[s.Name] != "" && protocol < s.Protocol() {
-			return errNeedsUpgrade(s.Name)
+			return fmt.Errorf("%w: some nodes would ignore %s: first upgrade all nodes, also those that are down", ErrInvalid, s.Name)
 		}
 	}
-	if protocol < protocolOfEntries && p.crontab() != nil {
-		return errNeedsUpgrade("a schedule with several entries, a body or an entry that is off")
-	}
 	return nil
-}
-
-func errNeedsUpgrade(what string) error {
-	return fmt.Errorf("%w: some nodes would ignore %s: first upgrade all nodes, also those that are down", ErrInvalid, what)
 }
 
 // isSupported reports whether this release knows a setting of the rule, and its value.

@@ -21,17 +21,17 @@ func TestSettingsOfALaterReleaseAreNamedAndCanBeUnset(t *testing.T) {
 }
 
 func TestNewSettingIsRefusedUntilAllNodesKnowIt(t *testing.T) {
-	const ofProtocol15 = 36
-	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 15 }); len(old) != ofProtocol15 {
-		t.Errorf("%d settings lack the mark of a later protocol, but 1.0.0 knows %d", len(old), ofProtocol15)
+	const ofProtocol16 = 36
+	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 16 }); len(old) != ofProtocol16 {
+		t.Errorf("%d settings lack the mark of a later protocol, but 1.1.0 knows %d", len(old), ofProtocol16)
 	}
 	defer func(before []Setting) { settings = before }(settings)
-	settings = append(Settings(), Setting{Name: "new", marks: protocol16})
+	settings = append(Settings(), Setting{Name: "new", marks: protocol17})
 	for _, c := range []struct {
 		setting  string
 		protocol int
 		want     error
-	}{{"new", 15, ErrInvalid}, {"new", 16, nil}, {ReplaceSetting, 15, nil}} {
+	}{{"new", 16, ErrInvalid}, {"new", 17, nil}, {ReplaceSetting, 16, nil}} {
 		if err := CheckProtocol(Policy{c.setting: "/id"}, c.protocol); !errors.Is(err, c.want) {
 			t.Errorf("%s with protocol %d: got %v, want %v", c.setting, c.protocol, err, c.want)
 		}

@@ -53,29 +53,6 @@ func TestEachEntryIsJudgedByItsBody(t *testing.T) {
 	}
 }
 
-func TestNewSchedulesWaitForAllNodes(t *testing.T) {
-	for _, tc := range []struct {
-		others string
-		c      Change
-		isNew  bool
-	}{
-		{"a replace=/id", scheduleChange("TZ=UTC\n@daily"), false},
-		{"a replace=/id", scheduleChange("off"), false},
-		{"a retain=1h", scheduleChange("off @daily"), true},
-		{"a retain=1h", scheduleChange("@daily; @hourly"), true},
-		{"a retain=1h", scheduleChange(`@daily {"a":1}`), true},
-		{"* replace=bytes:0-4", scheduleChange("@daily"), true},
-		{"a schedule=@daily", Change{Verb: Merge, Pattern: "*", Set: settingsOf("replace=bytes:0-4")}, true},
-	} {
-		for _, protocol := range []int{15, 16} {
-			err := cmp.Or(CheckProtocol(tc.c.Set, protocol), rulesOf(tc.others).CheckTicks(tc.c, protocol))
-			if refused := err != nil; refused != (tc.isNew && protocol == 15) {
-				t.Errorf("%+v with protocol %d: got %v", tc, protocol, err)
-			}
-		}
-	}
-}
-
 func TestLongestScheduleCanBeSwitchedMovedAndRestored(t *testing.T) {
 	entries := `%[1]s@every 1h {"job":"<%[2]s>"};`
 	for i := range 19 {

@@ -114,5 +114,5 @@ func (pc *Changer) try(ctx context.Context, rules policy.Rules, c policy.Change)
 		return nil, err
 	}
 	_, err = rules.Judge(c)
-	return rules.With(c.Pattern, rules.Apply(c)), cmp.Or(err, rules.CheckTicks(c, pc.peers.Protocol()))
+	return rules.With(c.Pattern, rules.Apply(c)), err
 }

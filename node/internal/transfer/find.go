@@ -17,13 +17,6 @@ import (
 // A find travels like a cancel, as a batch of one message whose body is the id. It changes nothing, so it may be
 // repeated, needs no topic on this node, and is also put to nodes that drain.
 
-// findProtocol is the first version of the protocol between nodes that has finds.
-const findProtocol = 16
-
-// ErrOldNodes means that this node cannot ask a topic's home for a job, because that may be a node without finds.
-var ErrOldNodes = errors.New("the mesh has nodes of release 1.0.0, which cannot find a job by its id: " +
-	"upgrade all nodes to 1.1.0 or later, and forget those that are gone for good")
-
 var errMalformedJob = errors.New("malformed answer to a find")
 
 // Job is the answer to a find.
@@ -72,11 +65,8 @@ func (s *Sender) findOnce(ctx context.Context, f Finder, topic, id string) (Job,
 		return job, localErr
 	}
 	home, err := f.Locate(ctx, topic)
-	switch {
-	case err != nil || home.IsZero():
+	if err != nil || home.IsZero() {
 		return Job{}, err
-	case s.o.Peers.Protocol() < findProtocol:
-		return Job{}, ErrOldNodes
 	}
 	sh := &shipment{
 		Batch: Batch{Topic: topic, Messages: []message.Message{{Body: id}}},
