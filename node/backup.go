@@ -87,6 +87,9 @@ func (n *Node) RestoreLog(batch backup.Batch) error {
 // which channels the dead letters among them came from, so that they can be sent back.
 func (n *Node) prepareRestore(batch backup.Batch) (*queue.Topic, transfer.Batch, error) {
 	b := transfer.Batch{Topic: batch.Topic, Safety: n.policies.For(batch.Topic).Safety()}
+	if !n.intents.Doomed.AwaitBriefly(b.Topic, "") {
+		return nil, b, ErrBeingDeleted
+	}
 	t := n.broker.FindTopic(b.Topic)
 	if t == nil {
 		return nil, b, queue.ErrTopicNotFound

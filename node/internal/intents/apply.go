@@ -5,8 +5,10 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
@@ -25,7 +27,8 @@ type Applier struct {
 	dropCounts *dropCounts
 	log        *slog.Logger
 
-	doomed doomedTopics
+	// deleting names the queue that deleteHere is at, or is nil.
+	deleting atomic.Pointer[api.QueueName]
 
 	// applyingAll is held by ApplyChanged, and is taken before Applying.
 	applyingAll sleep.Mutex
@@ -192,6 +195,8 @@ func (a *Applier) apply(i registry.Intent) error {
 // recreated meanwhile would keep the old creation time and be deleted again. The caller holds a.Applying.
 func (a *Applier) deleteHere(t *queue.Topic, channel string) error {
 	defer a.updateRegistry(t.Name())
+	a.deleting.Store(&api.QueueName{Topic: t.Name(), Channel: channel})
+	defer a.deleting.Store(nil)
 	a.dropCounts.noteDelete(t.Name(), channel)
 	if channel == "" {
 		a.registry.RemoveTopic(t.Name())
@@ -278,6 +283,15 @@ func (a *Applier) logApplied(i registry.Intent, err error) {
 		return
 	}
 	a.log.Info("applied intent of another node", "kind", i.Kind, "topic", i.Topic, "channel", i.Channel, "paused", i.Paused)
+}
+
+// isDoomed reports whether a local channel, or the topic if channel is empty, has yet to be deleted or is being deleted.
+func (a *Applier) isDoomed(topic, channel string) bool {
+	if slices.ContainsFunc(a.registry.IntentsFor(topic, channel), func(i registry.Intent) bool { return isDelete(i) && a.pending(i) }) {
+		return true
+	}
+	q := a.deleting.Load() // second, because a delete is no longer pending once it has begun
+	return q != nil && *q == api.QueueName{Topic: topic, Channel: channel}
 }
 
 // pending reports whether a mesh-wide delete or pause has yet to be applied here. A delete spares a newer queue.

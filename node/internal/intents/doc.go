@@ -3,7 +3,7 @@
 //	intents.go, scope.go, lookup.go   record a change, and notify the other nodes (neighbours.go)
 //	catalog.go                        commits it first, if there is a catalog group
 //	apply.go                          applies it to the queues of this node
-//	doomed.go                         holds publishers back until a delete is applied
+//	doomed.go                         holds new messages back until a delete is applied
 //	start.go                          gets back the changes that this node had not saved
 //	channels.go, missing.go           create the queues that other nodes have
 //	replicated.go                     takes a new channel to the nodes with its replicas
@@ -54,7 +54,7 @@
 //	A committed delete is gossiped too, for catalogs that lag.      registry/echo.go
 //	A starting node takes no message before it has looked for them. server: firstSync
 //	That includes its own, if it had not saved them.                Intents.Advertise
-//	Publishers wait for a delete that their node is told of.        Applier.AwaitDelete
+//	New messages wait for a delete that their node is told of.      DoomedQueues
 //	A node gives another its deletes before it sends messages.      Intents.ShareDeletes
 //
 // And these say how long a delete lasts:

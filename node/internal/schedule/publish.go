@@ -87,6 +87,9 @@ func (v *visit) put(ticks []tick) error {
 	if len(ticks) == 0 {
 		return nil
 	}
+	if v.o.IsDoomed(v.topic, "") {
+		return errDoomed
+	}
 	after := v.progress
 	after.marks = slices.Clone(after.marks)
 	var bodies []string

@@ -59,6 +59,9 @@ type Options struct {
 	// Topic finds or creates a topic, as for a publisher.
 	Topic func(name string) (*queue.Topic, error)
 
+	// IsDoomed reports whether a delete that this node has yet to apply would remove new messages.
+	IsDoomed func(topic, channel string) bool
+
 	Log *slog.Logger
 }
 

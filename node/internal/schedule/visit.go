@@ -16,6 +16,7 @@ var (
 	errNoTopic    = errors.New("the topic has yet to be created")
 	errNoHome     = errors.New("the topic's home is down, or has yet to be chosen")
 	errHomeOff    = errors.New("the topic has home=off")
+	errDoomed     = errors.New("the topic's home has yet to apply a delete")
 	errUnanswered = errors.New("the topic's home is slow to store it")
 )
 
