@@ -60,6 +60,8 @@ func TestAPIDropsNothingIfItWouldIgnoreAChoice(t *testing.T) {
 		{"?text=x", "", http.StatusBadRequest},
 		{"", `,"error":"x"`, http.StatusBadRequest},
 		{"", `,"ids":[]`, http.StatusBadRequest},
+		{"", `,"timestamps":["2027-01-01T00:00:00Z"]`, http.StatusBadRequest},
+		{"", `,"ids":["a","b"],"timestamps":["2027-01-01T00:00:00Z"]`, http.StatusBadRequest},
 		{"", `,"nodes":"n2"`, http.StatusBadRequest},
 	} {
 		f := newFakeFleet(1, fakeStats(1))

@@ -60,8 +60,9 @@ func (p *planner) findOrigins(ctx context.Context) (topics []string, areAll bool
 	}
 	var found api.Found
 	err := p.a.own.lookupd.get(ctx, "/messages/find?"+q.Encode(), &found)
+	chosen := act.chosen()
 	for _, m := range found.Messages {
-		isChosen := len(act.IDs) == 0 || slices.Contains(act.IDs, m.ID)
+		isChosen := len(chosen) == 0 || slices.ContainsFunc(chosen, func(c chosenMessage) bool { return c.matches(&m) })
 		if l := m.Letter; isChosen && l != nil && UserOf(ctx).May(SendBack.Need(l.Topic, l.Channel)) {
 			topics = append(topics, l.Topic)
 		}

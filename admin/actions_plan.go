@@ -350,8 +350,8 @@ func (p *planner) planDropWaiting(ctx context.Context) {
 	case ids > maxSearchedIDs:
 		p.countLost(topic, channel, "", int64(ids))
 	case ids > 0:
-		for _, id := range p.act.IDs {
-			p.countLostByID(ctx, id)
+		for _, c := range p.act.chosen() {
+			p.countLostByID(ctx, c)
 		}
 	default:
 		p.nodes = filter(p.nodes, (*member).reachable) // the action never reaches a node that is down
@@ -370,22 +370,22 @@ func (p *planner) planDropWaiting(ctx context.Context) {
 }
 
 // countLostByID searches for the message with an id, and counts it among those that the action would lose.
-func (p *planner) countLostByID(ctx context.Context, id string) {
-	if state, mayExist := p.stateOf(ctx, id); mayExist {
+func (p *planner) countLostByID(ctx context.Context, c chosenMessage) {
+	if state, mayExist := p.stateOf(ctx, c); mayExist {
 		p.countLost(p.act.Topic, p.act.Channel, state, 1)
 	} else {
-		p.plan.Notes = append(p.plan.Notes, p.act.queue()+" has no message "+id)
+		p.plan.Notes = append(p.plan.Notes, p.act.queue()+" has no message "+c.id)
 	}
 }
 
 // stateOf searches the action's queue for the message with an id. The state is "" if the search has not found it.
-func (p *planner) stateOf(ctx context.Context, id string) (state string, mayExist bool) {
+func (p *planner) stateOf(ctx context.Context, c chosenMessage) (state string, mayExist bool) {
 	topic, channel := p.act.Topic, p.act.Channel
 	var found api.Found
-	err := p.a.own.lookupd.get(ctx, "/messages/find"+Query("topic", topic, "channel", channel, "id", id, "no_jobs", "true"), &found)
+	err := p.a.own.lookupd.get(ctx, "/messages/find"+Query("topic", topic, "channel", channel, "id", c.id, "no_jobs", "true"), &found)
 	for _, m := range found.Messages {
 		for _, location := range m.Places {
-			if m.Topic == topic && m.ID == id && location.Channel == channel && location.State != api.Retained {
+			if m.Topic == topic && c.matches(&m) && location.Channel == channel && location.State != api.Retained {
 				return location.State, true
 			}
 		}
@@ -415,8 +415,8 @@ func (p *planner) planLostDelays(ctx context.Context) {
 	var deferred int64
 	tooMany := len(p.act.IDs) > maxSearchedIDs
 	unsure := tooMany || p.act.Channel == "" // in the topic itself, a message with a delay counts as waiting
-	for i := 0; i < len(p.act.IDs) && !tooMany; i++ {
-		state, mayExist := p.stateOf(ctx, p.act.IDs[i])
+	for _, c := range keepIf(!tooMany, p.act.chosen()) {
+		state, mayExist := p.stateOf(ctx, c)
 		if state == api.Deferred {
 			deferred++
 		}

@@ -80,6 +80,7 @@ func (e AuditEntry) withShortFields() AuditEntry {
 		*name = clip(*name, longestName)
 	}
 	act.IDs = clipEach(act.IDs, mostIDs, longestID)
+	act.Timestamps = nil // they would leave less room for the ids
 	act.Nodes = clipEach(act.Nodes, mostNodes, longestName)
 	if e.Result.Action.Kind != "" {
 		e.Result.Action = *act

@@ -134,6 +134,10 @@ type Action struct {
 	// IDs chooses messages by their ids.
 	IDs []string `json:"ids,omitempty"`
 
+	// Timestamps tells messages with equal ids apart. If it is given, it has the timestamp for each
+	// of IDs, in their order.
+	Timestamps []time.Time `json:"timestamps,omitempty"`
+
 	// To names the topic to which messages are moved.
 	To string `json:"to,omitempty"`
 

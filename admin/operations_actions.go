@@ -28,9 +28,9 @@ var anyAction = openapi.OneOf{Of: Action{}, Field: "kind", Variants: []openapi.V
 	variant(CancelJob, "topic ids", "", "Cancel the job in one message of a topic with `replace`, in all channels"),
 	variant(RescheduleJob, "topic ids due", "", "Give the job in one message of a topic with `replace` another due time, unless it has changed"),
 	variant(Move, "topic channel to", "ids client nodes", "Move messages in flight to another topic"),
-	variant(MoveWaiting, "topic to", "channel ids nodes", "Move waiting messages to another topic: `ids`, or all"),
-	variant(DropWaiting, "topic", "channel ids nodes", "Drop waiting messages: `ids`, or all"),
-	variant(SendBack, "topic", "channel ids nodes", "Send dead letters back to where they failed: `ids`, or all"),
+	variant(MoveWaiting, "topic to", "channel ids timestamps nodes", "Move waiting messages to another topic: `ids`, or all"),
+	variant(DropWaiting, "topic", "channel ids timestamps nodes", "Drop waiting messages: `ids`, or all"),
+	variant(SendBack, "topic", "channel ids timestamps nodes", "Send dead letters back to where they failed: `ids`, or all"),
 	variant(Replay, "topic channel from", "", "Move a channel to a point in the retained messages"),
 	variant(SetPolicy, "pattern policy", "unset", "Replace a policy, except the settings that clients rely on"),
 	variant(ChangePolicy, "pattern", "policy unset", "Change the settings in `policy`, and remove those in `unset`"),
@@ -72,6 +72,8 @@ func (act *Action) clearUnused() {
 		Policy:  keepIf(uses("policy"), act.Policy),
 		Unset:   keepIf(uses("unset"), act.Unset),
 		Name:    keepIf(act.Kind.isOnJob(), act.Name),
+
+		Timestamps: keepIf(uses("timestamps"), act.Timestamps),
 	}
 }
 

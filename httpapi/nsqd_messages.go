@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -35,6 +36,7 @@ var (
 	errInvalidState       = &apiError{http.StatusBadRequest, "INVALID_STATE"}
 	errInvalidMax         = &apiError{http.StatusBadRequest, "INVALID_MAX"}
 	errInvalidID          = &apiError{http.StatusBadRequest, "INVALID_ID"}
+	errInvalidTimestamp   = &apiError{http.StatusBadRequest, "INVALID_TIMESTAMP: give one for each id, in their order, in Unix nanoseconds"}
 	errInvalidTo          = &apiError{http.StatusBadRequest, "INVALID_TO"}
 	errConnectionNotFound = &apiError{http.StatusNotFound, "CONNECTION_NOT_FOUND"}
 )
@@ -211,6 +213,19 @@ func targetTopic(q *params) string {
 	return to
 }
 
+// timestampsOf returns the timestamps of a request that names some ids: none, or one for each.
+func timestampsOf(q *params, ids int) (all []int64) {
+	words := q.all("timestamp")
+	for _, word := range words {
+		at, err := strconv.ParseInt(word, 10, 64)
+		if err != nil || len(words) != ids {
+			q.fail(errInvalidTimestamp)
+		}
+		all = append(all, at)
+	}
+	return all
+}
+
 // withdraw takes waiting messages out of a topic queue or a channel: those given by id=, or all. They are moved to another topic,
 // dropped or, if they are dead letters, returned to their original channel.
 func (a *Nsqd) withdraw(req *http.Request, q *params, act admin.Action) (any, error) {
@@ -220,6 +235,7 @@ func (a *Nsqd) withdraw(req *http.Request, q *params, act admin.Action) (any, er
 	}
 	topic := a.findTopic(q)
 	w := queue.Withdrawal{IDs: reclaimArg(q).IDs, Back: act.Kind == admin.SendBack}
+	w.Timestamps = timestampsOf(q, len(w.IDs))
 	if act.Kind == admin.MoveWaiting {
 		w.To = targetTopic(q)
 	}

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"encoding/json"
 	"net/http/httptest"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -36,9 +37,11 @@ func (fakeHistory) Trends() api.Trends {
 
 func TestWaitingMessagesOverHTTP(t *testing.T) {
 	n := newTestNode(t)
-	for _, path := range []string{"/topic/create?topic=t", "/pub?topic=t", "/pub?topic=t"} {
+	for _, path := range []string{"/topic/create?topic=t", "/pub?topic=t", "/pub?topic=t", "/pub?topic=t"} {
 		n.post(path, "x")
 	}
+	first, _, _ := n.api.Queues.FindTopic("t").Peek(1)
+	id, timestamp := first[0].ID.String(), strconv.FormatInt(first[0].Timestamp, 10)
 	for _, c := range []struct {
 		target string
 		status int
@@ -47,6 +50,11 @@ func TestWaitingMessagesOverHTTP(t *testing.T) {
 		{"/topic/waiting/drop?topic=none", 404, "TOPIC_NOT_FOUND"},
 		{"/channel/waiting/drop?topic=t&channel=none", 404, "CHANNEL_NOT_FOUND"},
 		{"/topic/waiting/drop?topic=t&id=zz", 400, "INVALID_ID"},
+		{"/topic/waiting/drop?topic=t&timestamp=1", 400, "INVALID_TIMESTAMP"},
+		{"/topic/waiting/drop?topic=t&timestamp=&id=" + id, 400, "INVALID_TIMESTAMP"},
+		{"/topic/waiting/drop?topic=t&timestamp=1&timestamp=2&id=" + id, 400, "INVALID_TIMESTAMP"},
+		{"/topic/waiting/drop?topic=t&timestamp=1&id=" + id, 200, `{"messages":0}`},
+		{"/topic/waiting/move?topic=t&to=v&timestamp=" + timestamp + "&id=" + id, 200, `{"messages":1}`},
 		{"/topic/waiting/move?topic=t&to=t", 400, "INVALID_TO"},
 		{"/topic/waiting/return?topic=t", 200, `{"messages":0}`},
 		{"/topic/waiting/move?topic=t&to=u", 200, `{"messages":2}`},

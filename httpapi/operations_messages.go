@@ -9,6 +9,7 @@ import (
 var (
 	peekMaxArg = openapi.Number("max", "messages, 1 to 100; 10 by default. Of a body 64 KiB are shown")
 	idsArg     = openapi.Text("id", "only these messages; `ids`, `id[]` and ids in the body are refused").Repeated()
+	timesArg   = openapi.Text("timestamp", "tells messages with equal ids apart: one for each `id`, in their order, in Unix nanoseconds").Repeated()
 	clientArg  = openapi.Text("client", "only those in flight to this remote address")
 	relayedArg = openapi.Switch("relayed", "false leaves out the messages that other nodes store; give it if you call every node, "+
 		"or a job may be taken back twice")
@@ -153,7 +154,7 @@ var (
 		ID: "moveFromChannel", Route: "POST /channel/waiting/move", Tag: openapi.Messages,
 		Summary: "Move a channel's waiting messages on this node to another topic",
 		Details: "Deferred messages stay, unless `id` names them. A drop then also takes those in flight.",
-		Args:    []openapi.Arg{topicArg, channelArg, toArg, idsArg, originArg},
+		Args:    []openapi.Arg{topicArg, channelArg, toArg, idsArg, timesArg, originArg},
 		Answer:  api.Affected{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 409: "BUSY"},
 	}
@@ -161,7 +162,7 @@ var (
 		ID: "dropFromChannel", Route: "POST /channel/waiting/drop", Tag: openapi.Messages,
 		Summary: "Drop a channel's waiting messages on this node",
 		Details: opMoveFromChannel.Details,
-		Args:    []openapi.Arg{topicArg, channelArg, idsArg, originArg},
+		Args:    []openapi.Arg{topicArg, channelArg, idsArg, timesArg, originArg},
 		Answer:  api.Affected{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 409: "BUSY"},
 	}
@@ -171,7 +172,7 @@ var (
 		ID: "moveFromTopic", Route: "POST /topic/waiting/move", Tag: openapi.Messages,
 		Summary: "Move a topic's waiting messages on this node to another topic",
 		Details: "These wait because the topic is paused or has no channel. Deferred ones go too.",
-		Args:    []openapi.Arg{topicArg, toArg, idsArg, originArg},
+		Args:    []openapi.Arg{topicArg, toArg, idsArg, timesArg, originArg},
 		Answer:  api.Affected{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND", 409: "BUSY"},
 	}
@@ -179,7 +180,7 @@ var (
 		ID: "dropFromTopic", Route: "POST /topic/waiting/drop", Tag: openapi.Messages,
 		Summary: "Drop a topic's waiting messages on this node",
 		Details: opMoveFromTopic.Details,
-		Args:    []openapi.Arg{topicArg, idsArg, originArg},
+		Args:    []openapi.Arg{topicArg, idsArg, timesArg, originArg},
 		Answer:  api.Affected{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND", 409: "BUSY"},
 	}

@@ -46,7 +46,7 @@ func IdentityOf(m *api.FoundMessage) Identity {
 	return Identity{m.Topic, m.ID, m.Timestamp.UnixNano()}
 }
 
-// Choice holds the letters to send back or drop. They are chosen first and then taken by id, so that a user agrees to a number, and
+// Choice holds the letters to send back or drop. They are chosen first and then taken by Identity, so that a user agrees to a number, and
 // a letter that fails again meanwhile is not taken twice.
 type Choice struct {
 	// Skipped counts the letters that cannot be taken, by reason.
@@ -59,8 +59,10 @@ type Choice struct {
 	Plan api.Plan
 
 	sendBack bool
-	ids      map[Queue][]string
 	letters  map[Identity]bool
+
+	// inQueue lists the letters of each queue, once for each copy there.
+	inQueue map[Queue][]Identity
 
 	// splitsByOrigin gives each channel an action of its own, which is slower. Repeats need that: a node that fails
 	// for one channel also keeps the letters that it has just sent to another, and would send them each time.
@@ -70,7 +72,7 @@ type Choice struct {
 // NewChoice returns an empty choice of letters to send back or, without sendBack, to drop.
 func NewChoice(sendBack bool) *Choice {
 	return &Choice{
-		sendBack: sendBack, ids: map[Queue][]string{}, letters: map[Identity]bool{},
+		sendBack: sendBack, inQueue: map[Queue][]Identity{}, letters: map[Identity]bool{},
 		Skipped: map[string]int64{}, Origins: map[string]bool{},
 	}
 }
@@ -116,7 +118,7 @@ func (ch *Choice) Add(m *api.FoundMessage) error {
 		}
 		for _, p := range waiting {
 			q := Queue{p.Node, p.Address, m.Topic, p.Channel, origin}
-			ch.ids[q] = append(ch.ids[q], m.ID)
+			ch.inQueue[q] = append(ch.inQueue[q], IdentityOf(m))
 		}
 	}
 	return nil
@@ -142,7 +144,7 @@ func (ch *Choice) kind() admin.Kind {
 
 // Needs returns the rights to the queues in which the chosen letters wait.
 func (ch *Choice) Needs() (all []access.Need) {
-	for q := range ch.ids {
+	for q := range ch.inQueue {
 		all = append(all, ch.kind().Need(q.topic, q.channel))
 	}
 	return all
@@ -213,8 +215,11 @@ func (ch *Choice) remaining(search Search) (*Choice, error) {
 // failure is not one that a change of leader causes.
 func (ch *Choice) take(perform Perform) (n int64, mayRepeat bool, failed error) {
 	mayRepeat = true
-	for q, ids := range ch.ids {
-		act := admin.Action{Kind: ch.kind(), Topic: q.topic, Channel: q.channel, IDs: ids}
+	for q, letters := range ch.inQueue {
+		act := admin.Action{Kind: ch.kind(), Topic: q.topic, Channel: q.channel}
+		for _, l := range letters {
+			act.IDs, act.Timestamps = append(act.IDs, l.id), append(act.Timestamps, time.Unix(0, l.time).UTC())
+		}
 		for _, part := range admin.SplitByIDs(act) {
 			r, err := perform(q, part)
 			n += r.Messages()

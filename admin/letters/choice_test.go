@@ -11,6 +11,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -37,7 +38,7 @@ func TestStatusSaysWhetherANodeIsUnavailable(t *testing.T) {
 func waitingOn(node string, ids ...string) (all []api.FoundMessage) {
 	for _, id := range ids {
 		all = append(all, api.FoundMessage{
-			Topic: "dead", ID: id, Letter: &api.Letter{Topic: "t", Channel: "c"},
+			Topic: "dead", ID: id, Timestamp: time.Unix(0, 5), Letter: &api.Letter{Topic: "t", Channel: "c"},
 			Places: []api.Location{{Node: node, Channel: "kept", State: api.Waiting}},
 		})
 	}
@@ -127,7 +128,8 @@ func TestChoiceDoesWhatItAnnounces(t *testing.T) {
 			got = act
 			return answer(http.StatusOK, 1)
 		}, finding(nil, errors.New("a needless search")))
-		if want := (admin.Action{Kind: kind, Topic: "dead", Channel: "kept", IDs: []string{"1"}}); n != 1 || err != nil || !reflect.DeepEqual(got, want) {
+		want := admin.Action{Kind: kind, Topic: "dead", Channel: "kept", IDs: []string{"1"}, Timestamps: []time.Time{time.Unix(0, 5).UTC()}}
+		if n != 1 || err != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%s: got %d and %v from the action %+v", kind, n, err, got)
 		}
 	}

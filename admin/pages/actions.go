@@ -25,7 +25,9 @@ func parseAction(req *http.Request) admin.Action {
 		Delete: req.FormValue("delete") != "",
 		To:     strings.TrimSpace(req.FormValue("to")), From: req.FormValue("from"), Client: req.FormValue("client"), Pattern: strings.TrimSpace(req.FormValue("pattern")),
 	}
-	a.IDs, a.Nodes = req.Form["id"], req.Form["node"] // empty values stay, because without them an action takes all
+	// Empty values stay, because without them an action takes all.
+	a.IDs, a.Timestamps = parseChosen(req.Form["id"])
+	a.Nodes = req.Form["node"]
 	if a.Kind == admin.CreateTopic || a.Kind == admin.CreateChannel || a.Kind == admin.Publish {
 		a.Nodes = formValues(req, "node") // these forms offer any node as an empty value
 	}
@@ -103,6 +105,15 @@ type confirmation struct {
 
 	// Switch is nil unless a change of a policy only switches an entry of a schedule.
 	Switch *entrySwitch
+}
+
+// Chosen returns the values that name the action's messages in its form.
+func (q confirmation) Chosen() []string {
+	all := slices.Clone(q.IDs)
+	for i := range min(len(all), len(q.Timestamps)) {
+		all[i] = formatChosen(all[i], q.Timestamps[i])
+	}
+	return all
 }
 
 // On returns the nodes that the action concerns.

@@ -71,6 +71,30 @@ func TestGroupActionTakesOnlyTheConfirmedLetters(t *testing.T) {
 	}
 }
 
+func TestEveryWayToTakeALetterNamesItsTimestamp(t *testing.T) {
+	found := lettersWith("timeout", "malformed")
+	found.Messages[1].ID = found.Messages[0].ID
+	var taken []string
+	h := site(t, singleNode(fakeNode{"GET /messages/find": found, "POST /topic/waiting/return": func(req *http.Request) any {
+		taken = append(taken, req.FormValue("id")+" at "+req.FormValue("timestamp"))
+		return api.Affected{Messages: 1}
+	}}), access.Admin)
+	source := func(path string) string { return serve(t.Context(), h, "GET", path) }
+	const chosen = "0-1000000000"
+	const link, field = "/actions/send-back?id=" + chosen, `name="id" value="` + chosen + `"`
+	if list := source("/messages?topic=orders"); !strings.Contains(list, link) || !strings.Contains(list, field) {
+		t.Errorf("the list lacks the link or the checkbox: %s", list)
+	}
+	if form := source(link + "&topic=orders"); !strings.Contains(form, field) {
+		t.Errorf("the confirmation lacks the timestamp: %s", form)
+	}
+	send(t, h, "/actions/send-back", "topic=orders&node=n1&id="+chosen)
+	send(t, h, "/dead-letters/send-back?group="+letters.GroupKey(&found.Messages[1]), "count=1&last=1000000000")
+	if got := strings.Join(taken, ", "); got != "0 at 1000000000, 0 at 1000000000" {
+		t.Errorf("the node was asked for %s", got)
+	}
+}
+
 // lettersWith returns a letter of t/c for each error, the oldest first. They wait in orders.
 func lettersWith(errors ...string) (found api.Found) {
 	for i, text := range errors {

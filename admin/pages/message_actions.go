@@ -3,6 +3,9 @@ package pages
 import (
 	"cmp"
 	"slices"
+	"strconv"
+	"strings"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -51,13 +54,34 @@ func (a messageAction) applies(v *visit, m api.FoundMessage, where api.Location)
 	return true
 }
 
+// formatChosen names a message in a link or form. It adds the timestamp to the id, because messages can share
+// an id, and a checkbox has only one value.
+func formatChosen(id string, timestamp time.Time) string {
+	return id + "-" + strconv.FormatInt(timestamp.UnixNano(), 10)
+}
+
+// Chosen returns the value of the message's checkbox.
+func (m foundMessage) Chosen() string { return formatChosen(m.ID, m.Timestamp) }
+
+// parseChosen reads values of formatChosen, or bare ids. It takes any other text for an id, which the action refuses.
+func parseChosen(values []string) (ids []string, timestamps []time.Time) {
+	for _, value := range values {
+		id, rest, _ := strings.Cut(value, "-")
+		if at, err := strconv.ParseInt(rest, 10, 64); err == nil {
+			value, timestamps = id, append(timestamps, time.Unix(0, at).UTC())
+		}
+		ids = append(ids, value)
+	}
+	return ids, timestamps
+}
+
 // actionsOn returns the links to what the user can do with a message in one queue.
 func (p *Pages) actionsOn(v *visit, m api.FoundMessage, where api.Location) (all []link) {
 	for _, a := range messageActions {
 		if a.applies(v, m, where) {
 			all = append(all, link{
 				Label: a.one, Of: m.ID + " in " + queueName(m.Topic, where.Channel),
-				Path: p.actionLink(a.kind, "topic", m.Topic, "channel", where.Channel, "id", m.ID),
+				Path: p.actionLink(a.kind, "topic", m.Topic, "channel", where.Channel, "id", formatChosen(m.ID, m.Timestamp)),
 			})
 		}
 	}

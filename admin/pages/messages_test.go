@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -44,7 +45,7 @@ func FuzzFilterKeepsItsMeaningWhenSentAgain(f *testing.F) {
 	})
 }
 
-var actionOnOne = regexp.MustCompile(`/actions/([a-z-]+)\?channel=billing&amp;id=00000000000000a1&amp;topic=orders`)
+var actionOnOne = regexp.MustCompile(`/actions/([a-z-]+)\?channel=billing&amp;id=00000000000000a1-7&amp;topic=orders`)
 
 func TestARowOffersWhatItsStateAndTheRightsAllow(t *testing.T) {
 	letter := &api.Letter{Topic: "refunds", Channel: "bank"}
@@ -63,7 +64,7 @@ func TestARowOffersWhatItsStateAndTheRightsAllow(t *testing.T) {
 		{admin.Operator, api.InFlight, nil, "requeue"},
 	} {
 		node := singleNode(fakeNode{"GET /messages/find": api.Found{Messages: []api.FoundMessage{
-			{Topic: "orders", ID: "00000000000000a1", Letter: c.letter, Places: []api.Location{{Channel: "billing", State: c.state}}},
+			{Topic: "orders", ID: "00000000000000a1", Timestamp: time.Unix(0, 7), Letter: c.letter, Places: []api.Location{{Channel: "billing", State: c.state}}},
 		}}})
 		_, page := read(t, site(t, node, c.role), "/messages")
 		kinds := mapSlice(actionOnOne.FindAllStringSubmatch(page, -1), func(match []string) string { return match[1] })

@@ -23,6 +23,9 @@ type Withdrawal struct {
 	// waiting messages are selected.
 	IDs []message.ID
 
+	// Timestamps tells messages with equal ids apart. It is empty, or has the timestamp for each of IDs.
+	Timestamps []int64
+
 	// To names a topic that gets them as new messages.
 	To string
 
@@ -65,15 +68,32 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, w Withdrawal) (n int, err error)
 
 func (w Withdrawal) drops() bool { return !w.Back && w.To == "" }
 
+// named returns a filter for the messages that IDs and Timestamps name.
+func (w Withdrawal) named() filter {
+	if len(w.Timestamps) == 0 {
+		ids := idSet(w.IDs)
+		return func(m *message.Message) bool { return ids[m.ID] }
+	}
+	type name struct {
+		id        message.ID
+		timestamp int64
+	}
+	chosen := make(map[name]bool, len(w.IDs))
+	for i := range min(len(w.IDs), len(w.Timestamps)) {
+		chosen[name{w.IDs[i], w.Timestamps[i]}] = true
+	}
+	return func(m *message.Message) bool { return chosen[name{m.ID, m.Timestamp}] }
+}
+
 // selectionOf returns which messages a user's move or drop applies to: those with the given ids, or
 // else all that wait. It leaves out dead letters that w spares, or that are to be sent back and
 // cannot be.
 func (b *Broker) selectionOf(w Withdrawal) selection {
 	sel := allWaiting
-	if ids := idSet(w.IDs); len(ids) > 0 {
-		sel = selection{states: notInFlight, wants: func(m *message.Message) bool { return ids[m.ID] }}
+	if len(w.IDs) > 0 {
+		sel = selection{states: notInFlight, wants: w.named()}
 		sel.lowestID = slices.Min(w.IDs)
-		sel.limit = len(w.IDs) // not len(ids): if messages share an id, w.IDs repeats it
+		sel.limit = len(w.IDs) // if messages share an id, w.IDs repeats it
 		if w.drops() {         // a message that keeps failing may be in flight just now
 			sel.states = anyState
 		}

@@ -144,6 +144,29 @@ func TestLettersWithEqualIDsGoBackToTheirOwnChannels(t *testing.T) {
 	})
 }
 
+func TestTimestampsTellMessagesWithEqualIDsApart(t *testing.T) {
+	for name, memory := range map[string]int64{"in memory": 100, "on disk": 0} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				o := testOptions(t)
+				o.MemQueueSize = memory
+				b := loadBroker(t, o)
+				topic := topicOf(t, b, "dead")
+				c := channelOf(t, topic, "c")
+				if err := c.Accept([]message.Message{
+					{ID: 7, Timestamp: 2, Body: "stays"}, {ID: 7, Timestamp: 1, Body: "goes"}, {ID: 8, Timestamp: 2, Body: "goes too"},
+				}); err != nil {
+					t.Fatal(err)
+				}
+				if n, err := b.Withdraw(topic, c, Withdrawal{IDs: []message.ID{7, 8}, Timestamps: []int64{1, 2}}); n != 2 || err != nil {
+					t.Fatalf("dropped %d, %v", n, err)
+				}
+				wantBodies(t, drain(t, c), "stays")
+			})
+		})
+	}
+}
+
 func TestDropOldestSparesMessagesThatAreBeingMoved(t *testing.T) {
 	for _, memory := range []int64{0, 100} {
 		for _, channel := range []string{"", "c"} {
