@@ -75,6 +75,7 @@ func (s *MeshState) Counter() *Counter {
 
 // Topic returns the details of a topic.
 func (a *Admin) Topic(ctx context.Context, name string) (*TopicDetail, error) {
+	ctx = a.freshIfMarked(ctx)
 	s, err := a.stateWith(ctx, name)
 	if err != nil {
 		return nil, err

@@ -1,13 +1,18 @@
 package pages
 
 import (
+	"io"
+	"net/http"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 func TestATickNeedsAttentionOnceItIsLaterThanAFailover(t *testing.T) {
@@ -82,4 +87,28 @@ func TestPagesSayWhatAnEarlierReleaseCannotDo(t *testing.T) {
 	if text := send(t, pages, "/actions/reschedule-job", "topic=orders&id=00000000000000a1&due=2h"); !strings.Contains(text, "release is too old") {
 		t.Errorf("after a reschedule: %s", text)
 	}
+}
+
+func TestSwitchKeepsAnEntryThatWasJustAdded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) { // no cache expires meanwhile
+		var schedule atomic.Value
+		var change []byte
+		pages := site(t, singleNode(fakeNode{
+			"GET /policy": func(*http.Request) any {
+				return api.Policies{Rules: []api.PolicyRule{{Pattern: "orders", Source: policy.Mesh, Policy: policy.Policy{"schedule": schedule.Load().(string)}}}}
+			},
+			"POST /policy/preview": api.PolicyChange{},
+			"POST /policy/change": func(req *http.Request) any {
+				change, _ = io.ReadAll(req.Body)
+				return api.PolicyChange{}
+			},
+		}), admin.AdminRole)
+		schedule.Store("@daily")
+		read(t, pages, "/topics/orders")
+		schedule.Store("@daily; @hourly")
+		text := send(t, pages, "/actions/change-policy", "pattern=orders&entry=@daily&switch=off")
+		if !strings.Contains(string(change), "off @daily; @hourly") {
+			t.Errorf("the node got %q, and the page says: %s", change, text)
+		}
+	})
 }
