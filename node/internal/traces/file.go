@@ -23,7 +23,7 @@ const (
 	shortestPause  = 2 * time.Second
 	bytesPerSecond = 200 << 10
 
-	// refreshInterval is how often the File saves examples that have only replaced older ones. Those
+	// refreshInterval is how often the File saves floods, and examples that have only replaced older ones. Those
 	// must leave the disk too, because they may hold a secret that no command shows any more.
 	refreshInterval = 30 * time.Minute
 )

@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"os"
 	"reflect"
+	"slices"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -180,4 +181,61 @@ func TestADeleteIsSavedSoonAndAStopSavesNewerExamples(t *testing.T) {
 			t.Errorf("after a stop, the file has %+v", got)
 		}
 	})
+}
+
+func TestOnlyAFloodOfLikeErrorsIsSavedLate(t *testing.T) {
+	inFrames := func(short string) *Example { return example(short, raisedAt(1, short, 9)) }
+	bare := func(short string) *Example { return example(short, short) }
+	for name, c := range map[string]struct {
+		trace  func(short string) *Example
+		floods []string
+	}{
+		"a name":      {inFrames, []string{"KeyError: no customer %"}},
+		"no frames":   {bare, []string{"no customer %"}},
+		"mostly name": {bare, []string{"unknown % x% y%"}},
+		"two floods":  {inFrames, []string{"failed: no customer %", "failed: host % is down"}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			var saves atomic.Int32
+			f := load(dir)
+			f.checkRoom = func(int64) error {
+				saves.Add(1)
+				return nil
+			}
+			go f.Run(t.Context())
+			next := 1000
+			flood := func(n int) (last string) {
+				for range n {
+					next++
+					last = strings.ReplaceAll(c.floods[next%len(c.floods)], "%", word(next))
+					f.store.Add(jobs, c.trace(last))
+					time.Sleep(2 * shortestPause)
+				}
+				return last
+			}
+			wantSaved := func(short string) {
+				t.Helper()
+				synctest.Wait()
+				if !slices.ContainsFunc(load(dir).store.Of(jobs), func(kept api.Trace) bool { return kept.Error == short }) {
+					t.Errorf("%s: %q is not saved", name, short)
+				}
+			}
+			flood(3 * maxPerKind)
+			saves.Store(0)
+			if flood(100); saves.Load() > 0 {
+				t.Errorf("%s: the flood has caused %d saves", name, saves.Load())
+			}
+			for _, other := range []*Example{c.trace("failed: rare"), c.trace("failed: no memory"), example("elsewhere", raisedAt(2, "", 9))} {
+				f.store.Add(jobs, other)
+				flood(1)
+				wantSaved(other.Error)
+			}
+			time.Sleep(floodPause)
+			wantSaved(flood(1))
+			last := flood(2)
+			time.Sleep(time.Hour)
+			wantSaved(last)
+		})
+	}
 }

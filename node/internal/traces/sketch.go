@@ -3,6 +3,7 @@ package traces
 import (
 	"cmp"
 	"encoding/binary"
+	"iter"
 	"math/bits"
 	"slices"
 )
@@ -38,6 +39,27 @@ type sketch [sketchBits / 64]uint64
 func (s *sketch) add(d digest) { s[d%sketchBits/64] |= 1 << (d % 64) }
 
 func (s *sketch) has(feature int) bool { return s[uint(feature)/64]&(1<<(uint(feature)%64)) != 0 }
+
+// countShared returns how many features two sketches have in common.
+func (s *sketch) countShared(other *sketch) (n int) {
+	for i := range s {
+		n += bits.OnesCount64(s[i] & other[i])
+	}
+	return n
+}
+
+// without returns the features that another sketch lacks.
+func (s *sketch) without(other *sketch) iter.Seq[int] {
+	return func(yield func(int) bool) {
+		for i := range s {
+			for set := s[i] &^ other[i]; set != 0; set &= set - 1 {
+				if !yield(64*i + bits.TrailingZeros64(set)) {
+					return
+				}
+			}
+		}
+	}
+}
 
 // mostRedundant returns the example that is missed least. all has the oldest first.
 //

@@ -5,6 +5,7 @@
 //	trace.go   cleans a text, and says which traces are the same
 //	store.go   the bounds, and which channel gives way
 //	sketch.go  which of its traces gives way
+//	flood.go   which new traces need not be saved at once
 //	file.go    saves them in the background
 package traces
 
@@ -12,6 +13,7 @@ import (
 	"cmp"
 	"slices"
 	"sync"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -70,6 +72,9 @@ type channel struct {
 	examples []*Example
 
 	bytes int
+
+	// flooded is the time of the last new trace that was like many others.
+	flooded time.Time
 }
 
 func (c *channel) isSaved() bool {
@@ -103,7 +108,7 @@ func (s *Store) Add(name api.QueueName, e *Example) {
 	s.resize(c, e.bytes())
 	if replaced != nil {
 		s.remove(c, replaced) // this can wait for the next save, or one recurring error would keep the disk busy
-	} else if c.isSaved() {
+	} else if c.isSaved() && !c.continuesFlood(e) { // so can a flood
 		sleep.Signal(s.changed)
 	}
 	for len(c.examples) > maxPerChannel || c.bytes > s.limit/channelDivisor {

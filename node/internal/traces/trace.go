@@ -69,6 +69,9 @@ type Example struct {
 	// kind covers the reason, the short error without ids, and the positions in the source.
 	kind digest
 
+	// place covers those positions alone.
+	place digest
+
 	// features has the words and positions of the text, and a few digests of the whole.
 	features sketch
 }
@@ -95,7 +98,7 @@ func NewExample(t api.Trace) *Example {
 		plaintext.EachWordWithoutIDs(line[len(position):], add)
 	}
 	row := digestOf(t.Reason).with(digestOf(plaintext.WithoutIDs(t.Error)))
-	e.kind = row.with(place)
+	e.kind, e.place = row.with(place), place
 	e.Fingerprint = fmt.Sprintf("%016x", uint64(whole.with(e.kind)))
 
 	// By these, a trace that only adds something to the text of a flood also lacks one of its features.
