@@ -63,12 +63,39 @@ func (t *Topic) Enforce() {
 		c.unlockAndDispatch()
 	}
 	t.trimIfRefusing()
+	if p != nil && !p.Replace.IsZero() && t.Away() && t.hasPublishers() {
+		go t.settleAfterPublishers()
+	}
 	t.startMigration()                         // moves older messages into the journal of a durable topic
 	err = errors.Join(err, t.durable.Settle()) // releases what only earlier policies needed
 	if err != nil && !t.route.Load().exiting {
 		t.options.Log.Error("failed to make a topic durable or ordinary, retrying", "topic", t.name, "err", err)
 		time.AfterFunc(enforceRetry, t.Enforce)
 	}
+}
+
+// settleAfterPublishers sends the jobs that are still being stored under an earlier policy to the topic's home, where
+// alone replace finds them. It does without AwaitPublishers, which would hold up the publishes that this node only
+// passes on for as long as its disk stalls.
+func (t *Topic) settleAfterPublishers() {
+	const pause = 50 * time.Millisecond
+	for t.hasPublishers() && !t.route.Load().exiting {
+		time.Sleep(pause)
+	}
+	t.enforcing.Lock()
+	defer t.enforcing.Unlock()
+	if !t.route.Load().exiting && t.durable.Settle() != nil {
+		time.AfterFunc(enforceRetry, t.Enforce) // that logs the error if it recurs
+	}
+}
+
+// hasPublishers reports whether a publish is in progress. It never blocks.
+func (t *Topic) hasPublishers() bool {
+	if !t.publishing.TryLock() {
+		return true
+	}
+	t.publishing.Unlock()
+	return false
 }
 
 // setPolicy makes the channel follow a policy. c.mu is held.

@@ -5,10 +5,12 @@ import (
 	"fmt"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -293,6 +295,40 @@ func TestIDsThatAreAllZeroAreReportedAsMissing(t *testing.T) {
 		putBodies(t, tp, slices.Repeat([]string{`{"id":0}`}, 3)...)
 		if got := b.topicStats(tp).MissingFields; got["replace"] != "/id" {
 			t.Errorf("got %v", got)
+		}
+	})
+}
+
+func TestJobThatIsBeingStoredAsReplaceIsSetMustMoveHome(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disk testdisk.Disk
+		b := durableBroker(t, t.TempDir(), synced, func(o *queue.Options) { o.Disk = &disk })
+		tp, _ := durableChannel(t, b, "orders", "billing")
+		var mustMove atomic.Bool
+		b.js.OnMovePending = func(*queue.Topic) { mustMove.Store(true) }
+		stall := make(chan struct{})
+		disk.Before(func(op testdisk.Op, _ string) error {
+			if op == testdisk.Sync {
+				<-stall
+			}
+			return nil
+		})
+		stored := make(chan error, 1)
+		go func() { stored <- tp.Put([]message.Message{{Body: "a1"}}) }()
+		synctest.Wait()
+
+		elsewhere := limitsOf(t, replaceByLetter+"durability=fsync home=node/other")
+		elsewhere.HomeSafety = elsewhere.Safety()
+		b.setPolicy(elsewhere) // it must not wait for the disk
+		time.Sleep(time.Minute)
+		if err := tp.Put([]message.Message{{Body: "b1"}}); !errors.Is(err, queue.ErrAway) || mustMove.Load() {
+			t.Errorf("during the stall, a publish gets %v, and the mover has work: %v", err, mustMove.Load())
+		}
+		close(stall)
+		must(t, <-stored)
+		time.Sleep(time.Second)
+		if !mustMove.Load() {
+			t.Error("the job stays where no cancel finds it")
 		}
 	})
 }
