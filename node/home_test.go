@@ -311,6 +311,35 @@ func TestPublishThatLooksForItsHomeGoesToTheNewOne(t *testing.T) {
 	})
 }
 
+func TestPublishThatAwaitsAHandoverGoesHomeIfReplaceIsSetAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, home, _ := awayAndHome(t, policy.Policy{"replace": "body", "durability": "disk"})
+		must(t, away.publish("first")) // so that the mesh records the home
+		change := func(c policy.Change) {
+			c.Verb, c.Pattern = policy.Merge, "t"
+			_, err := home.ChangePolicy(t.Context(), c)
+			must(t, err)
+			syncRegistries(t, away, home)
+			away.policies.Apply()
+		}
+		change(policy.Change{Unset: []string{"replace", "home"}})
+		part, err := away.o.Queues.Journals.Part("disk", "t")
+		must(t, err)
+		synctest.Wait() // or package homes would show it again at once
+		part.Hide()
+		home.broker.Refuse(errors.New("busy")) // so that the publish is not just forwarded
+		published := make(chan error, 1)
+		go func() { published <- away.publish("x") }()
+		synctest.Wait()
+		home.broker.Refuse(nil)
+		change(policy.Change{Set: policy.Policy{"replace": "body", "home": "2"}})
+		must(t, part.Show(""))
+		if err := <-published; err != nil || !slices.Equal(home.contents(), []string{"t 2"}) {
+			t.Errorf("got %v, and the home has %q; want both messages there", err, home.contents())
+		}
+	})
+}
+
 func TestHomeGoesOnUntilItIsSafer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		away, home, _ := awayAndHome(t, policy.Policy{"key": "topic"})
