@@ -322,3 +322,28 @@ func TestOtherBodiesAndForgottenIDsAreCounted(t *testing.T) {
 		}
 	})
 }
+
+func TestRetriesObeyALoweredLimit(t *testing.T) {
+	withKeys(t, byLetter+"key-in-flight=6", func(t *testing.T, b *testBroker, tp *queue.Topic, c *queue.Channel) {
+		s := subscribe(t, c, 10)
+		jobs := []string{"a1", "a2", "a3", "a4", "a5", "a6"}
+		putBodies(t, tp, jobs...)
+		running := wantNow(t, s, jobs...)
+		b.setPolicy(limitsOf(t, byLetter+"key-in-flight=2"))
+		s.Requeue(message.IDs(running[:4]), make([]time.Duration, 4), noFailure(t))
+		wantNow(t, s) // two still run
+		s.Requeue(message.IDs(running[4:]), make([]time.Duration, 2), noFailure(t))
+		var finished []string
+		for range 3 {
+			got := takeNow(s)
+			if len(got) != 2 {
+				t.Fatalf("%q run together, want two", bodiesOf(got))
+			}
+			finishAll(t, s, got)
+			finished = append(finished, bodiesOf(got)...)
+		}
+		if slices.Sort(finished); !slices.Equal(finished, jobs) {
+			t.Errorf("%q are finished, want each job once", finished)
+		}
+	})
+}

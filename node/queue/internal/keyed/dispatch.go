@@ -138,16 +138,16 @@ func (ls *lanes) Due(m message.Message) bool {
 }
 
 // Deliver reports whether a consumer may get a message now, and counts that as a turn of its key. If
-// key-rate forbids it, the message goes back to the front of its lane.
+// key-rate or key-in-flight forbids it, the message goes back to the front of its lane.
 func (ls *lanes) Deliver(m *message.Message) bool {
-	if ls.pacer == nil && ls.weights == nil {
+	if ls.pacer == nil && ls.weights == nil && ls.strict() {
 		return true
 	}
 	l := ls.permitted[idOf(m)]
 	if l == nil { // it is not durable, or belongs to another node
 		return true
 	}
-	if ls.pacer != nil && !ls.spendRate(l, m.ID) {
+	if ls.isOverdrawn(l) || (ls.pacer != nil && !ls.spendRate(l, m.ID)) {
 		ls.parkFirst(*m)
 		return false
 	}
@@ -156,6 +156,10 @@ func (ls *lanes) Deliver(m *message.Message) bool {
 	}
 	return true
 }
+
+// isOverdrawn reports whether a key holds more permits than it may, as after its limit was lowered or after a restart.
+// Its retries must then give theirs up. Those of a strict lane do not, because they would be parked out of order.
+func (ls *lanes) isOverdrawn(l *lane) bool { return l.taken > ls.permits && !ls.strict() }
 
 // Answered lets the next message of a key proceed when a delivery has ended. If the message goes
 // back to its journal undelivered, evicted keys must be read again from there.

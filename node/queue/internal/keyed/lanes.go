@@ -313,8 +313,8 @@ func (ls *lanes) setBody(m *message.Message, body string) {
 	ls.bodyBytes += len(body)
 }
 
-// parkFirst puts a message back at the head of its key's queue, where it waits for its body or for
-// key-rate. It returns false, and does nothing, unless it was that message's turn.
+// parkFirst puts a message back at the head of its key's queue, where it waits for its body, for a
+// permit or for key-rate. It returns false, and does nothing, unless it was that message's turn.
 func (ls *lanes) parkFirst(m message.Message) bool {
 	l := ls.permitted[idOf(&m)]
 	if l != nil {
