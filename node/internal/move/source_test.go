@@ -149,3 +149,19 @@ func TestOnlyALogThatAnyNodeMayTakeWaitsForOtherBacklogs(t *testing.T) {
 		wantOnlyOn(t, to, from)
 	})
 }
+
+func TestCopyIsKeptWhileItsPageWaitsForTheLink(t *testing.T) {
+	inPair(t, "for minutes", func(t *testing.T, from, to testNode) {
+		busy, freeLink := context.WithCancel(t.Context())
+		from.fillLink(busy)
+		drained := make(chan error, 1)
+		go func() { drained <- from.drain(t.Context(), time.Now()) }()
+		for range 3 * abandonedAfter / time.Second {
+			time.Sleep(time.Second)
+			to.sweep(to.Topic("t"))
+		}
+		freeLink()
+		must(t, <-drained)
+		wantOnlyOn(t, to, from)
+	})
+}
