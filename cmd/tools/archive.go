@@ -26,6 +26,9 @@ import (
 // stopPause is the time that a stopping archive waits for more messages before it syncs.
 const stopPause = 50 * time.Millisecond
 
+// flushPause is the longest time for which a line stays in the buffer, where no reader of the file sees it.
+const flushPause = 100 * time.Millisecond
+
 // archive writes the messages of one topic to files, in the goroutine of run. It finishes a message after the fsync of its file.
 type archive struct {
 	tool  *toFileTool
@@ -49,10 +52,16 @@ func (a *archive) run(ctx context.Context) (err error) {
 	tick := time.NewTicker(a.tool.syncEvery)
 	defer tick.Stop()
 	onTick, stop := a.tick, ctx.Done()
+	var flushDue <-chan time.Time // nil unless a message has come since the last flush
 	for err == nil {
 		select {
 		case m := <-a.messages:
 			err = a.write(m)
+			if flushDue == nil {
+				flushDue = time.After(flushPause)
+			}
+		case <-flushDue:
+			flushDue, err = nil, a.flush()
 		case <-tick.C:
 			err = onTick()
 		case <-a.hangup:
@@ -130,6 +139,15 @@ func (a *archive) currentName(now time.Time) string {
 		a.name, a.nameAt = a.tool.layout.nameAt(a.topic, now), second
 	}
 	return a.name
+}
+
+// flush shows the buffered lines to readers of the file, and finishes no message. It leaves a compressed file alone,
+// which is readable only up to its last sync.
+func (a *archive) flush() error {
+	if a.file == nil || a.file.gz != nil {
+		return nil
+	}
+	return a.file.out.Flush()
 }
 
 // sync fsyncs the file and finishes the pending messages, newest first as nsq_to_file does.

@@ -23,6 +23,20 @@ func TestToFileHasWrittenWhatItFinishes(t *testing.T) {
 	}
 }
 
+func TestToFileShowsALineBeforeItsSync(t *testing.T) {
+	node, dir := startNsqd(t, nil, "a", "b"), t.TempDir()
+	run := start(t, ToFile(), silent, "t", "--sync-interval=1h", node.flag(), "--output-dir="+dir, "--filename-format=<TOPIC>")
+	testkit.Wait(t, "the lines", func() bool {
+		content, _ := os.ReadFile(filepath.Join(dir, "t"))
+		return string(content) == "a\nb\n"
+	})
+	node.want(t)
+	run.interrupt()
+	run.wantSuccess(t, true)
+	node.await(t, "FIN a", "FIN b")
+	checkContent(t, filepath.Join(dir, "t"), "a\nb\n")
+}
+
 func TestStoppedToFileHandsOverItsLastFile(t *testing.T) {
 	node, dir := startNsqd(t, nil, "a", "b"), t.TempDir()
 	run := start(t, ToFile(), silent, "t", node.flag(), "--output-dir="+dir, "--work-dir="+t.TempDir(), "--filename-format=t<REV>", "--rotate-size=1")
