@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"runtime"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -107,4 +108,25 @@ func TestFindPrefersTheLaterPublishToTheLaterArrival(t *testing.T) {
 		h.must(h.log.Publish(moved))
 		h.wantFound("a", "a2")
 	})
+}
+
+func TestFindReadsFewOfManyVersionsWhereverTheLatestIs(t *testing.T) {
+	const versions, size = 1000, 1000
+	for _, latestAt := range []int{0, 1, versions / 2, versions - 1} {
+		synctest.Test(t, func(t *testing.T) {
+			h := withoutChannels(t)
+			body := func(i int) string { return "a" + strconv.Itoa(i) + strings.Repeat(" ", size) }
+			for i := range versions {
+				late := h.one(body(i))
+				if late[0].Timestamp = int64(1 + i); i == latestAt {
+					late[0].Timestamp += versions
+				}
+				h.must(h.log.Publish(late))
+			}
+			h.wantFound("a", body(latestAt))
+			if n := testing.AllocsPerRun(3, func() { h.found("a") }); n > versions/4 {
+				t.Errorf("a find makes %v allocations, as if it read all versions", n)
+			}
+		})
+	}
 }

@@ -79,19 +79,12 @@ func (x *Index) planReschedule(old message.ID, m *message.Message) (*reschedulin
 }
 
 // entriesOf returns the messages that the index lists for an id, and leaves them there.
-func (x *Index) entriesOf(id digest) []entry {
+func (x *Index) entriesOf(id digest) (all []entry) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	return x.listed(id)
-}
-
-// listed is like entriesOf. x.mu is held.
-func (x *Index) listed(id digest) (all []entry) {
 	for _, l := range x.logs {
-		numbers := l.ids.take(id)
-		l.ids.put(id, numbers)
-		for _, number := range numbers {
-			all = append(all, entry{l.Topic, number})
+		for _, v := range l.ids.versionsOf(id) {
+			all = append(all, entry{l.Topic, v.number})
 		}
 	}
 	return all

@@ -1,6 +1,7 @@
 package replace
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"maps"
 	"slices"
@@ -31,13 +32,25 @@ type table struct {
 type shard struct {
 	single map[digest]uint64
 
-	// several holds the sorted numbers of each id that has more than one.
-	several map[digest][]uint64
+	// several holds the versions of each id that has more than one, sorted by number.
+	several map[digest][]version
 
 	// peak is the most ids that single has had. A map keeps that memory, so sweep rebuilds it when
 	// under half are left.
 	peak int
 }
+
+// version is one of the messages with an id.
+type version struct {
+	// number is its sequence number.
+	number uint64
+
+	// published is its timestamp, by which Find chooses among many versions without reading them. It is 0 if that is
+	// unknown. The table does not keep it for an id's only version.
+	published int64
+}
+
+func (v version) compare(other version) int { return cmp.Compare(v.number, other.number) }
 
 func (t *table) shardOf(id digest) *shard { return &t.shards[int(id[0])%len(t.shards)] }
 
@@ -47,46 +60,55 @@ func (t *table) has(id digest) bool {
 }
 
 // add records that a message has an id, unless that is known.
-func (t *table) add(id digest, number uint64) {
-	numbers := t.take(id)
-	if i, known := slices.BinarySearch(numbers, number); !known {
-		numbers = slices.Insert(numbers, i, number)
+func (t *table) add(id digest, v version) {
+	versions := t.take(id)
+	if i, known := slices.BinarySearchFunc(versions, v, version.compare); !known {
+		versions = slices.Insert(versions, i, v)
 	}
-	t.put(id, numbers)
+	t.put(id, versions)
 }
 
-// take removes an id, and returns its numbers.
-func (t *table) take(id digest) []uint64 {
+// take removes an id, and returns its versions.
+func (t *table) take(id digest) []version {
 	s := t.shardOf(id)
 	if number, found := s.single[id]; found {
 		delete(s.single, id)
 		t.len--
-		return []uint64{number}
+		return []version{{number: number}}
 	}
-	numbers := s.several[id]
+	versions := s.several[id]
 	delete(s.several, id)
-	t.len -= len(numbers)
-	return numbers
+	t.len -= len(versions)
+	return versions
 }
 
 // put undoes take.
-func (t *table) put(id digest, numbers []uint64) {
+func (t *table) put(id digest, versions []version) {
 	s := t.shardOf(id)
 	if s.single == nil {
-		s.single, s.several = map[digest]uint64{}, map[digest][]uint64{}
+		s.single, s.several = map[digest]uint64{}, map[digest][]version{}
 	}
-	if len(numbers) == 1 {
-		s.single[id] = numbers[0]
-	} else if len(numbers) > 1 {
-		s.several[id] = numbers
+	if len(versions) == 1 {
+		s.single[id] = versions[0].number
+	} else if len(versions) > 1 {
+		s.several[id] = versions
 	}
 	s.peak = max(s.peak, len(s.single))
-	t.len += len(numbers)
+	t.len += len(versions)
 }
 
-// forget removes those numbers of an id that are gone.
+// versionsOf returns the versions of an id, and leaves them in the table. The caller must not change them.
+func (t *table) versionsOf(id digest) []version {
+	s := t.shardOf(id)
+	if number, found := s.single[id]; found {
+		return []version{{number: number}}
+	}
+	return s.several[id]
+}
+
+// forget removes those versions of an id whose numbers are gone.
 func (t *table) forget(id digest, gone func(number uint64) bool) {
-	t.put(id, slices.DeleteFunc(t.take(id), gone))
+	t.put(id, slices.DeleteFunc(t.take(id), func(v version) bool { return gone(v.number) }))
 }
 
 // sweep is like forget for all ids of a shard, and frees its memory if most are gone.

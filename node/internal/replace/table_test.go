@@ -18,7 +18,7 @@ func TestMemoryOfAnID(t *testing.T) {
 	var ids table
 	before := heapBytes()
 	for n := 1; n <= 400_000; n++ {
-		ids.add(digestOf(strconv.Itoa(n)), uint64(n))
+		ids.add(digestOf(strconv.Itoa(n)), version{number: uint64(n)})
 		if n < 200_000 || n%20_000 != 0 {
 			continue
 		}
