@@ -15,7 +15,7 @@ type Clash struct {
 	Text string
 
 	// Disables is set if replace or schedule has no effect at all. Otherwise it fails only for some
-	// publishes.
+	// publishes or ticks.
 	Disables bool
 }
 
@@ -25,7 +25,11 @@ func (r Rules) Clashes() (all []Clash) {
 	x := NewIndex(r)
 	for _, topics := range x.jobPatterns() {
 		l := x.RulesOf(topics).withoutInherited(topics, "").asWritten()
-		for _, c := range []Clash{{topics, l.replaceIsOff(), true}, {topics, l.ticksFail(), true}, {topics, l.skipsReschedules(), false}} {
+		found := []Clash{{topics, l.replaceIsOff(), true}, {topics, l.ticksFail(), true}, {topics, l.skipsReschedules(), false}}
+		for _, text := range l.hiddenTicks() {
+			found = append(found, Clash{topics, text, false})
+		}
+		for _, c := range found {
 			covers := func(earlier Clash) bool { return earlier.Text == c.Text && Matches(earlier.Topics, topics) }
 			if c.Text != "" && !slices.ContainsFunc(all, covers) {
 				all = append(all, c)

@@ -86,3 +86,49 @@ func TestDeadLetterTopicKnowsWhetherItHasJobs(t *testing.T) {
 		}
 	}
 }
+
+func TestEntryThatAnotherReplacesAtOnceIsNamed(t *testing.T) {
+	const full, quick = `0 3 * * * {"job":"a","full":true}`, `@hourly {"job":"a"}`
+	const hidden = "`" + full + "` does not run when `" + quick + "` is due in the same second"
+	for _, tc := range []struct {
+		schedule, replace string
+		isHidden          bool
+	}{
+		{full + "; " + quick, "/job", true},
+		{full + `; @daily {"job":"b"}; ` + quick, "/job", true},
+		{full + "; " + quick, "/at", true},
+		{full + "; " + quick, "/job,/full", false},
+		{full + "; " + quick, "/other", false},
+		{full + "; " + quick, "off", false},
+		{full + "; off " + quick, "/job", false},
+		{"off " + full + "; " + quick, "/job", false},
+		{full + `; 30 * * * * {"job":"a"}`, "/job", false},
+		{full + `; @hourly {"job":"b"}`, "/job", false},
+		{`0 3 * * * {"job":"a"}; ` + quick, "/job", false},
+	} {
+		check := func(where string, said []string) {
+			t.Helper()
+			text := strings.Join(said, "\n")
+			if strings.Contains(text, hidden) != tc.isHidden || strings.Count(text, "does not run") != strings.Count(text, hidden) {
+				t.Errorf("%+v: %s says %q", tc, where, said)
+			}
+		}
+		schedule := Rule{Pattern: "t", Source: File, Policy: Policy{ScheduleSetting: tc.schedule}}
+		replace := Rule{Pattern: "*", Source: File, Policy: Policy{ReplaceSetting: tc.replace}}
+		for _, order := range [][2]Rule{{schedule, replace}, {replace, schedule}} {
+			c := Change{Verb: Merge, Pattern: order[1].Pattern, Set: order[1].Policy}
+			notes, err := NewIndex(order[:1]).Around(c.Pattern, c.Set).Judge(c)
+			if err != nil {
+				t.Fatal(err)
+			}
+			check("the change of "+c.Pattern, notes)
+		}
+		var clashes []string
+		for _, c := range NewRules([]Rule{schedule, replace}).Clashes() {
+			if clashes = append(clashes, c.Text); c.Disables || c.Topics != "t" {
+				t.Errorf("%+v: got %+v", tc, c)
+			}
+		}
+		check("the list of clashes", clashes)
+	}
+}

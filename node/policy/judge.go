@@ -115,7 +115,7 @@ func (r Rules) notes(c Change, own Policy) (all []string) {
 		all = append(all, fmt.Sprintf("the config file still sets %v; to remove that, edit the file of each node", stillSet))
 	}
 	l := r.ForPattern(c.Pattern)
-	all = slices.Concat(all, noEffectNotes(own, l), c.Set.separatorNotes(), l.tickNotes(c))
+	all = slices.Concat(all, noEffectNotes(own, l), c.Set.separatorNotes(), l.tickNotes(c), r.hiddenTickNotes(c))
 	if n, err := strconv.Atoi(c.Set[retainBytes]); err == nil && n > 0 && n < 1e6 {
 		all = append(all, fmt.Sprintf("%s=%d has no unit, so it means bytes; write %[2]dMB or %[2]dGB for more", retainBytes, n))
 	}
