@@ -138,7 +138,7 @@ func (l loss) isExposedToCrash() bool {
 }
 
 func (l loss) exceededQuarter() bool {
-	return l.isUnsaved() && l.memory > l.m.capacity.size/4
+	return l.isUnsaved() && max(l.memory, l.m.capacity.memoryAtOverflow[l.node]) > l.m.capacity.size/4
 }
 
 func (l loss) grewAfterRefusals() bool { return l.isUnsaved() && l.lacking <= l.memoryGrowth() }
