@@ -18,7 +18,9 @@ const (
 	DropReleased    Fault = "drop-released"    // a release in the last attempt drops the message
 	KeepBatchWhole  Fault = "keep-batch-whole" // dead letters wait until their whole batch fits into their topic
 	SkipPolicyLock  Fault = "skip-policy-lock" // nodes change one policy at the same time
+	KeepJobsLocal   Fault = "keep-jobs-local"  // a node prefers its own busy consumers to the idle ones of other nodes
+	PreferBusy      Fault = "prefer-busy"      // a node prefers a busy consumer that has room to an idle one
 )
 
 var ofQueues = []Fault{SkipChannel, MissChannel, KeepEphemeral, DropTimedOut, ChangeID, ReverseBatch, RequeueToFront, KeepExpired, DeleteUnasked,
-	FilterFieldless, SkipRescue, SkipGrace, DisclaimAtStop, DropReleased, KeepBatchWhole, SkipPolicyLock}
+	FilterFieldless, SkipRescue, SkipGrace, DisclaimAtStop, DropReleased, KeepBatchWhole, SkipPolicyLock, KeepJobsLocal, PreferBusy}

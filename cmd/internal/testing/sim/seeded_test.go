@@ -97,6 +97,10 @@ var controls = map[string][]control{
 		{"with any client and durability", seeded.DisclaimAtStop, "grace", stopDuring("replicas=3", "work=8s by=http")},
 		{"touches count and its key stays held", seeded.DisclaimAtStop, "grace", stopDuring("replicas=3 key=topic home=node1", "answer=touch work=20s")},
 	},
+	"One queue": {
+		{"A channel is one queue", seeded.KeepJobsLocal, "idle", "workers-on-three-nodes-share-one-publisher"},
+		{"prefers the least busy", seeded.PreferBusy, "idle", "workers-get-nothing-behind-a-long-job"},
+	},
 	"Order": {
 		{"first in, first out", seeded.ReverseBatch, "order", "mesh; policy durability=disk; create; wait; publish count=5 by=tcp-batch; stop how=kill"},
 		{"Requeued, timed-out", seeded.RequeueToFront, "order", "mesh; create; publish count=3; consume answer=requeue; wait for=1s; close"},

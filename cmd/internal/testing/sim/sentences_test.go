@@ -23,7 +23,6 @@ var promises = map[string][]string{
 var withoutControl = map[string][]string{
 	"it leads to other sentences": {"What survives a node failure", "A new leader asks", "The price is",
 		"The exceptions to"},
-	"the model checks it for slow workers in scripts and plans, and no fault is seeded yet": {"A channel is one queue", "prefers the least busy"},
 	"it says what is not promised": {"may or may not be stored", "has a different id", "There is no order between", "may restore a deleted topic",
 		"is also redelivered if", "only when that journal has a leader",
 		"At most 64 MB", "a key has no order", "An id is forgotten early",

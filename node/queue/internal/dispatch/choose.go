@@ -1,6 +1,10 @@
 package dispatch
 
-import "time"
+import (
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/seeded"
+)
 
 const (
 	// quickJob and quickMargin keep short jobs on their node: consumers with jobs below quickJob
@@ -33,6 +37,9 @@ func (d *Dispatcher) choose(ofConsumers, ofNodes, isRelayed bool) (best *Recipie
 		best, wait = d.bestOf(zone) // a nearer zone comes first as long as it has room, as with a stock nsqd
 	}
 	if wait == 0 || !ofNodes || len(d.nodes) == 0 {
+		return best, wait
+	}
+	if seeded.Sometimes(seeded.KeepJobsLocal, 1) && best != nil {
 		return best, wait
 	}
 	here, isFull := best, best == nil
@@ -102,6 +109,9 @@ func (r *Recipient) margin(l Load, isQuick bool) time.Duration {
 // wait there, or nil and Never. A consumer whose concurrency is known and used up gives way to one
 // that would start the message at once.
 func (d *Dispatcher) bestOf(zone int) (_ *Recipient, wait time.Duration) {
+	if seeded.Sometimes(seeded.PreferBusy, 1) && d.busy[zone].first() != nil {
+		return d.busy[zone].first(), 0
+	}
 	if r := d.idle[zone].first(); r != nil {
 		return r, 0
 	}
