@@ -1,6 +1,6 @@
-# Finds what no single change should be blamed for: rare failures of tests and of the simulation, new finds of the fuzzers, and
-# vulnerabilities that were published since. It also does what .ci/run leaves out: the other platforms, the clients of all releases, and
-# the race detector on everything.
+# Finds what no single change should be blamed for: rare failures of tests, new finds of the fuzzers, and vulnerabilities that were
+# published since. It also does what .ci/run leaves out: the simulation's whole sweeps, the other platforms, the clients of all releases,
+# and the race detector on everything. It must be green for a release, so the search with new seeds is in search.yml.
 name: nightly
 on:
   schedule: [{cron: "17 2 * * *"}]
@@ -10,7 +10,7 @@ jobs:
   simulation:
     strategy:
       fail-fast: false
-      matrix: {target: [sim, sim-sweeps, sim-errors, workloads]} # new seeds, a crash or error at every moment, and plain NSQ
+      matrix: {target: [sim-sweeps, sim-errors, workloads]} # a crash or error at every moment, and plain NSQ
     runs-on: ubuntu-latest
     timeout-minutes: 120
     steps:
@@ -19,7 +19,7 @@ jobs:
       - uses: actions/setup-go@v7
         with: {go-version: "1.26", check-latest: true}
       - name: Simulate
-        run: mkdir -p "$TMPDIR" && make ${{ matrix.target }} SEARCH=45m
+        run: mkdir -p "$TMPDIR" && make ${{ matrix.target }}
         env:
           TMPDIR: ${{ runner.temp }}/sim
       - name: Keep the traces of failures
