@@ -1,61 +1,57 @@
+// Reads from what a handler has thrown all that its job's outcome and answer depend on.
 'use strict'
 
 const {constants} = require('node:os')
-const {GIVE_BACK, answerTo} = require('./answer.js')
-const {STOP_SIGNALS, stopSignalWithin} = require('./signals.js')
-const {causesOf, describe, isDeliberate} = require('./traces.js')
+const {STOP_SIGNALS} = require('./signals.js')
+const {causesOf, describe} = require('./traces.js')
+const {milliseconds} = require('./values.js')
 const {verdictOf} = require('./verdicts.js')
 
-/** @import {Delivery, State} from './delivery.js' */
-
-// A signal to the whole group can end a child first. This process has had its own by then.
-const NOTICE_MS = 1000
+// A node cuts a delay to its own limit, but cannot read one of several centuries.
+const LONGEST_DELAY_MS = 100 * 365 * 86_400_000
 
 /**
- * Answers the failed jobs of one worker, and logs them. A job keeps its attempt if the signal of a stop has
- * made it fail. A stop alone is no such excuse, or a program that stops after each failure would never give
- * up a bad job.
+ * @typedef {object} Failure
+ * @property {unknown} thrown
+ * @property {import('./outcome.js').Ending} ending
+ * @property {import('./answer.js').Answer} answer What the handler has asked for.
+ * @property {string} trace
+ * @property {boolean} isDeliberate Whether the handler has chosen the outcome, so that no alarm is due.
+ * @property {boolean} suggestsSignal
  */
-class Failures {
-  #label
-  #inFlight
-  #log
 
-  /**
-   * @param {string} label
-   * @param {import('./in-flight.js').InFlight} inFlight
-   * @param {import('./log.js').Log} log
-   */
-  constructor(label, inFlight, log) {
-    this.#label = label
-    this.#inFlight = inFlight
-    this.#log = log
+/**
+ * It throws nothing, because a job needs an answer whatever was thrown.
+ * @param {unknown} anything
+ * @param {string} [note] It follows the trace.
+ * @returns {Failure}
+ */
+function failureOf(anything, note = '') {
+  const thrown = unwrapped(anything)
+  const verdict = verdictOf(thrown)
+  const delayMs = verdict === 'Postpone' || verdict === 'Retry' ? delayOf(thrown) : undefined
+  if (verdict === 'Postpone' && delayMs !== undefined) {
+    const answer = {route: 'postpone', delayMs}
+    return {thrown, ending: 'postpone', answer, trace: verdict, isDeliberate: true, suggestsSignal: false}
   }
+  const described = describe(thrown)
+  const trace = described.trace + note
+  return {
+    thrown,
+    ending: verdict === 'Reject' ? 'reject' : 'error',
+    answer: {route: verdict === 'Reject' ? 'reject' : 'fail', delayMs, error: described.error, trace},
+    trace,
+    isDeliberate: verdict === 'Retry' || verdict === 'Reject',
+    suggestsSignal: suggestsSignal(thrown),
+  }
+}
 
-  /**
-   * Answers a job whose handler has thrown in a state. It never rejects.
-   * @param {Delivery} delivery
-   * @param {State} state
-   * @param {unknown} thrown
-   */
-  async answer(delivery, state, thrown) {
-    const subject = `job ${delivery.id} of ${this.#label}`
-    // Handlers throw anything to obey the time limit, even Postpone.
-    const cause = state === 'overdue' ? delivery.limitError : unwrapped(thrown)
-    const answer = answerTo(cause)
-    if (answer.route === 'postpone') {
-      this.#inFlight.answer(delivery, answer)
-    } else if (state === 'interrupted' || (suggestsSignal(cause) && (await stopSignalWithin(NOTICE_MS)))) {
-      this.#inFlight.answer(delivery, GIVE_BACK)
-      this.#log.warn(`${subject} was interrupted, and goes back: ${answer.trace}`)
-    } else {
-      // The frames of what the handler threw may show where it was waiting.
-      if (state === 'overdue' && thrown !== cause)
-        answer.trace += `\nIts handler then threw ${describe(thrown).trace}`
-      this.#inFlight.answer(delivery, answer)
-      const level = isDeliberate(cause) ? 'warn' : 'error'
-      this.#log[level](`${subject} failed in attempt ${delivery.attempts}: ${answer.trace}`)
-    }
+/** @param {any} thrown */
+function delayOf(thrown) {
+  try {
+    return Math.min(milliseconds('delayMs', thrown.delayMs), LONGEST_DELAY_MS)
+  } catch {
+    return undefined // A Retry needs none, and a subclass may set anything.
   }
 }
 
@@ -97,4 +93,4 @@ function suggestsSignal(thrown) {
   }
 }
 
-module.exports = {Failures}
+module.exports = {failureOf}

@@ -1,6 +1,5 @@
 'use strict'
 
-const {answerTo} = require('./answer.js')
 const {setDeadline} = require('./timers.js')
 
 /** @import {Delivery} from './delivery.js' */
@@ -9,30 +8,25 @@ const {setDeadline} = require('./timers.js')
 const GRACE_MS = 5000
 
 /**
- * Interrupts the jobs that outlast a worker's `timeLimitMs`, and answers for handlers that ignore that.
+ * Interrupts the jobs that outlast a worker's `timeLimitMs`, and gives up on handlers that ignore that.
  * It goes on during a stop, or frequent deploys would keep a job that hangs alive forever.
  */
 class TimeLimit {
-  /** How many handlers go on although their jobs have failed. Each keeps its place. */
-  stuck = 0
   #limitMs
-  #label
-  #inFlight
-  #log
+  #places
+  #endings
   #onStuck
 
   /**
    * @param {number} limitMs
-   * @param {string} label
-   * @param {import('./in-flight.js').InFlight} inFlight
-   * @param {import('./log.js').Log} log
-   * @param {() => void} onStuck Is called after each rise of `stuck`.
+   * @param {import('./places.js').Places} places
+   * @param {import('./endings.js').Endings} endings
+   * @param {() => void} onStuck Is called after a handler has become stuck.
    */
-  constructor(limitMs, label, inFlight, log, onStuck) {
+  constructor(limitMs, places, endings, onStuck) {
     this.#limitMs = limitMs
-    this.#label = label
-    this.#inFlight = inFlight
-    this.#log = log
+    this.#places = places
+    this.#endings = endings
     this.#onStuck = onStuck
   }
 
@@ -45,16 +39,11 @@ class TimeLimit {
   }
 
   /**
-   * Stops the clock of a job whose handler has ended in a state.
+   * Stops the clock of a job whose handler has ended.
    * @param {Delivery} delivery
-   * @param {import('./delivery.js').State | undefined} state
    */
-  release(delivery, state) {
+  unwatch(delivery) {
     clearTimeout(delivery.timer)
-    if (state !== 'stuck') return
-    this.stuck--
-    this.#inFlight.wake()
-    this.#log.warn(`the handler of job ${delivery.id} of ${this.#label} has ended after all`)
   }
 
   /** @param {Delivery} delivery */
@@ -64,19 +53,16 @@ class TimeLimit {
     error.name = 'TimeoutError'
     error.stack = `${error}` // JavaScript cannot tell where a promise waits.
     delivery.limitError = error
-    delivery.timer = setDeadline(() => this.#fail(delivery), GRACE_MS).unref()
+    delivery.timer = setDeadline(() => this.#giveUp(delivery), GRACE_MS).unref()
     delivery.interruption.abort(error)
   }
 
   /** @param {Delivery} delivery */
-  #fail(delivery) {
-    delivery.advance('giveUp')
+  #giveUp(delivery) {
+    const state = this.#places.giveUp(delivery)
+    if (!state) return
     delivery.lose()
-    this.stuck++
-    this.#inFlight.answer(delivery, answerTo(delivery.limitError))
-    this.#log.error(
-      `job ${delivery.id} of ${this.#label} fails, and its handler is stuck: ${delivery.limitError}`,
-    )
+    this.#endings.leave(delivery, state)
     this.#onStuck()
   }
 }

@@ -102,4 +102,4 @@ function isError(value) {
   return value instanceof Error || types.isNativeError(value)
 }
 
-module.exports = {causesOf, describe, isDeliberate}
+module.exports = {causesOf, describe}

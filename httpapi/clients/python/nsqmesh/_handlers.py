@@ -9,50 +9,47 @@ from contextvars import ContextVar, copy_context
 from functools import partial
 from itertools import takewhile
 from queue import SimpleQueue
-from typing import Any, Final, TypeAlias
+from typing import Final, TypeAlias
 
 from ._delivery import Delivery
+from ._endings import Endings
+from ._failures import failure_of
+from ._framework import Framework
 from ._job import Job
+from ._loop_watch import LoopWatch
 from ._stacks import frames_below, frames_of_task, traceback_of, watch_caller
 
 Handler: TypeAlias = Callable[[Job], object]
+_Call: TypeAlias = Callable[[Delivery], object]
 
 # The handlers to which the current thread or task belongs.
 _current: Final[ContextVar["Handlers | None"]] = ContextVar("nsqmesh_handlers", default=None)
-
-# The tasks of all workers' handlers, since those can share a loop. A loop itself holds its tasks only weakly.
-_tasks: Final[dict[asyncio.Task[Any] | None, Delivery]] = {}
 
 _NEEDS_LOOP: Final = "Client cannot await a handler; use AsyncClient, or a plain function"
 _YIELDS: Final = "a handler must not be a generator, because calling it would not run its code"
 
 
 class Handlers:
-    """Runs a handler for each job, and then calls `done` with its exception, or with None.
+    """Runs a handler for each job, and then tells `endings` how it has ended.
 
-    A coroutine function runs on `loop`. Any other handler runs on one of `concurrency` threads. If a
-    handler returns an awaitable or a Future, as a lambda or a decorator may, its job ends only with that.
-    A job that may no longer begin goes straight to `done`, which may be called twice for a job.
+    A coroutine function runs on the loop of `watch`. Any other handler runs on one of `concurrency` threads.
+    If it returns an awaitable or a Future, as a lambda or a decorator may, its job ends only with that.
     """
 
     def __init__(
-        self,
-        handler: Handler,
-        concurrency: int,
-        loop: asyncio.AbstractEventLoop | None,
-        done: Callable[[Delivery, BaseException | None], None],
+        self, handler: Handler | Framework, concurrency: int, watch: LoopWatch | None, endings: Endings
     ) -> None:
         if not callable(handler):
             raise TypeError(f"handler must be a function, not {handler!r}")
         if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
             raise TypeError(_YIELDS)
         is_async = inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__)
-        if is_async and loop is None:
+        if is_async and watch is None:
             raise TypeError(_NEEDS_LOOP)
         self._handler = handler
-        self._loop = loop
-        self._loop_frame = watch_caller()  # If there is a loop, the caller runs on it.
-        self._done = done
+        self.watch = watch
+        self._tasks = watch.jobs if watch else {}
+        self._endings = endings
         self._context = copy_context()
         self._context.run(_current.set, self)
         self._threads = 0 if is_async else concurrency
@@ -65,7 +62,7 @@ class Handlers:
     def start(self, deliveries: list[Delivery]) -> bool:
         """Start a handler for each job. Return False, and start none, if the event loop is closed."""
         if not self._threads:
-            return self._move_to_loop(deliveries, self._handler)
+            return self._move_to_loop(deliveries, self._call)
         for delivery in deliveries:
             self._waiting.put(delivery)
         return True
@@ -74,33 +71,16 @@ class Handlers:
         """Ask a job's handler to end."""
         delivery.job.interrupted.set()
         if delivery.is_on_loop:
-            self.call_on_loop(partial(_cancel_task, delivery))
+            self._call_on_loop(partial(_cancel_task, delivery))
 
     def locate(self, delivery: Delivery, text: str) -> TimeoutError:
         """Return an error whose traceback shows where a job's handler is."""
-        if delivery.task and delivery.task is self.running_task():
-            frames = frames_below(self._loop_frame())
-        elif task := delivery.task:
-            frames = frames_of_task(task)
+        if delivery.task and self.watch:
+            frames = self.watch.frames_of(delivery.task)
         else:
             frames = frames_below(top_frame() if (top_frame := delivery.top_frame) else None)
         of_handler = takewhile(lambda frame: frame.f_globals is not globals(), frames)
         return TimeoutError(text).with_traceback(traceback_of(of_handler))
-
-    def running_task(self) -> asyncio.Task[Any] | None:
-        """Return the task that the event loop is running at this moment."""
-        return asyncio.current_task(self._loop) if self._loop else None
-
-    def has_closed_loop(self) -> bool:
-        return self._loop is not None and self._loop.is_closed()
-
-    def call_on_loop(self, callback: Callable[[], object]) -> bool:
-        """Schedule a call, and report whether there is an open event loop for it."""
-        if self._loop:
-            with suppress(RuntimeError):  # The loop is closed.
-                self._loop.call_soon_threadsafe(callback, context=self._context)
-                return True
-        return False
 
     def include_caller(self) -> bool:
         """Report whether the caller is one of these handlers."""
@@ -119,7 +99,7 @@ class Handlers:
 
     def _handle(self, delivery: Delivery) -> None:
         try:
-            result = self._handler(delivery.job) if delivery.begin() else None
+            result = self._call(delivery) if delivery.begin() else None
             while isinstance(result, Future):
                 result = result.result()
             if result is not None:
@@ -129,50 +109,61 @@ class Handlers:
                     raise TypeError(_NEEDS_LOOP)
                 _refuse_generator(result)
         except BaseException as error:  # Even SystemExit fails only its job.
-            self._done(delivery, error)
+            self._endings.end(delivery, failure_of(error))
         else:
-            self._done(delivery, None)
+            self._endings.end(delivery, None)
 
-    def _move_to_loop(self, deliveries: list[Delivery], handler: Handler) -> bool:
+    def _call(self, delivery: Delivery) -> object:
+        if isinstance(self._handler, Framework):
+            return self._handler(
+                delivery.job, lambda error: self._endings.decide(delivery, failure_of(error))
+            )
+        return self._handler(delivery.job)
+
+    def _call_on_loop(self, callback: Callable[[], object]) -> bool:
+        """Schedule a call, and report whether there is an open event loop for it."""
+        if self.watch:
+            with suppress(RuntimeError):  # The loop is closed.
+                self.watch.loop.call_soon_threadsafe(callback, context=self._context)
+                return True
+        return False
+
+    def _move_to_loop(self, deliveries: list[Delivery], call: _Call) -> bool:
         for delivery in deliveries:
             delivery.is_on_loop, delivery.top_frame = True, None
-        return self.call_on_loop(partial(self._start_tasks, deliveries, handler))
+        return self._call_on_loop(partial(self._start_tasks, deliveries, call))
 
-    def _start_tasks(self, deliveries: list[Delivery], handler: Handler) -> None:
+    def _start_tasks(self, deliveries: list[Delivery], call: _Call) -> None:
         for delivery in deliveries:
             try:
-                task = asyncio.create_task(self._exception_of(handler, delivery))
+                task = asyncio.create_task(self._exception_of(call, delivery))
             except Exception as error:  # The program has a task factory of its own.
-                self._done(delivery, error)
+                self._endings.end(delivery, failure_of(error))
             else:
                 task.add_done_callback(partial(self._end_task, delivery))
 
     def _end_task(self, delivery: Delivery, task: asyncio.Task[BaseException | None]) -> None:
-        _tasks.pop(task, None)
-        self._done(
-            delivery, asyncio.CancelledError() if task.cancelled() else task.exception() or task.result()
-        )
+        self._tasks.pop(task, None)
+        error = asyncio.CancelledError() if task.cancelled() else task.exception() or task.result()
+        self._endings.end(delivery, None if error is None else failure_of(error))
 
-    async def _exception_of(self, handler: Handler, delivery: Delivery) -> BaseException | None:
+    async def _exception_of(self, call: _Call, delivery: Delivery) -> BaseException | None:
         has_begun = self._threads > 0
         if not (has_begun or delivery.begin()):
             return None
         delivery.task = task = asyncio.current_task()
-        _tasks[task] = delivery
+        self._tasks[task] = delivery
         if has_begun and delivery.state != "running":  # It was interrupted while it was still on its thread.
             _cancel_task(delivery)
         try:
-            if (result := await _settled(handler(delivery.job))) is not None:
+            if (result := await _settled(call(delivery))) is not None:
                 _refuse_generator(result)
         except BaseException as error:  # SystemExit would end the event loop.
             return error
-        self._done(delivery, None)  # The task's callback comes only after other tasks, which may block.
+        self._endings.end(
+            delivery, None
+        )  # The task's callback comes only after other tasks, which may block.
         return None
-
-
-def delivery_of(task: asyncio.Task[Any] | None) -> Delivery | None:
-    """Return the job, of any worker, whose handler a task runs."""
-    return _tasks.get(task)
 
 
 async def _settled(result: object) -> object:

@@ -217,7 +217,7 @@ def test_a_child_that_ends_by_the_signal_of_a_stop_costs_no_attempt(queue, is_st
             finally:
                 if {is_stopped}:
                     os.kill(os.getpid(), signal.SIGTERM)
-        sys.modules["nsqmesh._failures"]._NOTICE_TIME = 3 if {is_stopped} else 0
+        sys.modules["nsqmesh._endings"]._NOTICE_TIME = 3 if {is_stopped} else 0
         mesh = Client()
         mesh.work(TOPIC, "c", handler)
         mesh.run()

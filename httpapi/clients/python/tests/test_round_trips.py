@@ -7,7 +7,7 @@ import pytest
 from harness import LAST_RELEASE, PATIENCE, Queue, start_node, wait
 
 from nsqmesh import AsyncClient, Client
-from nsqmesh._worker import Consumer
+from nsqmesh._places import Places
 
 
 def put_backlog(queue, count):
@@ -18,8 +18,13 @@ def put_backlog(queue, count):
 @pytest.fixture
 def not_the_first(monkeypatch):
     """Make workers treat their first finish like any other."""
-    start = Consumer.start
-    monkeypatch.setattr(Consumer, "start", lambda self: (self.query_for_next(1), start(self)))
+    init = Places.__init__
+
+    def init_and_finish(self, *args):
+        init(self, *args)
+        self.for_finish(0)
+
+    monkeypatch.setattr(Places, "__init__", init_and_finish)
 
 
 @pytest.mark.parametrize("is_async", [False, True])

@@ -133,7 +133,7 @@ def test_a_stop_that_comes_first_gives_the_job_back(mesh, queue, monkeypatch):
         jobs.append(job)
         call_partner(job.interrupted)
         monkeypatch.setattr(_time_limit, "_has_outlasted", lambda *_: True)
-        monkeypatch.setattr(_time_limit.TimeLimit, "_ask_loop", lambda *_, **__: looks.append(1))
+        monkeypatch.setattr(_time_limit.TimeLimit, "_look_at_loop", lambda *_: looks.append(1))
         wait(lambda: len(looks) > 2)
         raise InterruptedError
 
@@ -276,8 +276,8 @@ def test_a_signal_ends_a_process_that_one_stuck_handler_would_keep_alive(queue):
 def test_a_loop_that_goes_from_one_blocking_job_to_the_next_is_not_stuck(node, queue, monkeypatch, caplog):
     monkeypatch.setattr(_time_limit, "_has_outlasted", lambda *_: False)
     monkeypatch.setattr(_time_limit, "_GRACE", 0.5)
-    looks, ask = [], _time_limit.TimeLimit._ask_loop
-    monkeypatch.setattr(_time_limit.TimeLimit, "_ask_loop", lambda *a, **k: looks.append(ask(*a, **k)))
+    looks, look = [], _time_limit.TimeLimit._look_at_loop
+    monkeypatch.setattr(_time_limit.TimeLimit, "_look_at_loop", lambda *args: looks.append(1) or look(*args))
 
     async def handler(_):
         enough = len(looks) + 4  # Twenty looks are as long as the limit and its grace.

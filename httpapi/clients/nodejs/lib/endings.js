@@ -1,0 +1,103 @@
+'use strict'
+
+const {FINISH, GIVE_BACK} = require('./answer.js')
+const {failureOf} = require('./failures.js')
+const {outcomeOf} = require('./outcome.js')
+const {stopSignalWithin} = require('./signals.js')
+
+/** @import {Delivery, State} from './delivery.js' */
+/** @import {Failure} from './failures.js' */
+
+// A signal to the whole group can end a child first. This process has had its own by then.
+const NOTICE_MS = 1000
+
+/** @type {Partial<Record<import('./outcome.js').Outcome, import('./answer.js').Answer>>} */
+const FIXED_ANSWERS = {finish: FINISH, 'give back': GIVE_BACK}
+
+/** Answers the jobs of one worker by the rule of `outcomeOf`, and logs that. Nothing else answers a job. */
+class Endings {
+  #label
+  #places
+  #inFlight
+  #log
+
+  /**
+   * @param {string} label
+   * @param {import('./places.js').Places} places
+   * @param {import('./in-flight.js').InFlight} inFlight
+   * @param {import('./log.js').Log} log
+   */
+  constructor(label, places, inFlight, log) {
+    this.#label = label
+    this.#places = places
+    this.#inFlight = inFlight
+    this.#log = log
+  }
+
+  /**
+   * Answers a job whose handler has ended, or will never begin.
+   * @param {Delivery} delivery
+   * @param {Failure} [failure]
+   */
+  end(delivery, failure) {
+    const state = delivery.advance('end')
+    if (!state) return
+    if (state === 'stuck') {
+      this.#places.release()
+      this.#log.warn(`the handler of ${this.#subjectOf(delivery)} has ended after all`)
+    } else if (failure) {
+      void this.#fail(delivery, state, failure)
+    } else {
+      const answer = FIXED_ANSWERS[outcomeOf(state, 'return', 'job')]
+      if (answer) this.#inFlight.answer(delivery, answer)
+    }
+  }
+
+  /**
+   * Answers a job without waiting for its handler. The caller has moved it out of `state`.
+   * @param {Delivery} delivery
+   * @param {State} state
+   */
+  leave(delivery, state) {
+    if (outcomeOf(state, 'none', 'job') !== 'fail for limit') return
+    this.#inFlight.answer(delivery, failureOf(delivery.limitError).answer)
+    this.#log.error(`${this.#subjectOf(delivery)} fails, and its handler is stuck: ${delivery.limitError}`)
+  }
+
+  /**
+   * It never rejects.
+   * @param {Delivery} delivery
+   * @param {State} state
+   * @param {Failure} failure
+   */
+  async #fail(delivery, state, failure) {
+    const isExit = state === 'running' && failure.suggestsSignal && (await stopSignalWithin(NOTICE_MS))
+    const outcome = outcomeOf(state, failure.ending, isExit ? 'exit' : 'job')
+    const {answer, trace, isDeliberate} =
+      outcome === 'fail for limit' ? blameLimit(delivery, failure) : failure
+    this.#inFlight.answer(delivery, FIXED_ANSWERS[outcome] ?? answer)
+    const subject = this.#subjectOf(delivery)
+    if (outcome === 'give back') this.#log.warn(`${subject} was interrupted, and goes back: ${trace}`)
+    else if (outcome !== 'postpone') {
+      this.#log[isDeliberate ? 'warn' : 'error'](
+        `${subject} failed in attempt ${delivery.attempts}: ${trace}`,
+      )
+    }
+  }
+
+  /** @param {Delivery} delivery */
+  #subjectOf(delivery) {
+    return `job ${delivery.id} of ${this.#label}`
+  }
+}
+
+/**
+ * Returns the failure of the time limit. The frames of what the handler threw may show where it was waiting.
+ * @param {Delivery} delivery
+ * @param {Failure} own
+ */
+function blameLimit({limitError}, own) {
+  return failureOf(limitError, own.thrown === limitError ? '' : `\nIts handler then threw ${own.trace}`)
+}
+
+module.exports = {Endings}

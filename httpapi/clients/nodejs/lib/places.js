@@ -1,0 +1,124 @@
+'use strict'
+
+/** @import {Delivery} from './delivery.js' */
+
+/**
+ * Counts a worker's free places, and decides who may ask for jobs to fill them. A worker has one place for
+ * each handler, and asks for no job that would have to wait for one.
+ *
+ * A job takes a place from its arrival until the mesh has its answer. A finish may ask for jobs to take the
+ * places that it frees, and a poll asks for all other free ones.
+ */
+class Places {
+  /** @type {Set<Delivery>} */
+  #unanswered = new Set()
+  /** How many handlers go on although the worker no longer waits for them. */
+  #stuck = 0
+  /** Whether jobs wait for their turn to begin. Nobody asks for others meanwhile. */
+  #hasLine = false
+  #isPolling = false
+  #stopping = new AbortController()
+  /** @type {(() => void)[]} */
+  #waiters = []
+
+  /** @param {number} count */
+  constructor(count) {
+    this.count = count
+  }
+
+  /**
+   * It is aborted once nobody may ask for jobs any more.
+   * @returns {AbortSignal}
+   */
+  get stopping() {
+    return this.#stopping.signal
+  }
+
+  get stuck() {
+    return this.#stuck
+  }
+
+  /** Returns the jobs whose answers the mesh does not have yet. */
+  deliveries() {
+    return [...this.#unanswered]
+  }
+
+  /** Waits for free places, and returns their number, or 0 once the worker stops. */
+  async beginPoll() {
+    while (!this.stopping.aborted && (this.#hasLine || this.#free() <= 0)) await this.#nextChange()
+    this.#isPolling = !this.stopping.aborted
+    return this.#isPolling ? this.#free() : 0
+  }
+
+  /** @param {Delivery[]} arrived */
+  endPoll(arrived) {
+    this.#isPolling = false
+    this.replace([], arrived)
+  }
+
+  /**
+   * Returns how many jobs the finish of some others may ask for.
+   * @param {number} finished
+   */
+  forFinish(finished) {
+    // While a poll waits, the channel is probably empty, and a finish would wait for nothing.
+    return this.#isPolling || this.#hasLine || this.stopping.aborted ? 0 : finished
+  }
+
+  /**
+   * @param {Delivery[]} answered
+   * @param {Delivery[]} arrived
+   */
+  replace(answered, arrived) {
+    for (const delivery of answered) this.#unanswered.delete(delivery)
+    for (const delivery of arrived) this.#unanswered.add(delivery)
+    if (arrived.length < answered.length) this.#wake()
+  }
+
+  /** @param {boolean} hasLine */
+  setLine(hasLine) {
+    this.#hasLine = hasLine
+    if (!hasLine && this.#free() > 0) this.#wake()
+  }
+
+  /**
+   * Takes a job from its handler, which keeps its place. Returns what `Delivery.advance` does.
+   * @param {Delivery} delivery
+   */
+  giveUp(delivery) {
+    const state = delivery.advance('giveUp')
+    if (state) this.#stuck++
+    return state
+  }
+
+  /** Frees the place of a stuck handler that has ended. */
+  release() {
+    this.#stuck--
+    this.#wake()
+  }
+
+  stop() {
+    this.#stopping.abort()
+    this.#wake()
+  }
+
+  /** Waits until the mesh has the answers of all jobs. */
+  async awaitAnswers() {
+    while (this.#unanswered.size > 0) await this.#nextChange()
+  }
+
+  #free() {
+    return this.count - this.#unanswered.size - this.#stuck
+  }
+
+  /** @returns {Promise<void>} */
+  #nextChange() {
+    return new Promise(resolve => this.#waiters.push(resolve))
+  }
+
+  #wake() {
+    for (const wake of this.#waiters.splice(0)) wake()
+  }
+}
+
+module.exports = {Places}

@@ -1,0 +1,164 @@
+"""Gathers the facts for a job's outcome, and then logs that and sends its answer."""
+
+import asyncio
+import threading
+from contextlib import suppress
+from dataclasses import replace
+from functools import partial
+from time import sleep
+from typing import Final
+
+from . import _log as log
+from ._answer import FINISH, GIVE_BACK, GIVE_BACK_LATER, Answer
+from ._delivery import Delivery, State
+from ._failures import Failure, failure_of
+from ._framework import Fate
+from ._in_flight import InFlight
+from ._outcome import Cause, Outcome, outcome_of
+from ._places import Places
+from ._signals import WAKE_INTERVAL, stop_signals
+from ._subject import Subjects
+
+# The seconds after which the program's end is known, if that was the cause of a failure.
+_NOTICE_TIME: Final = 1.5 * WAKE_INTERVAL
+
+_FIXED_ANSWERS: Final[dict[Outcome, Answer]] = {
+    "finish": FINISH,
+    "give back": GIVE_BACK,
+    "give back later": GIVE_BACK_LATER,
+}
+
+
+class Endings:
+    """Answers the jobs of one worker, by the rule of `outcome_of`. Nothing else answers a job.
+
+    Attributes:
+        is_exiting: Whether the interpreter has begun to call its exit handlers.
+    """
+
+    def __init__(self, subjects: Subjects, places: Places, in_flight: InFlight) -> None:
+        self._subjects = subjects
+        self._places = places
+        self._in_flight = in_flight
+        self.is_exiting = False
+
+    def end(self, delivery: Delivery, failure: Failure | None) -> None:
+        """Answer a job whose handler has ended, or will never begin. Only a finish may block."""
+        state = delivery.advance("end")
+        if state is None:
+            return
+        if state == "stuck":
+            self._places.release(delivery)
+            log.warning("the handler of %s has ended after all", self._subjects.of(delivery))
+        elif delivery.promised:
+            self._in_flight.answer(delivery, delivery.promised)
+        elif not failure:
+            self._in_flight.answer(delivery, _FIXED_ANSWERS[outcome_of(state, "return", "job")])
+        elif not (
+            _may_precede_the_end(delivery, state, failure) and self._fail_later(delivery, state, failure)
+        ):
+            self._fail(delivery, state, failure)
+
+    def decide(self, delivery: Delivery, failure: Failure) -> Fate:
+        """Fix the answer of a job whose handler is about to end. It may wait for a signal to arrive."""
+        state = delivery.state
+        if _may_precede_the_end(delivery, state, failure):
+            sleep(_NOTICE_TIME)
+        if delivery.is_lost or not (answer := self._judge(delivery, state, failure)):
+            return "not ours"
+        if not delivery.promise(answer):
+            return "not ours"
+        if answer.route == "postpone":
+            return "returned"
+        return "given up" if answer.route == "reject" or delivery.job.last_attempt else "retried"
+
+    def leave(self, delivery: Delivery, state: State, cause: Cause) -> None:
+        """Answer a job without waiting for its handler. The caller has moved it out of `state`."""
+        outcome, subject = outcome_of(state, "none", cause), self._subjects.of(delivery)
+        # Each line comes after the answer, because a stuck handler may hold a lock of logging.
+        if outcome == "time out":
+            self._in_flight.abandon(delivery)
+            log.aside(partial(log.error, "%s will time out, as the event loop is blocked", subject))
+        elif outcome == "fail for limit" and (error := delivery.limit_error):
+            self._in_flight.answer(
+                delivery, delivery.promised or self._answer_to(delivery, failure_of(error))
+            )
+            log.aside(partial(log.error, "%s fails, and its handler is stuck", subject, error=error))
+        elif outcome == "give back":
+            self._in_flight.answer(delivery, GIVE_BACK)
+            if cause in ("neighbour", "unknown"):
+                log.aside(partial(log.warning, "%s goes back, as other code blocks the event loop", subject))
+
+    def _fail_later(self, delivery: Delivery, state: State, failure: Failure) -> bool:
+        """Report whether a thread could be started for that."""
+        timer = threading.Timer(_NOTICE_TIME, self._fail, (delivery, state, failure))
+        timer.daemon = True
+        with suppress(RuntimeError):
+            timer.start()
+            return True
+        return False
+
+    def _fail(self, delivery: Delivery, state: State, failure: Failure) -> None:
+        answer = None
+        try:
+            answer = self._judge(delivery, state, failure)
+        finally:  # On the main thread, Ctrl-C can interrupt the log.
+            self._in_flight.answer(delivery, answer or self._answer_to(delivery, failure))
+
+    def _judge(self, delivery: Delivery, state: State, failure: Failure) -> Answer | None:
+        """Log the outcome of a failure, and return its answer, unless the job already has one."""
+        outcome = outcome_of(state, failure.ending, self._cause_of(delivery, failure))
+        if outcome == "nothing":
+            return None
+        if outcome == "postpone":
+            return Answer("postpone", failure.delay)
+        subject = self._subjects.of(delivery)
+        if outcome == "give back":
+            log.warning("%s was interrupted, and goes back", subject, error=failure.error)
+        elif outcome == "give back later":
+            log.warning("%s goes back, as this process cannot run it", subject, error=failure.error)
+        else:
+            if outcome == "fail for limit":
+                failure = _blame_limit(delivery, failure)
+            report = log.warning if failure.is_deliberate else log.error
+            report("%s failed in attempt %s", subject, delivery.job.attempts, error=failure.error)
+        return _FIXED_ANSWERS.get(outcome) or self._answer_to(delivery, failure)
+
+    def _answer_to(self, delivery: Delivery, failure: Failure) -> Answer:
+        route = "reject" if failure.ending == "reject" else "fail"
+        answer = Answer(route, failure.delay, failure.summary, failure.trace)
+        if purpose := self._subjects.purpose_of(delivery):
+            answer = replace(
+                answer, trace=answer.trace + f"\nThe job was {purpose}.".encode(errors="replace")
+            )
+        return answer
+
+    def _cause_of(self, delivery: Delivery, failure: Failure) -> Cause:
+        if self.is_exiting or (failure.suggests_signal and stop_signals.have_come()):
+            return "exit"
+        if (task := _cancelled_task(delivery, failure)) and not task.get_loop().is_running():
+            return "exit"
+        return "shutdown" if failure.is_from_shutdown else "job"
+
+
+def _blame_limit(delivery: Delivery, failure: Failure) -> Failure:
+    """Return the failure of the time limit, with a note of what the handler has made of it."""
+    if not (error := delivery.limit_error):
+        return failure
+    if not isinstance(failure.error, asyncio.CancelledError):
+        error.add_note(f"Its handler then raised {failure.summary or type(failure.error).__name__}")
+    return failure_of(error)
+
+
+def _may_precede_the_end(delivery: Delivery, state: State, failure: Failure) -> bool:
+    """A signal to the whole group can end a child first, and asyncio.run cancels all tasks before it ends."""
+    if state != "running":
+        return False
+    return (failure.suggests_signal and stop_signals.are_awaited()) or bool(
+        _cancelled_task(delivery, failure)
+    )
+
+
+def _cancelled_task(delivery: Delivery, failure: Failure) -> asyncio.Task[object] | None:
+    task = delivery.task
+    return task if task and task.cancelling() and isinstance(failure.error, asyncio.CancelledError) else None

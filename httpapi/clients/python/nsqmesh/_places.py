@@ -1,0 +1,102 @@
+"""Counts a worker's free places, and decides who may ask for jobs to fill them."""
+
+from threading import Condition
+
+from ._connection import Cancellation
+from ._delivery import Delivery, State
+
+
+class Places:
+    """A worker has one place for each handler, and asks for no job that would have to wait for one.
+
+    A job takes a place from its arrival until the mesh has its answer. A finish may ask for jobs to take
+    the places that it frees, and a poll asks for all other free ones.
+
+    Attributes:
+        stopping: Is set once nobody may ask for jobs any more.
+    """
+
+    def __init__(self, count: int) -> None:
+        self.count = count
+        self.stopping = Cancellation()
+        # It guards all fields below, and is notified when a place may have become free.
+        self._changed = Condition()
+        self._unanswered: set[Delivery] = set()
+        # The jobs whose handlers go on although the worker no longer waits for them.
+        self._stuck: set[Delivery] = set()
+        self._is_loop_blocked = False
+        self._is_polling = False
+        self._has_finished_a_job = False
+
+    def deliveries(self) -> list[Delivery]:
+        """Return the jobs whose answers the mesh does not have yet."""
+        with self._changed:
+            return list(self._unanswered)
+
+    def stuck(self) -> int:
+        """Return how many places stuck handlers take. A blocked event loop takes all."""
+        return self.count if self._is_loop_blocked else len(self._stuck)
+
+    def begin_poll(self) -> int:
+        """Wait for free places, and return their number, or 0 once the worker stops."""
+        with self._changed:
+            self._changed.wait_for(lambda: self.stopping.is_set() or self._free() > 0)
+            self._is_polling = not self.stopping.is_set()
+            return self._free() if self._is_polling else 0
+
+    def end_poll(self, arrived: list[Delivery]) -> None:
+        with self._changed:
+            self._is_polling = False
+            self._unanswered.update(arrived)
+
+    def for_finish(self, finished: int) -> int:
+        """Return how many jobs the finish of some others may ask for."""
+        with self._changed:
+            # A program that runs one job closes on another thread, just after it. A next job would go back,
+            # and so to the end of the queue.
+            is_first, self._has_finished_a_job = not self._has_finished_a_job, True
+            # While a poll waits, the channel is probably empty, and a finish would wait for nothing.
+            if is_first or self._is_polling or self.stopping.is_set():
+                return 0
+            return max(0, finished + min(0, self._free()))
+
+    def replace(self, answered: list[Delivery], arrived: list[Delivery]) -> None:
+        """Do both in one step, so that neither a poll nor a stop takes the places for free."""
+        with self._changed:
+            self._unanswered.difference_update(answered)
+            self._unanswered.update(arrived)
+            if len(arrived) < len(answered):
+                self._changed.notify_all()
+
+    def give_up(self, delivery: Delivery) -> State | None:
+        """Take a job from its handler, which keeps its place. Return what `Delivery.advance` does."""
+        with self._changed:
+            state = delivery.advance("give up")
+            if state and state != "waiting":
+                self._stuck.add(delivery)
+        return state
+
+    def release(self, delivery: Delivery) -> None:
+        """Free the place of a stuck handler that has ended."""
+        with self._changed:
+            self._stuck.discard(delivery)
+            self._changed.notify_all()
+
+    def set_loop_blocked(self, is_blocked: bool) -> None:
+        with self._changed:
+            if is_blocked != self._is_loop_blocked:
+                self._is_loop_blocked = is_blocked
+                self._changed.notify_all()
+
+    def stop(self) -> None:
+        with self._changed:
+            self.stopping.set()
+            self._changed.notify_all()
+
+    def await_answers(self, timeout: float) -> bool:
+        """Wait until the mesh has the answers of all jobs, and report whether it has."""
+        with self._changed:
+            return self._changed.wait_for(lambda: not self._unanswered, timeout)
+
+    def _free(self) -> int:
+        return self.count - len(self._unanswered) - self.stuck()
