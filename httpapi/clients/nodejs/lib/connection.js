@@ -9,6 +9,9 @@ const {setDeadline} = require('./timers.js')
 // Firewalls and load balancers forget idle connections, often after a minute and without a word.
 const MAX_IDLE_MS = 50_000
 
+// Node.js 20 gives each address of a name this long, unless it is the last.
+const USUAL_ATTEMPT_MS = 250
+
 /** A connection that carries one request at a time. Only a request's deadline keeps the process alive. */
 class Connection {
   localPort = ''
@@ -25,15 +28,19 @@ class Connection {
   /**
    * @param {URL} url
    * @param {tls.ConnectionOptions | undefined} tlsOptions
-   * @param {net.LookupFunction} lookup
+   * @param {import('./addresses.js').Addresses} addresses
+   * @param {number} timeoutMs The time that the connection has to open.
    */
-  constructor({protocol, hostname, port}, tlsOptions, lookup) {
+  constructor({protocol, hostname, port}, tlsOptions, addresses, timeoutMs) {
     const host = hostname.replace(/^\[|\]$/g, '')
     const servername = net.isIP(host) ? undefined : host
+    const {lookup} = addresses
+    const eachInTurn = tryingEachAddress(timeoutMs)
     this.#socket =
       protocol === 'https:'
-        ? tls.connect({servername, ...tlsOptions, host, port: Number(port || 443), lookup})
-        : net.connect({host, port: Number(port || 80), lookup})
+        ? tls.connect({servername, ...eachInTurn, ...tlsOptions, host, port: Number(port || 443), lookup})
+        : net.connect({...eachInTurn, host, port: Number(port || 80), lookup})
+    this.#socket.on('connectionAttemptTimeout', address => addresses.avoid(address))
     this.#socket.once('connect', () => {
       this.address = this.#socket.remoteAddress
     })
@@ -82,6 +89,20 @@ class Connection {
   close() {
     this.#socket.destroy()
   }
+}
+
+/**
+ * Returns the options by which a connection goes through the addresses of a name, whatever flags the program
+ * has. Programs turn that off, or allow each address more time, for the sake of slow networks. So an address
+ * then gets as much as the timeout can spare.
+ * @param {number} timeoutMs
+ */
+function tryingEachAddress(timeoutMs) {
+  const chosenMs = net.getDefaultAutoSelectFamily?.()
+    ? net.getDefaultAutoSelectFamilyAttemptTimeout()
+    : Infinity
+  const sparedMs = Math.max(Math.ceil(timeoutMs / 4), USUAL_ATTEMPT_MS)
+  return {autoSelectFamily: true, autoSelectFamilyAttemptTimeout: Math.min(chosenMs, sparedMs)}
 }
 
 module.exports = {Connection}

@@ -1,6 +1,6 @@
 'use strict'
 
-const {FINISH, GIVE_BACK} = require('./answer.js')
+const {FAIL_AS_LOST, FINISH, GIVE_BACK} = require('./answer.js')
 const {failureOf} = require('./failures.js')
 const {outcomeOf} = require('./outcome.js')
 const {stopSignalWithin} = require('./signals.js')
@@ -12,7 +12,7 @@ const {stopSignalWithin} = require('./signals.js')
 const NOTICE_MS = 1000
 
 /** @type {Partial<Record<import('./outcome.js').Outcome, import('./answer.js').Answer>>} */
-const FIXED_ANSWERS = {finish: FINISH, 'give back': GIVE_BACK}
+const FIXED_ANSWERS = {finish: FINISH, 'fail as lost': FAIL_AS_LOST, 'give back': GIVE_BACK}
 
 /** Answers the jobs of one worker by the rule of `outcomeOf`, and logs that. Nothing else answers a job. */
 class Endings {
@@ -48,8 +48,9 @@ class Endings {
     } else if (failure) {
       void this.#fail(delivery, state, failure)
     } else {
-      const answer = FIXED_ANSWERS[outcomeOf(state, 'return', 'job')]
+      const answer = FIXED_ANSWERS[outcomeOf(state, delivery.hasToldLoss ? 'skip' : 'return', 'job')]
       if (answer) this.#inFlight.answer(delivery, answer)
+      if (answer === FAIL_AS_LOST) this.#log.warn(`${this.#subjectOf(delivery)} fails, as ${answer.error}`)
     }
   }
 

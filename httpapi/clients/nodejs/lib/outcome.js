@@ -2,9 +2,10 @@
 'use strict'
 
 /**
- * What the handler has done. With `none` it has not begun, or the worker no longer waits for it. `error` is
+ * What the handler has done. With `none` it has not begun, or the worker no longer waits for it. With `skip`
+ * it has returned after it had read job.lost as true, and so may have left its work undone. `error` is
  * anything that it throws but Reject and Postpone.
- * @typedef {'none' | 'return' | 'error' | 'reject' | 'postpone'} Ending
+ * @typedef {'none' | 'return' | 'skip' | 'error' | 'reject' | 'postpone'} Ending
  */
 
 /**
@@ -17,8 +18,8 @@
 /**
  * With `postpone` and `give back` the job keeps its attempt. With `time out` the mesh treats it as after a
  * crash. With `nothing` it is already answered.
- * @typedef {'finish' | 'fail' | 'fail for limit' | 'reject' | 'postpone' | 'give back' | 'time out'
- *   | 'nothing'} Outcome
+ * @typedef {'finish' | 'fail' | 'fail for limit' | 'fail as lost' | 'reject' | 'postpone' | 'give back'
+ *   | 'time out' | 'nothing'} Outcome
  */
 
 /**
@@ -32,6 +33,8 @@ function outcomeOf(state, ending, cause) {
   if (state === 'stuck' || state === 'ended') return 'nothing'
   if (state === 'waiting') return 'give back'
   if (ending === 'return') return 'finish'
+  // The mesh might accept a finish. A failure uses up an attempt, so max-attempts holds.
+  if (ending === 'skip') return 'fail as lost'
   if (ending === 'none') {
     if (cause === 'exit') return 'give back'
     return state === 'overdue' ? 'fail for limit' : 'time out'

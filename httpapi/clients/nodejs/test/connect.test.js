@@ -7,6 +7,7 @@ const dns = require('node:dns')
 const {once} = require('node:events')
 const {readFileSync} = require('node:fs')
 const http = require('node:http')
+const net = require('node:net')
 const {Client} = require('nsqmesh')
 const {Rig} = require('./harness.js')
 
@@ -62,6 +63,20 @@ for (const [name, serve] of Object.entries({
     assert.equal((await mesh.publish('t', 'x')).resent, true)
   })
 }
+
+test('a name with several addresses gets past a dead one, whatever the flags are', async t => {
+  const rig = await Rig.withNode(t)
+  const port = rig.addresses.http.split(':')[1]
+  const before = net.getDefaultAutoSelectFamily()
+  t.after(() => net.setDefaultAutoSelectFamily(before))
+  net.setDefaultAutoSelectFamily(false)
+  // The near end of a connection is an address of ours that accepts none.
+  const near = net.connect({host: '127.0.0.1', port, localAddress: '127.0.0.2', localPort: Number(port)})
+  await once(near, 'connect')
+  t.after(() => near.destroy())
+  resolveTo(t, '127.0.0.2', '127.0.0.1')
+  assert.equal((await rig.client(`mq.test:${port}`, {retryForMs: 0}).publish('t', 'x')).resent, false)
+})
 
 function resolveTo(t, ...addresses) {
   const found = addresses.map(address => ({address, family: 4}))

@@ -22,6 +22,7 @@ test('each outcome is that of the table', () => {
     for (const ending of [
       'none',
       'return',
+      'skip',
       ...(state === 'waiting' ? [] : ['error', 'reject', 'postpone']),
     ]) {
       for (const cause of ['job', 'exit']) {

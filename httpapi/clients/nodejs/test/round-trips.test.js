@@ -4,6 +4,7 @@
 const assert = require('node:assert/strict')
 const {test} = require('node:test')
 const {Socket} = require('node:net')
+const {setImmediate: nextTurn} = require('node:timers/promises')
 const {Rig, blockEventLoop, wait} = require('./harness.js')
 
 async function withBacklog(t, count, program) {
@@ -33,6 +34,64 @@ test('a finish goes alone while a poll waits', async t => {
   await rig.awaitCount('finish', 1)
   await proxy.requests('/receive').at(-1).passOn()
   assert.deepEqual(proxy.requests('/finish')[0].query, {})
+})
+
+test('a finish overtakes one that waits unusually long', async t => {
+  const {rig, proxy, mesh} = await withBacklog(t, 2)
+  const held = new Promise(resolve => Object.assign(proxy.faults, {'/finish': resolve}))
+  let runs = 0
+  await mesh.work('t', 'c', () => (runs++ === 0 ? nextTurn() : held), {concurrency: 2})
+  await rig.awaitCount('finish', 1)
+  await (await held).passOn()
+  await rig.awaitCount('finish', 2)
+  assert.deepEqual(
+    proxy.requests('/finish').map(({query}) => query.next),
+    ['1', undefined],
+  )
+})
+
+test('a job whose response has lain unread is touched before it begins', async t => {
+  const rig = await Rig.withNode(t)
+  const proxy = await rig.proxy()
+  const now = performance.now.bind(performance)
+  let blockedMs = 0
+  t.mock.method(performance, 'now', () => now() + blockedMs)
+  const touches = []
+  const handler = () => touches.push(proxy.requests('/touch').at(-1)?.body.length > 0)
+  await rig.client(proxy.address).work('t', 'c', handler, {msgTimeoutMs: 600_000})
+  await rig.put('quiet')
+  await rig.awaitCount('finish', 1)
+  const poll = await new Promise(resolve => Object.assign(proxy.faults, {'/receive': resolve}))
+  await rig.put('late')
+  blockedMs = 200_000
+  await poll.passOn()
+  await rig.awaitCount('finish', 2)
+  assert.deepEqual(touches, [false, true])
+})
+
+test('no handler begins until a touch that is due has been answered', async t => {
+  const {rig, proxy, mesh} = await withBacklog(t, 1)
+  const timers = t.mock.method(globalThis, 'setInterval')
+  const events = []
+  let release
+  const released = new Promise(resolve => {
+    release = resolve
+  })
+  await mesh.work('t', 'c', job => events.push(job.text) && released, {concurrency: 2, msgTimeoutMs: 600_000})
+  await wait(() => events.length === 1)
+  const now = performance.now.bind(performance)
+  t.mock.method(performance, 'now', () => now() + 200_000)
+  const held = new Promise(resolve => Object.assign(proxy.faults, {'/touch': resolve}))
+  timers.mock.calls.find(call => call.arguments[1] === 150_000).arguments[0]()
+  const touch = await held
+  await rig.put('next')
+  await rig.awaitCount('in_flight', 2)
+  await rig.stats() // Meanwhile the worker gets the job.
+  events.push('touched')
+  await touch.passOn()
+  release()
+  await rig.awaitCount('finish', 2)
+  assert.deepEqual(events, ['x', 'touched', 'next'])
 })
 
 test('a finish goes alone during a stop', async t => {

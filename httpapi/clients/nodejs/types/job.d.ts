@@ -25,8 +25,9 @@ export class Job {
     /** When the message was published. */
     timestamp: Date;
     /**
-     * Whether this delivery is known to be over, so that the job may be running elsewhere. A worker learns
-     * that within a quarter of `msgTimeoutMs`, if it reaches a node.
+     * Whether this delivery seems to be over, so that the job may be running elsewhere. This is a hint: a job
+     * can run twice without it, and the only run can have it. So once a handler has read true, returning
+     * fails the attempt.
      */
     lost: boolean;
     /**

@@ -9,7 +9,7 @@ from time import sleep
 from typing import Final
 
 from . import _log as log
-from ._answer import FINISH, GIVE_BACK, GIVE_BACK_LATER, Answer
+from ._answer import FAIL_AS_LOST, FINISH, GIVE_BACK, GIVE_BACK_LATER, Answer
 from ._delivery import Delivery, State
 from ._failures import Failure, failure_of
 from ._framework import Fate
@@ -24,6 +24,7 @@ _NOTICE_TIME: Final = 1.5 * WAKE_INTERVAL
 
 _FIXED_ANSWERS: Final[dict[Outcome, Answer]] = {
     "finish": FINISH,
+    "fail as lost": FAIL_AS_LOST,
     "give back": GIVE_BACK,
     "give back later": GIVE_BACK_LATER,
 }
@@ -53,16 +54,19 @@ class Endings:
         elif delivery.promised:
             self._in_flight.answer(delivery, delivery.promised)
         elif not failure:
-            self._in_flight.answer(delivery, _FIXED_ANSWERS[outcome_of(state, "return", "job")])
+            outcome = outcome_of(state, "skip" if delivery.job._has_told_loss else "return", "job")
+            self._in_flight.answer(delivery, _FIXED_ANSWERS[outcome])
+            if outcome == "fail as lost":
+                log.warning("%s fails, as %s", self._subjects.of(delivery), FAIL_AS_LOST.error)
         elif not (
-            _may_precede_the_end(delivery, state, failure) and self._fail_later(delivery, state, failure)
+            self._may_precede_the_end(delivery, state, failure) and self._fail_later(delivery, state, failure)
         ):
             self._fail(delivery, state, failure)
 
     def decide(self, delivery: Delivery, failure: Failure) -> Fate:
         """Fix the answer of a job whose handler is about to end. It may wait for a signal to arrive."""
         state = delivery.state
-        if _may_precede_the_end(delivery, state, failure):
+        if self._may_precede_the_end(delivery, state, failure):
             sleep(_NOTICE_TIME)
         if delivery.is_lost or not (answer := self._judge(delivery, state, failure)):
             return "not ours"
@@ -88,6 +92,17 @@ class Endings:
             self._in_flight.answer(delivery, GIVE_BACK)
             if cause in ("neighbour", "unknown"):
                 log.aside(partial(log.warning, "%s goes back, as other code blocks the event loop", subject))
+
+    def _may_precede_the_end(self, delivery: Delivery, state: State, failure: Failure) -> bool:
+        """Report whether the cause of a failure will be known only a moment later."""
+        if state != "running":
+            return False
+        # A signal to the whole group can end a child first. And until the worker has begun its stop, it would
+        # take the job again.
+        is_stopping = stop_signals.have_come() and self._places.stopping.is_set()
+        if failure.suggests_signal and stop_signals.are_handled() and not is_stopping:
+            return True
+        return _cancelled_task(delivery, failure) is not None  # asyncio.run cancels all tasks before it ends.
 
     def _fail_later(self, delivery: Delivery, state: State, failure: Failure) -> bool:
         """Report whether a thread could be started for that."""
@@ -148,15 +163,6 @@ def _blame_limit(delivery: Delivery, failure: Failure) -> Failure:
     if not isinstance(failure.error, asyncio.CancelledError):
         error.add_note(f"Its handler then raised {failure.summary or type(failure.error).__name__}")
     return failure_of(error)
-
-
-def _may_precede_the_end(delivery: Delivery, state: State, failure: Failure) -> bool:
-    """A signal to the whole group can end a child first, and asyncio.run cancels all tasks before it ends."""
-    if state != "running":
-        return False
-    return (failure.suggests_signal and stop_signals.are_awaited()) or bool(
-        _cancelled_task(delivery, failure)
-    )
 
 
 def _cancelled_task(delivery: Delivery, failure: Failure) -> asyncio.Task[object] | None:

@@ -7,7 +7,10 @@ from abc import ABC, abstractmethod
 from collections.abc import Callable
 from typing import Literal, TypeAlias
 
+from ._exit import exit_by_force
 from ._job import Job
+
+__all__ = ["Decide", "Fate", "Framework", "exit_by_force"]
 
 # What a failure means for a job:
 #

@@ -5,8 +5,9 @@ from typing import Literal, TypeAlias
 from ._delivery import State
 
 # What the handler has done. With "none" it has not begun, or the worker no longer waits for it.
+# With "skip" it has returned after it had read job.lost as true, and so may have left its work undone.
 # "error" is any exception but Reject and Postpone.
-Ending: TypeAlias = Literal["none", "return", "error", "reject", "postpone"]
+Ending: TypeAlias = Literal["none", "return", "skip", "error", "reject", "postpone"]
 
 # What has brought that about:
 #
@@ -25,6 +26,7 @@ Outcome: TypeAlias = Literal[
     "finish",
     "fail",
     "fail for limit",
+    "fail as lost",
     "reject",
     "postpone",
     "give back",
@@ -38,10 +40,14 @@ def outcome_of(state: State, ending: Ending, cause: Cause) -> Outcome:
     """Return what becomes of a job that was in `state` when its handler ended, or was left behind."""
     if state in ("stuck", "ended"):
         return "nothing"
-    if state == "waiting" and ending in ("none", "return"):
+    if state == "waiting" and ending in ("none", "return", "skip"):
         return "give back"
     if ending == "return":
         return "finish"
+    if (
+        ending == "skip"
+    ):  # The mesh might accept a finish. A failure uses up an attempt, so max-attempts holds.
+        return "fail as lost"
     if ending == "none":
         if cause in ("exit", "neighbour"):
             return "give back"

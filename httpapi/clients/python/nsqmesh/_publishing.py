@@ -16,7 +16,8 @@ class Published:
     """The result of a publish that the mesh has accepted.
 
     Attributes:
-        resent: Whether an earlier try may be stored too, so that the job could run twice.
+        resent: Whether an earlier try may be stored too, so that the job could run twice. False
+            proves nothing, because a node that stalls can store one try twice.
         duplicates: How many messages the topic's `dedupe` policy has left out.
     """
 

@@ -49,13 +49,13 @@ class _StopSignals:
             if not self._callbacks:
                 self._restore()
 
-    def are_awaited(self) -> bool:
-        """Report whether a `run` waits for a signal that has not come yet."""
-        return bool(self._previous_handlers) and self._received_at is None
+    def are_handled(self) -> bool:
+        """Report whether a `run` waits for a signal, or has got one."""
+        return bool(self._previous_handlers)
 
     def have_come(self) -> bool:
         """Report whether a `run` is closing because of a signal."""
-        return bool(self._previous_handlers) and self._received_at is not None
+        return self.are_handled() and self._received_at is not None
 
     def _restore(self) -> None:
         while self._previous_handlers:

@@ -161,6 +161,10 @@ class Exchange(BaseHTTPRequestHandler):
         self.ask_node()
         self.close_connection = True
 
+    def call_stale(self, cause):
+        stale = [{"receipt": receipt, "cause": cause} for receipt in self.body.decode().split()]
+        self.respond(410, json.dumps({"stale": stale}).encode())
+
     def await_hangup(self):
         self.rfile.read()
 

@@ -228,6 +228,29 @@ def test_a_child_that_ends_by_the_signal_of_a_stop_costs_no_attempt(queue, is_st
             assert queue.await_error()["error"].startswith("CalledProcessError")
 
 
+def test_a_job_that_a_signal_has_failed_goes_back_only_once_the_stop_has_begun(queue):
+    queue.put("x")
+    with queue.run_program("""
+        import signal, time
+        from nsqmesh._signals import stop_signals
+        def handler(_):
+            print("began")
+            while not stop_signals.are_handled():
+                time.sleep(0.01)
+            os.kill(os.getpid(), signal.SIGTERM)
+            while not stop_signals.have_come():
+                time.sleep(0.01)
+            raise KeyboardInterrupt
+        sys.modules["nsqmesh._endings"]._NOTICE_TIME = 5
+        mesh = Client()
+        obey = mesh._session.obey_signal
+        mesh._session.obey_signal = lambda: time.sleep(0.3) or obey()  # Its thread is slow to start.
+        mesh.work(TOPIC, "c", handler)
+        mesh.run()
+    """) as process:
+        assert (process.stdout.read(), process.wait(), queue.next_attempt()) == ("began\n", 0, 1)
+
+
 def test_a_failure_that_stops_the_worker_still_costs_an_attempt(mesh, queue):
     def handler(_):
         mesh.close()

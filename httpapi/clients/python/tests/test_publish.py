@@ -12,6 +12,7 @@ import pytest
 from harness import PATIENCE, Exchange, wait
 
 from nsqmesh import AsyncClient, Client, Job, Published, RequestError, _session, _transport
+from nsqmesh._epochs import Epochs
 
 
 def test_bodies_arrive_unchanged(mesh, queue):
@@ -66,6 +67,53 @@ def test_each_call_is_a_producer_of_its_own(proxied, proxy, queue):
     for body in "xy":
         proxied.publish(queue.topic, body)
     assert len({exchange.query["producer_epoch"] for exchange in proxy.seen}) == 2
+
+
+@pytest.mark.parametrize("status", [200, 504])
+def test_a_cancelled_publish_passes_its_epoch_on_once(proxy, queue, status):
+    is_held, release = threading.Event(), threading.Event()
+
+    def hold(exchange):
+        is_held.set()
+        release.wait(PATIENCE)
+        exchange.respond(status, b"OK")
+
+    async def main():
+        async with AsyncClient(proxy.address, timeout=600) as mesh:
+            late = asyncio.create_task(mesh.publish(queue.topic, {"id": 1, "version": 1}))
+            await asyncio.to_thread(is_held.wait, PATIENCE)
+            late.cancel()
+            await asyncio.wait([late])
+            await mesh.publish(queue.topic, {"id": 1, "version": 2})
+            assert proxy.seen[0].ask_node()[0] == 409
+            release.set()
+            await mesh.close()  # It waits for the thread of the cancelled call.
+            await mesh.publish(queue.topic, {"id": 2})
+            return await mesh.find(queue.topic, 1)
+
+    queue.set_policy({"replace": "/id"})
+    proxy.faults["/pub"] = hold
+    assert asyncio.run(main()).json()["version"] == 2
+    cancelled, _, last = (exchange.query["producer_epoch"][:16] for exchange in proxy.requests("/pub"))
+    assert last != cancelled
+
+
+def test_a_publish_that_is_cancelled_before_it_has_an_epoch_is_not_sent(proxy, queue, monkeypatch):
+    has_begun, release, take = threading.Event(), threading.Event(), Epochs.take
+    monkeypatch.setattr(
+        Epochs, "take", lambda *args: (has_begun.set(), release.wait(PATIENCE), take(*args))[-1]
+    )
+
+    async def main():
+        async with AsyncClient(proxy.address, timeout=600) as mesh:
+            late = asyncio.create_task(mesh.publish(queue.topic, "x"))
+            await asyncio.to_thread(has_begun.wait, PATIENCE)
+            late.cancel()
+            await asyncio.wait([late])
+            release.set()
+
+    asyncio.run(main())
+    assert proxy.seen == []
 
 
 def test_one_failure_does_not_fail_the_publishes_that_wait_behind_it(proxy, queue, monkeypatch):

@@ -69,6 +69,32 @@ def test_a_finish_goes_alone_while_a_poll_waits(proxied, proxy, queue, not_the_f
     assert proxy.requests("/finish")[0].query == {}
 
 
+@pytest.mark.parametrize("may_overtake", [True, False])
+def test_a_finish_overtakes_one_that_waits_unusually_long(
+    proxied, proxy, queue, not_the_first, monkeypatch, may_overtake
+):
+    is_waiting, ended = threading.Event(), []
+
+    def hold(exchange):
+        is_waiting.set()
+        wait(lambda: queue.count("finish") if may_overtake else "1" in ended)
+        exchange.pass_on()
+
+    def handler(job):
+        assert job.text != "1" or is_waiting.wait(PATIENCE)
+        ended.append(job.text)
+
+    monkeypatch.setattr("nsqmesh._finishes._LEAST_PATIENCE", 0 if may_overtake else 600)
+    proxy.faults["/finish"] = hold
+    put_backlog(queue, 2 if may_overtake else 10)
+    proxied.work(queue.topic, "c", handler, concurrency=2)
+    queue.await_count("finish", 2 if may_overtake else 10)
+    assert ["next" in exchange.query for exchange in proxy.requests("/finish")[:2]] == [
+        True,
+        not may_overtake,
+    ]
+
+
 def test_a_finish_goes_alone_during_a_stop(proxied, proxy, queue, not_the_first):
     put_backlog(queue, 2)
     proxied.work(queue.topic, "c", lambda _: proxied.close())

@@ -1,6 +1,7 @@
 import asyncio
 import signal
 import threading
+import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
@@ -220,6 +221,102 @@ def test_a_job_is_not_to_blame_for_a_loop_that_another_has_blocked(node, queue, 
     work_async(node, queue, handler, lambda: queue.await_count("finish", 2), time_limit=4, concurrency=2)
 
 
+def let_pass(seconds):
+    began = time.monotonic()
+    wait(lambda: time.monotonic() > began + seconds)
+
+
+def test_one_long_pause_of_the_watch_fails_no_job(mesh, queue, monkeypatch):
+    """The watch pauses while the process is suspended, or while some job holds the interpreter lock."""
+    looks, look, clock = [], _time_limit.TimeLimit._look_at_loop, [0]
+    monkeypatch.setattr(_time_limit, "monotonic", lambda: time.monotonic() + clock[0])
+
+    def look_after_a_pause(limit, deliveries):
+        if any(delivery.state == "running" for delivery in deliveries):
+            looks.append(deliveries[0])
+            clock[0] += 10_000 if len(looks) in (1, 4, 5, 6) else 0
+        return look(limit, deliveries)
+
+    monkeypatch.setattr(_time_limit.TimeLimit, "_look_at_loop", look_after_a_pause)
+    queue.put("x")
+    mesh.work(queue.topic, "c", lambda job: call_partner(job.interrupted), time_limit=600)
+    queue.await_count("finish", 1)
+    assert len(looks) == 6  # Each pause counts for a quarter, so a job that hangs still ends.
+
+
+def test_one_long_blockage_by_another_job_fails_no_job(node, queue, long_grace):
+    events = []
+
+    async def handler(job):
+        if job.text == "blocks":
+            let_pass(4.5)  # That is more than twice the limit.
+            events.append("unblocked")
+            return
+        while not events:
+            await asyncio.sleep(0)
+        await asyncio.sleep(0.3)  # The watch gets a look at it.
+        events.append("ended")
+
+    queue.put("good", "blocks")
+    wait(lambda: queue.stats()["depth"] == 2)
+    answered = lambda: wait(lambda: queue.count("finish") + queue.count("requeue") == 2)  # noqa: E731
+    work_async(node, queue, handler, answered, time_limit=2, concurrency=2)
+    assert events == ["unblocked", "ended"]
+
+
+@pytest.mark.parametrize("is_blocker_known", [True, False])
+@pytest.mark.parametrize("limit", [600, None])
+def test_a_job_may_block_a_shared_loop_within_its_own_limit(
+    node, queue, short_grace, release, caplog, monkeypatch, is_blocker_known, limit
+):
+    mails, ended_runs = Queue(node, f"{queue.topic}-mails"), []
+
+    async def block():
+        mails.put("x")
+        wait(lambda: mails.count("postpone") and (ended_runs or "within its own time limit" in caplog.text))
+        release.set()
+
+    async def report(_):
+        await (block() if is_blocker_known else asyncio.create_task(block()))
+
+    async def mail(_):
+        pass
+
+    async def main():
+        async with AsyncClient(node.address, timeout=600) as mesh:
+            await mesh.work(mails.topic, "c", mail, time_limit=0.5)
+            await mesh.work(queue.topic, "c", report, time_limit=limit)
+            await asyncio.to_thread(queue.await_count, "finish", 1)
+            await asyncio.to_thread(mails.await_count, "finish", 1)
+
+    monkeypatch.setattr("nsqmesh._session.Session.end_run", lambda _, error: ended_runs.append(error))
+    queue.put("x")
+    asyncio.run(main())
+    assert bool(ended_runs) == (limit is None)  # Nothing else would end a job without a limit that hangs.
+
+
+def test_a_blocked_loop_does_not_hold_up_plain_handlers(node, queue, short_grace, release, caplog):
+    plain = Queue(node, f"{queue.topic}-plain")
+
+    async def block(_):
+        wait(lambda: "runs no job until one returns" in caplog.text)
+        for count in 1, 2, 3:
+            let_pass(0.4)
+            plain.put("x")
+            plain.await_count("finish", count)
+        release.set()
+
+    async def main():
+        async with AsyncClient(node.address, timeout=600) as mesh:
+            await mesh.work(plain.topic, "c", id, time_limit=0.5)
+            await mesh.work(queue.topic, "c", block, time_limit=0.5)
+            await asyncio.to_thread(call_partner, release)
+
+    queue.put("x")
+    asyncio.run(main())
+    assert plain.topic not in caplog.text
+
+
 @pytest.mark.parametrize(
     "main",
     [
@@ -251,9 +348,11 @@ def test_run_ends_a_process_whose_handlers_are_all_stuck(queue, main):
             await mesh.work(TOPIC, "c", handler, time_limit=0.5)
             await mesh.run()
         faulthandler.cancel_dump_traceback_later()  # It would end the process with the same status.
+        sys.stdout = open(1, "w", closefd=False)  # This one has a buffer.
+        print("printed")
         {main}
     """) as process:
-        assert process.wait(PATIENCE) == 1
+        assert (process.wait(PATIENCE), process.stdout.read()) == (1, "printed\n")
     assert queue.await_error()["error"].startswith(LIMIT_ERROR)
 
 
@@ -333,14 +432,10 @@ def test_a_job_beyond_the_limit_of_the_node_is_told_but_not_interrupted(tmp_path
 def test_a_job_that_is_known_to_be_lost_is_not_begun(proxy, queue, caplog):
     began = []
 
-    def lose_all(exchange):
-        stale = ",".join(f'{{"receipt":"{one}","cause":"ended"}}' for one in exchange.body.decode().split())
-        exchange.respond(410, f'{{"stale":[{stale}]}}'.encode())
-
     async def handler(job):
         began.append(job.text)
         if len(began) == 1:
-            proxy.faults["/touch"] = lose_all
+            proxy.faults["/touch"] = lambda exchange: exchange.call_stale("ended")
             wait(lambda: caplog.text.count("lost job") == 2)
             await mesh.close()
 
