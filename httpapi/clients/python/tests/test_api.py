@@ -1,7 +1,9 @@
 """The names here are promised for good. A release may add to them, and must not change one."""
 
+import argparse
 import importlib.metadata
 import inspect
+import json
 import subprocess
 import sys
 
@@ -70,6 +72,45 @@ def test_members_of_other_classes():
     assert public(Retry(reason="", delay=1)) == {"reason", "delay"}
     assert public(Reject(reason="")) == {"reason"}
     assert public(Postpone(delay=1)) == {"delay"}
+
+
+def test_names_for_django():
+    pytest.importorskip("django.tasks", reason="needs Django 6")
+    from nsqmesh.django import Backend, _topics
+    from nsqmesh.django.management.commands.nsqmesh_worker import Command
+
+    assert nsqmesh.django.__all__ == ["Backend"]
+    assert public(Backend) - public(Backend.__base__) == set()
+    options = {"nodes": "mq1", "token": "", "ca_file": None, "tls": None, "timeout": 5, "retry_for": 15}
+    Backend("default", {"OPTIONS": options | {"prefix": "shop", "results": True}})
+
+    topics = Backend("default", {})._topics
+    assert (topics.of_queue("mail"), topics.results, topics.dead) == (
+        "tasks.mail",
+        "tasks-results",
+        "tasks-dead",
+    )
+    assert _topics.CHANNEL == "django"
+
+    parser = argparse.ArgumentParser(add_help=False)
+    Command().add_arguments(parser)
+    assert vars(parser.parse_args([])) == {
+        "queues": [],
+        "backend": "default",
+        "reload": False,
+        "concurrency": 1,
+        "time_limit": 600,
+        "msg_timeout": 60,
+        "stop_timeout": 25,
+    }
+
+
+def test_the_message_of_a_task():
+    pytest.importorskip("django.tasks", reason="needs Django 6")
+    from nsqmesh.django._message import message_of, record_of
+
+    message = {"task": "shop.tasks.greet", "args": ["Ann"], "kwargs": {"loud": True}, "id": "a" * 32}
+    assert json.loads(message_of(record_of(Job(message), "default"))) == message
 
 
 def test_a_job_for_a_test_needs_no_node():

@@ -90,6 +90,7 @@ class Project(ExitStack):
         from shop import tasks
 
         output, warnings = io.StringIO(), io.StringIO()
+        self.output = output
         pool = self.enter_context(ThreadPoolExecutor())
         self.worker = pool.submit(call_command, "nsqmesh_worker", *words, stdout=output, stderr=warnings)
         self.stop_worker = partial(_stop, task_backends["default"]._mesh, self.worker)

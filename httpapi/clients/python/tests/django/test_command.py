@@ -156,6 +156,31 @@ def test_sigterm_lets_a_task_finish_even_while_another_queue_starts(project):
     assert tasks.slow.get_result(result.id).status == "SUCCESSFUL"
 
 
+def test_a_stop_ends_the_process_during_a_long_async_task(project):
+    tasks.slow_async.enqueue(600)
+    worker = project.start_process("default", "--stop-timeout=0")
+    assert "began\n" in iter(worker.stdout.readline, "")
+    worker.terminate()
+    assert "printed\n" in output_of(worker) and worker.returncode == 1
+
+
+@pytest.mark.parametrize("verbosity", [1, 2])
+def test_each_outcome_is_reported_on_request(project, verbosity):
+    project.start_worker("default", f"-v{verbosity}")
+    good = reach(tasks.flaky.enqueue(1), "SUCCESSFUL")
+    tasks.calls.clear()
+    bad = reach(tasks.raise_once.enqueue("Reject"), "FAILED")
+    project.stop_worker()
+    lines = re.findall(
+        r"^After \d+\.\d+ s, task '(.*)' with the id (\w+) (.*)", project.output.getvalue(), re.M
+    )
+    assert lines == (verbosity - 1) * [
+        ("shop.tasks.flaky", good.id, "has failed, and is READY for a retry."),
+        ("shop.tasks.flaky", good.id, "is SUCCESSFUL."),
+        ("shop.tasks.raise_once", bad.id, "has FAILED for good."),
+    ]
+
+
 def test_reload_outlasts_a_syntax_error(bare):
     (app := bare.folder / "fresh").mkdir()
     source = "from django.tasks import task\n@task\ndef touch(): open('ran', 'w')"
@@ -174,16 +199,18 @@ def test_reload_outlasts_a_syntax_error(bare):
     wait((bare.folder / "ran").exists)
 
 
-def test_the_first_release_runs_tasks_without_results(tmp_path):
+def test_the_last_release_runs_tasks(tmp_path):
     with start_node(tmp_path, program=LAST_RELEASE) as node, Project(node, "old", tmp_path) as project:
         project.set_up()
-        if node.request("POST", "/find")[0] == 404:
-            with pytest.raises(CommandError, match="upgrade the node"):
-                project.start_worker()
-        project.configure()
         assert project.start_worker("default") == ""
-        tasks.flaky.enqueue(1)
-        wait(lambda: "finished SUCCESSFUL" in project.signals)
+        reach(tasks.flaky.enqueue(1), "SUCCESSFUL")
+
+
+def test_results_need_a_node_that_can_find_jobs(bare, proxy):
+    proxy.faults["/find"] = lambda exchange: exchange.respond(404, b'{"message":"NOT_FOUND"}')
+    bare.configure(results=True, nodes=[proxy.address])
+    with pytest.raises(CommandError, match="upgrade the node"):
+        bare.start_worker()
 
 
 GRANTS = {

@@ -1,9 +1,11 @@
 import asyncio
 import threading
 from datetime import UTC, datetime, timedelta
+from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import pytest
+from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
 from django.tasks import Task, default_task_backend, task_backends
 from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist, TaskResultMismatch
@@ -13,12 +15,10 @@ from harness import PATIENCE, wait
 from project import reach
 from shop import tasks
 
-import nsqmesh.django
 from nsqmesh import RequestError
 
 
-def test_the_backend_is_the_only_export_and_claims_no_priorities(bare):
-    assert nsqmesh.django.__all__ == ["Backend"]
+def test_the_backend_claims_no_priorities(bare):
     assert default_task_backend.supports_defer and default_task_backend.supports_async_task
     with pytest.raises(InvalidTask, match="priority"):
         tasks.echo.using(priority=1)
@@ -176,3 +176,19 @@ def test_a_mesh_that_cannot_tell_is_not_a_missing_result(project, refusing):
     project.configure(results=True, nodes=refusing, retry_for=0)
     with pytest.raises(RequestError):
         tasks.echo.get_result("f" * 32)
+
+
+def test_a_result_is_found_by_the_id_that_a_uuid_column_gives_back(project):
+    result = tasks.echo.enqueue()
+    for id in UUID(result.id), str(UUID(result.id)), str(UUID(result.id)).upper():
+        assert tasks.echo.get_result(id).id == result.id
+
+
+def test_a_check_warns_if_the_app_is_not_installed(bare):
+    assert checks.run_checks() == []
+    with override_settings(INSTALLED_APPS=["shop"]):
+        (finding,) = checks.run_checks()
+    assert (finding.level, finding.id) == (
+        checks.WARNING,
+        "nsqmesh.W001",
+    ) and "INSTALLED_APPS" in finding.hint

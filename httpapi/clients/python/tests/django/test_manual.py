@@ -90,6 +90,20 @@ def test_a_new_project_runs_its_first_task_and_a_periodic_one(shell):
     assert "Warning" not in shell.log.read_text()
 
 
+@pytest.mark.parametrize("is_async", [False, True])
+def test_the_receiver_resets_a_context_variable(bare, monkeypatch, is_async):
+    names, seen = {}, []
+    exec(listing("signals.py, which your tasks.py imports"), names)
+    bare.callback(names["task_started"].disconnect, names["forget_tenant"])
+    tenant = names["tenant"]
+    monkeypatch.setattr(tasks, "_move_abroad", lambda: [seen.append(tenant.get()), bool(tenant.set("ann"))])
+    bare.start_worker("default")
+    for _ in range(2):
+        (tasks.move_abroad_async if is_async else tasks.move_abroad).enqueue()
+    wait(lambda: len(seen) == 2)
+    assert seen == [None, None]
+
+
 def test_the_settings_for_tests_need_no_node():
     names = {}
     exec(listing("test_settings.py"), names)

@@ -1,5 +1,7 @@
 """What becomes of a task's result and signals when the task, its worker or a write fails."""
 
+import threading
+
 import pytest
 from django import db
 from django.tasks.signals import task_finished, task_started
@@ -7,7 +9,7 @@ from harness import PATIENCE, wait
 from project import classes_of, output_of, reach
 from shop import tasks
 
-from nsqmesh import Client, RequestError
+from nsqmesh import Client, Reject, RequestError
 from nsqmesh.django import _attempt
 from nsqmesh.django._message import record_of
 
@@ -125,11 +127,20 @@ def test_a_late_write_does_not_undo_a_success(project):
     assert tasks.hold.get_result(result.id).status == "SUCCESSFUL"
 
 
-@pytest.mark.parametrize("kind", ["object", "nan", "huge"])
-def test_a_return_value_that_cannot_be_kept_is_not_retried(project, kind):
+@pytest.mark.parametrize(
+    ("kind", "error", "words"),
+    [
+        ("object", TypeError, "Unsupported type"),
+        ("nan", TypeError, "is not JSON"),
+        ("bytes", TypeError, "is not JSON"),
+        ("huge", Reject, "cannot be kept"),
+    ],
+)
+def test_a_return_value_that_cannot_be_kept_is_not_retried(project, kind, error, words):
     project.start_worker("default")
     result = reach(tasks.produce.enqueue(kind), "FAILED")
-    assert "cannot be kept" in result.errors[0].traceback and "cannot be kept" in project.await_letters()[0]
+    assert classes_of(result) == [error] and words in result.errors[0].traceback
+    assert "cannot be kept" in project.await_letters()[0]
     assert tasks.calls == [kind]
 
 
@@ -212,7 +223,9 @@ def test_a_stuck_task_fails_and_ends_its_worker(project):
     project.set_policy(".*", "max-attempts=1")
     result = tasks.slow.enqueue(600)
     worker = project.start_process("--time-limit=0.05")
-    assert "CommandError: the handlers of" in output_of(worker) and worker.returncode == 1
+    output = output_of(worker)
+    assert "CommandError: the handlers of" in output and worker.returncode == 1
+    assert f"'shop.tasks.slow' with the id {result.id}) fails, and its handler is stuck" in output
     assert "time limit" in reach(result, "FAILED").errors[0].traceback
 
 
@@ -268,3 +281,48 @@ def test_an_outcome_written_just_before_the_letter_is_not_overruled(project, mon
     seen = tasks.hold.get_result(result.id)
     assert (seen.status, classes_of(seen)) == ("FAILED", [OSError])
     assert seen == tasks.hold.get_result(result.id)
+
+
+def test_a_task_that_the_signal_of_a_stop_has_failed_is_ready_again(project):
+    project.set_policy(".*", "max-attempts=1")
+    result = tasks.convert.enqueue()
+    worker = project.start_process("default")
+    assert "goes back" in output_of(worker) and worker.returncode == 0
+    result.refresh()
+    assert (result.status, result.errors, project.channel()["postpone_count"]) == ("READY", [], 1)
+
+
+@pytest.mark.parametrize("words", [["--stop-timeout=0"], ["--time-limit=1", "--concurrency=2"]])
+def test_the_worker_keeps_to_a_failure_that_it_has_recorded(project, monkeypatch, words):
+    """A stop or the time limit comes between the record and the answer, and must not run the task again."""
+    jobs, is_recorded = [], threading.Event()
+
+    def receiver(**_):
+        is_recorded.set()
+        wait(lambda: jobs[0].interrupted.is_set())
+
+    task_finished.connect(receiver)
+    project.callback(task_finished.disconnect, receiver)
+    monkeypatch.setattr(_attempt, "record_of", lambda job, queue: jobs.append(job) or record_of(job, queue))
+    monkeypatch.setattr("nsqmesh._time_limit._has_outlasted", lambda *_: is_recorded.is_set())
+    result = tasks.raise_once.enqueue("Reject")
+    project.start_worker("default", *words)
+    assert is_recorded.wait(PATIENCE)
+    if "--stop-timeout=0" in words:
+        project.stop_worker()
+    assert project.await_letters() == ["never"] and reach(result, "FAILED") and tasks.calls == [1]
+
+
+@pytest.mark.parametrize("task", [tasks.move_abroad, tasks.move_abroad_async])
+def test_a_task_inherits_no_language_zone_or_urls(project, task):
+    project.start_worker("default")
+    first, second = (reach(task.enqueue(), "SUCCESSFUL").return_value for _ in range(2))
+    assert first == second
+
+
+def test_a_failure_names_its_task_and_result(project, caplog):
+    project.start_worker("default")
+    result = reach(tasks.flaky.enqueue(1), "SUCCESSFUL")
+    name = f"task 'shop.tasks.flaky' with the id {result.id}"
+    assert f"({name}) failed in attempt 1" in caplog.text
+    assert name in project.tool("channel", "info", f"{project.prefix}.default/django", "--traces")

@@ -1,10 +1,15 @@
 import asyncio
 import os
+import signal
+import subprocess
+import sys
 import threading
 import time
 from functools import wraps
 
 from django.tasks import task
+from django.urls import get_urlconf, set_urlconf
+from django.utils import timezone, translation
 from django.utils.functional import SimpleLazyObject
 
 from nsqmesh import Postpone, Reject
@@ -82,7 +87,13 @@ def raise_once(context, name):
 @task
 def produce(kind, padding=""):
     calls.append(kind)
-    return {"object": object(), "nan": float("nan"), "huge": "x" * 2_000_000, "large": "é" * 400_000}[kind]
+    return {
+        "object": object(),
+        "bytes": b"\xff",
+        "nan": float("nan"),
+        "huge": "x" * 2_000_000,
+        "large": "é" * 400_000,
+    }[kind]
 
 
 @task(takes_context=True)
@@ -105,3 +116,40 @@ def crash():
     if not calls:  # Only the process of the tests has any.
         os._exit(9)
     release.wait()
+
+
+@task
+async def slow_async(seconds):
+    sys.stdout = open(1, "w", closefd=False)  # noqa: SIM115 - This one has a buffer.
+    print("printed")
+    os.write(1, b"began\n")
+    await asyncio.sleep(seconds)
+
+
+@task
+def convert():
+    """Its child process gets the signal of a stop, a moment before the worker does."""
+    while signal.getsignal(signal.SIGINT) is signal.default_int_handler:  # The worker is still starting.
+        time.sleep(0.01)
+    try:
+        subprocess.run("kill $$", shell=True, check=True)
+    finally:
+        os.kill(os.getpid(), signal.SIGTERM)
+
+
+def _move_abroad():
+    before = [translation.get_language(), timezone.get_current_timezone_name(), get_urlconf()]
+    translation.activate("de")
+    timezone.activate("Asia/Tokyo")
+    set_urlconf("shop.urls")
+    return before
+
+
+@task
+def move_abroad():
+    return _move_abroad()
+
+
+@task
+async def move_abroad_async():
+    return _move_abroad()
