@@ -98,6 +98,7 @@ QUICK_PKG = $$(go list -e -find ./... | grep -vE '/cmd/(server|nsqmesh/e2e|inter
 .PHONY: test
 test: PKG = $(QUICK_PKG)
 test: ## run the quick tests, and take three real nodes through a kill (some minutes); needs nothing but Go
+	$(if $(filter command line,$(origin PKG)),,@.ci/clients quick)
 	go test $(QUICK) -timeout $(PATIENCE) $(PKG)
 
 # Packages that share memory between goroutines all the time. make check runs the race detector only on these, and the nightly
