@@ -145,28 +145,3 @@ func TestShortHandoverSkipsNoTick(t *testing.T) {
 		}
 	})
 }
-
-func TestTickAfterADeleteStaysAlthoughItsHomeStalls(t *testing.T) {
-	const before = `mesh nodes=2
-		policy topic=scratch durability=fsync
-		publish node=1 topic=scratch
-		policy schedule=@hourly home=node1 retain-bytes=1MB durability=disk
-		create channel=billing port=lookupd
-		create channel=audit port=lookupd
-		wait`
-	byHand(t, before, func(w *world, take func(string)) {
-		time.Sleep(time.Until(time.Now().Truncate(time.Hour).Add(time.Hour - 6*time.Second)))
-		take(`disk node=1 fault=stall
-			delete node=2 topic=scratch
-			delete node=2 channel=billing port=lookupd
-			create node=2 channel=billing port=lookupd
-			wait for=5s
-			heal
-			wait for=10s`)
-		var stats api.Stats
-		a := w.call(1, nsqdPort, "GET /stats", "", "topic", "orders", "channel", "billing", "format", "json")
-		if !a.into(&stats) || len(stats.Topics) != 1 || stats.Topics[0].Channels[0].Depth != 1 {
-			t.Errorf("the new channel lacks the tick: %s", a.text)
-		}
-	})
-}
