@@ -546,7 +546,7 @@ func TestLoadRemovesLeftovers(t *testing.T) {
 	kept.write(t, o.DataPath)
 	dirContents{"nsqd.dat.55.tmp": nil, "t:c.diskqueue.meta.dat.123.tmp": nil, "t.due.dat.7.tmp": nil}.write(t, o.DataPath)
 	b := loadBroker(t, o)
-	if got := filesLike(t, o, "*"); len(got) != len(kept)+1 { // and nsqd.dat
+	if got := filesLike(t, o, "*"); len(got) != len(kept)+2 { // and nsqd.dat, and the lock file
 		t.Errorf("files: %q", got)
 	}
 	b.Close()
