@@ -49,6 +49,9 @@ func (n *Node) avoidsLeading() bool {
 	return n.o.Sidecar || DiskSpeedOf(n.registry, n.registry.ID()).IsSuspect()
 }
 
+// SharesFiles reports whether two queues have shared their files since the start, because the disk ignores case.
+func (n *Node) SharesFiles() bool { return n.twins.Found() }
+
 // DiskUse returns the response of GET /disk.
 func (n *Node) DiskUse(topic string) (api.Disk, error) {
 	own, copies := n.journalUsage()

@@ -93,6 +93,9 @@ func TestTwinsFromDiskOrOtherNodesAreUsedWithAWarning(t *testing.T) {
 				t.Errorf("want one warning of %s:\n%s", want, &log)
 			}
 		}
+		if without := newNodeOn(t, caseBlindDisk{}, 3, t.TempDir(), nil); !n.SharesFiles() || linux.SharesFiles() || without.SharesFiles() {
+			t.Error("the wrong nodes report shared files")
+		}
 	})
 }
 

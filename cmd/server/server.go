@@ -114,6 +114,9 @@ type Server struct {
 
 	diskMonitor *node.DiskMonitor
 
+	// volumeID is equal for the nodes that share a file system, or empty if that is unknown.
+	volumeID string
+
 	// catalogDisk is nil except in a simulation.
 	catalogDisk sockets.CatalogDisk
 

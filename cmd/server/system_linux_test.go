@@ -6,6 +6,30 @@ import (
 	"testing"
 )
 
+func TestOnlyADiskThatCountsItsInodesCanLackThem(t *testing.T) {
+	for name, test := range map[string]struct {
+		files, free uint64
+		lacks       bool
+	}{
+		"too few":  {1000, 10, true},
+		"enough":   {1000, 11, false},
+		"btrfs":    {0, 0, false},
+		"no limit": {1000, math.MaxUint64, false},
+	} {
+		d := diskFigures{freeInodes: freeInodesOf(&syscall.Statfs_t{Files: test.files, Ffree: test.free})}
+		if d.lacksInodesFor(11) != test.lacks {
+			t.Errorf("%s: got %v", name, !test.lacks)
+		}
+	}
+}
+
+func TestDirectoriesOfOneFileSystemHaveOneVolumeID(t *testing.T) {
+	one, another, elsewhere := volumeID(t.TempDir()), volumeID(t.TempDir()), volumeID("/proc")
+	if one == "" || one != another || one == elsewhere {
+		t.Errorf("got %q and %q, and %q on another file system", one, another, elsewhere)
+	}
+}
+
 func TestSizesOfUnusualDisks(t *testing.T) {
 	for name, test := range map[string]struct {
 		blocks, available uint64

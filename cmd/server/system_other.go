@@ -13,7 +13,11 @@ func descriptor(net.Conn) int { return 0 }
 
 func isAtEnd(net.Conn) bool { return false }
 
-// diskSpace is not implemented on this platform and returns -1.
-func diskSpace(string) (free, total int64) { return -1, -1 }
+// figuresOf is not implemented on this platform.
+func figuresOf(string) diskFigures { return unknownDisk }
 
 func checkWritable(string) error { return nil }
+
+func committerOf(string) func() { return nil }
+
+func volumeID(string) string { return "" }

@@ -42,17 +42,28 @@ func isAtEnd(c net.Conn) (end bool) {
 	return end
 }
 
-// diskSpace returns the available and total bytes of the file system that holds dir, or -1 if they are unknown.
-func diskSpace(dir string) (free, total int64) {
+// figuresOf describes the file system that holds dir.
+func figuresOf(dir string) (d diskFigures) {
 	var s syscall.Statfs_t
 	if syscall.Statfs(dir, &s) != nil {
-		return -1, -1
+		return unknownDisk
 	}
-	return spaceOf(&s)
+	d.free, d.total = spaceOf(&s)
+	d.freeInodes = freeInodesOf(&s)
+	return d
 }
 
-// spaceOf is diskSpace for an answer of statfs. A file system without a size reports no blocks, or
-// the largest number.
+// freeInodesOf returns how many files can still be created, or a negative number if that is unknown. A file system
+// without such a limit reports no inodes, or the largest number.
+func freeInodesOf(s *syscall.Statfs_t) int64 {
+	if s.Files == 0 {
+		return -1
+	}
+	return int64(s.Ffree) //nolint:unconvert // not unsigned on every system
+}
+
+// spaceOf returns the available and total bytes, or -1 if they are unknown. A file system without a size reports no
+// blocks, or the largest number.
 func spaceOf(s *syscall.Statfs_t) (free, total int64) {
 	size, blocks := blockSize(s), int64(s.Blocks)
 	if size <= 0 || blocks <= 0 || blocks > math.MaxInt64/size {

@@ -38,6 +38,9 @@ func (q *contents) claimRoom(bytes int64) {
 		blocks = int32(bytes/diskBlock) + blocksPerQueue
 	}
 	if change := blocks - q.disk.claimedBlocks; change != 0 {
+		if blocks == 0 || q.disk.claimedBlocks == 0 {
+			q.options.Overflow.CountClaimant(int64(cmp.Compare(change, 0)))
+		}
 		q.disk.claimedBlocks = blocks
 		q.options.Overflow.Claim(int64(change) * diskBlock)
 	}

@@ -21,14 +21,15 @@ var errNoRoom = errors.New("no room")
 
 // testRoom refuses all but a sidecar's writes while it is full.
 type testRoom struct {
-	full                    atomic.Bool
-	claimed, asked, writing atomic.Int64
+	full                               atomic.Bool
+	claimed, claimants, asked, writing atomic.Int64
 
 	// latest is the last write that was asked about, or nil.
 	latest atomic.Pointer[overflow.Write]
 }
 
 func (r *testRoom) Claim(delta int64)         { r.claimed.Add(delta) }
+func (r *testRoom) CountClaimant(delta int64) { r.claimants.Add(delta) }
 func (r *testRoom) End(w overflow.Write)      { r.writing.Add(-w.ToDisk) }
 func (r *testRoom) AdmitDurable(string) error { return r.Health() }
 func (*testRoom) IsFull(err error) bool       { return errors.Is(err, errNoRoom) }
@@ -70,6 +71,9 @@ func inRoom(t *testing.T, settings string, test func(*testing.T, *scene, *testRo
 		succeed(t, s.Close())
 		if claimed, writing := room.claimed.Load(), room.writing.Load(); claimed != 0 || writing != 0 {
 			t.Errorf("after the stop %d bytes are claimed, and %d are being written", claimed, writing)
+		}
+		if n := room.claimants.Load(); n != 0 {
+			t.Errorf("after the stop %d queues count as unsaved", n)
 		}
 	}, func(o *Options) {
 		o.Room, o.Overflow, o.MemQueueSize, o.MaxMsgSize, o.MaxBytesPerFile = room, room, 2, 1<<20, 1<<20
@@ -318,6 +322,9 @@ func TestClaimHasAWholeRecordForEachOwnMessage(t *testing.T) {
 		wantUnsaved(t, s.channel(), 1)
 		if room.claimed.Load() < blocksPerQueue*diskBlock {
 			t.Errorf("%d bytes are too few for the queue's files", room.claimed.Load())
+		}
+		if n := room.claimants.Load(); n != 1 {
+			t.Errorf("%d queues count as unsaved, want 1", n)
 		}
 	})
 	synctest.Test(t, func(t *testing.T) {

@@ -24,8 +24,13 @@ type account struct {
 // AdmitWithin returns queue.ErrFull if a publish would exceed max-bytes. Bytes admitted since the last measurement may
 // have been consumed already, so they only trigger a new measurement, and never a refusal.
 func (m *Manager) AdmitWithin(b policy.Budget, bytes int64) error {
+	a := m.usage.latest().account(b.Pattern, m.usage.budgetOf)
+	if a.measured+a.admitted.Load()+bytes <= b.Bytes { // it fits however old the measurement is
+		a.admitted.Add(bytes)
+		return nil
+	}
 	r := m.usage.recent()
-	a := r.account(b.Pattern, m.usage.budgetOf)
+	a = r.account(b.Pattern, m.usage.budgetOf)
 	// The tolerance keeps a nearly full topic from being measured at each publish.
 	tolerated := b.Bytes / overdraftShare
 	if unmeasured := a.admitted.Load(); unmeasured > tolerated && a.measured+unmeasured+bytes > b.Bytes {
@@ -44,6 +49,7 @@ func (r *measurement) account(pattern string, budgetOf func(topic string) string
 		return known.(*account)
 	}
 	a := &account{}
+	a.admitted.Store(r.unseen[pattern])
 	for _, part := range []map[string]int64{r.OnDisk, r.InMemory} {
 		for topic, bytes := range part {
 			if policy.Matches(pattern, topic) && budgetOf(topic) == pattern {
@@ -53,6 +59,18 @@ func (r *measurement) account(pattern string, budgetOf func(topic string) string
 	}
 	known, _ := r.accounts.LoadOrStore(pattern, a)
 	return known.(*account)
+}
+
+// admitted returns the admitted bytes of each account. r may be nil.
+func (r *measurement) admitted() map[string]int64 {
+	if r == nil {
+		return nil
+	}
+	all := map[string]int64{}
+	for pattern, a := range r.accounts.Range {
+		all[pattern.(string)] = a.(*account).admitted.Load()
+	}
+	return all
 }
 
 // Budgets returns how many bytes the topics of each max-bytes limit use on this node.

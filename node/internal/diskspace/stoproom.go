@@ -44,6 +44,7 @@ func fileSizeFor(free, total int64) int64 {
 type StopRoom struct {
 	size  func() (free, total int64)
 	usage *usageCache
+	late  *lateDisk
 
 	// off is set if backlogs may fill the disk. The claims are still counted, for warnings.
 	off atomic.Bool
@@ -53,6 +54,9 @@ type StopRoom struct {
 
 	// claimed is the bytes that a stop would have to write now.
 	claimed atomic.Int64
+
+	// claimants counts the queues whose bytes those are.
+	claimants atomic.Int64
 
 	// writing is the bytes between Begin and End, which a measurement may not show yet.
 	writing atomic.Int64
@@ -89,6 +93,16 @@ func (r *StopRoom) TurnOff() { r.off.Store(true) }
 // Claim implements overflow.Room.
 func (r *StopRoom) Claim(delta int64) { r.claimed.Add(delta) }
 
+// CountClaimant implements overflow.Room.
+func (r *StopRoom) CountClaimant(delta int64) { r.claimants.Add(delta) }
+
+// Files returns how many files a stop may have to create now: a data, a meta and a due file for each queue with messages
+// in memory, and some state files.
+func (r *StopRoom) Files() int64 {
+	const perQueue, stateFiles = 3, 8
+	return perQueue*r.claimants.Load() + stateFiles
+}
+
 // Claimed returns the bytes that a stop would have to write now.
 func (r *StopRoom) Claimed() int64 { return r.claimed.Load() }
 
@@ -124,13 +138,24 @@ func (r *StopRoom) Check(w overflow.Write) error {
 
 // checkLocked refuses a write only after a new measurement, because consumers may have freed the earlier ones.
 func (r *StopRoom) checkLocked(w overflow.Write) error {
-	if time.Now().Before(r.freshUntil) && r.fits(w) {
-		return nil
+	if !time.Now().Before(r.freshUntil) || !r.fits(w) || r.mayOverrate(w) {
+		r.measure()
 	}
-	if r.measure(); !r.fits(w) {
+	if r.mayOverrate(w) && r.fits(w) {
+		r.late.commit()
+		r.measure()
+	}
+	if !r.fits(w) {
 		return errNoRoomToStop
 	}
 	return nil
+}
+
+// mayOverrate reports whether a write would not fit if a late disk has yet to count the earlier ones. r.measuring is held.
+func (r *StopRoom) mayOverrate(w overflow.Write) bool {
+	uncounted := r.late.uncounted(r.total.Load())
+	w.ToDisk += uncounted
+	return uncounted > 0 && !r.fits(w)
 }
 
 // measure asks the disk for its space. The result lasts longer where that is slow, as on a network volume.

@@ -264,3 +264,12 @@ func TestLackOfSpaceIsRecognizedWhetherForeseenOrNot(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyQueuesWithMessagesInMemoryNeedFilesAtAStop(t *testing.T) {
+	r := &newTestDisk(1000, 0).StopRoom
+	idle := r.Files()
+	r.CountClaimant(10)
+	if got := r.Files() - idle; got != 30 {
+		t.Errorf("ten queues need %d files", got)
+	}
+}

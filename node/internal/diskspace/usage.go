@@ -56,6 +56,9 @@ type usageCache struct {
 
 	// measuring is held during a measurement, so that concurrent callers share one.
 	measuring sleep.Mutex
+
+	// inquiry runs the measurements of latest.
+	inquiry inquiry
 }
 
 // measurement is the use at one moment.
@@ -72,6 +75,9 @@ type measurement struct {
 	// go on with the old numbers.
 	renewing atomic.Bool
 
+	// unseen holds by pattern the bytes that were admitted while this was measured, and which it may lack.
+	unseen map[string]int64
+
 	// accounts maps each pattern with max-bytes that was asked for to its *account.
 	accounts sync.Map
 }
@@ -80,18 +86,32 @@ type measurement struct {
 // old.
 func (c *usageCache) recent() *measurement {
 	r := c.last.Load()
-	if r == nil {
-		return c.renew(r)
-	}
-	overdue := time.Since(r.until)
-	if overdue < 0 {
-		return r
-	}
-	first := !r.renewing.Swap(true)
-	if first || overdue > time.Second {
+	if r == nil || r.needsRenewal() {
 		return c.renew(r)
 	}
 	return r
+}
+
+// latest is like recent, but makes do with an old measurement while the disk is slow.
+func (c *usageCache) latest() *measurement {
+	r := c.last.Load()
+	if r == nil {
+		return c.renew(r)
+	}
+	if r.needsRenewal() {
+		c.inquiry.await(func() { c.renew(r) })
+	}
+	return c.last.Load()
+}
+
+// needsRenewal reports whether the caller has to measure again.
+func (r *measurement) needsRenewal() bool {
+	overdue := time.Since(r.until)
+	if overdue < 0 {
+		return false
+	}
+	first := !r.renewing.Swap(true)
+	return first || overdue > time.Second
 }
 
 // renew measures the disk usage, unless another caller has replaced old meanwhile.
@@ -105,6 +125,7 @@ func (c *usageCache) renew(old *measurement) *measurement {
 	if users == nil {
 		return &measurement{}
 	}
+	before := old.admitted()
 	use, err := users.Measure()
 	if err != nil && old != nil { // writers report a failing disk
 		use = old.Use
@@ -112,6 +133,10 @@ func (c *usageCache) renew(old *measurement) *measurement {
 	r := &measurement{Use: use, until: time.Now().Add(min(max(lifeFactor*time.Since(begin), shortestLife), longestLife))}
 	for _, bytes := range use.OnDisk {
 		r.largest = max(r.largest, bytes)
+	}
+	r.unseen = old.admitted()
+	for pattern, bytes := range before {
+		r.unseen[pattern] -= bytes
 	}
 	c.last.Store(r)
 	return r

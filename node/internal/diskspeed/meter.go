@@ -2,6 +2,7 @@ package diskspeed
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -21,6 +22,9 @@ type reading struct {
 
 // meter measures the calls of all goroutines to one disk.
 type meter struct {
+	// written counts the bytes of all writes that have ended.
+	written atomic.Int64
+
 	// mu guards all other fields.
 	mu sync.Mutex
 

@@ -54,6 +54,9 @@ func (m *Monitor) Measure(write func() error) error {
 	return write()
 }
 
+// Written returns the bytes that were written through Disk so far.
+func (m *Monitor) Written() int64 { return m.meter.written.Load() }
+
 // Trouble describes a disk that is slow or hangs, or lately did. It returns nil for any other.
 func (m *Monitor) Trouble() *api.SlowDisk { return m.trouble.Load() }
 

@@ -57,6 +57,7 @@ func (f *file) Unwrap() files.Handle { return f.Handle }
 func (f *file) WriteAt(b []byte, offset int64) (int, error) {
 	defer f.meter.endWrite(f.meter.begin(), int64(len(b)))
 	f.unsynced.Add(int64(len(b)))
+	defer f.meter.written.Add(int64(len(b))) // afterwards, so that a commit that begins now cannot claim them
 	return f.Handle.WriteAt(b, offset)
 }
 

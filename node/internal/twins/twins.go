@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/names"
@@ -49,6 +50,9 @@ type Guard struct {
 	registry *registry.Registry
 	policyOf func(topic string) policy.Limits
 	log      *slog.Logger
+
+	// found is set for good by the first warning, because only a restart parts the files of twins.
+	found atomic.Bool
 
 	mu sync.Mutex
 
@@ -150,7 +154,11 @@ func (g *Guard) Creating(topic, channel string) {
 	}
 }
 
+// Found reports whether this node has had twins since its start.
+func (g *Guard) Found() bool { return g != nil && g.found.Load() }
+
 func (g *Guard) warn(n, twin name) {
+	g.found.Store(true)
 	g.log.Warn("two queues share their files and can lose messages, because the disk ignores case: let consumers empty both, delete one, and restart",
 		"queue", n.String(), "other", twin.String())
 }

@@ -7,6 +7,9 @@ type Room interface {
 	// Claim changes the bytes that a stop would have to write. It never waits.
 	Claim(delta int64)
 
+	// CountClaimant changes the number of queues that claim any bytes. It never waits.
+	CountClaimant(delta int64)
+
 	// Begin returns an error if a write would leave too little space. Otherwise End must follow the write. Like
 	// all methods below, it may wait for the disk.
 	Begin(Write) error
