@@ -117,9 +117,8 @@ func TestTopicStaysDoomedWhileItIsBeingDeleted(t *testing.T) {
 		_, err := b.channel(t, "t", "a").Subscribe(slowToClose{}, queue.Terms{})
 		must(t, err)
 		a.change(t, "-")
-		syncRegistries(t, a, b)
-		go func() { _ = b.intents.Obey(t.Context(), "t") }()
-		synctest.Wait()
+		b.hearWhileStalled(t, a)
+		time.Sleep(stall + time.Second)
 		if !b.intents.Doomed.Has("t", "") {
 			t.Error("publishers are not held back")
 		}
@@ -246,4 +245,28 @@ func TestDrainOutlastsItsTimeoutWhileItsTargetAppliesADelete(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A refusal would fail the drain, or bring the old messages into the next queue of that name.
+func TestDrainOfANodeThatMissedADeleteGoesIntoTheDoomedQueue(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, stalled := pairWithBacklog(t, nil, "a")
+		a.change(t, "-a", "+a")
+		stalled.hearWhileStalled(t, a)
+		b := transfer.Batch{Topic: "t", Channel: "a", Drained: true, Messages: []message.Message{{ID: 1, Body: "old"}}}
+		must(t, stalled.receiveMoved(b).Err)
+		stalled.wantAfterStall(t)
+	})
+}
+
+func TestAnnouncedDeleteEndsOnlyWithTheSuccessorOfItsChannel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, stalled := pairWithBacklog(t, nil, "a", "b")
+		a.change(t, "-a", "+a")
+		stalled.intents.Local.Applying.Lock()
+		time.AfterFunc(stall, stalled.intents.Local.Applying.Unlock)
+		syncRegistries(t, a, stalled)
+		must(t, stalled.intents.Obey(t.Context(), "t"))
+		must(t, stalled.intents.Local.Find("t", "a"))
+	})
 }
