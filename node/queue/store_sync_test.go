@@ -1,6 +1,8 @@
 package queue
 
 import (
+	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,5 +46,38 @@ func TestDurableOriginalsStayUntilTheirLettersAreSynced(t *testing.T) {
 		s.setPolicy("durability=fsync") // so the letters return to their channel
 		time.Sleep(2 * deadRetry)
 		s.wantLeft("a", "b")
+	}, withoutMemory)
+}
+
+func TestTopicKeepsItsBacklogUntilTheChannelsAreSynced(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		channelOf(t, s.topic(), "other")
+		s.topic().Pause(true)
+		s.fill("a", "b")
+		s.restart() // the next write begins a new file, so the topic removes this one as soon as it is read
+		var mu sync.Mutex
+		synced, removed := map[string]bool{}, false
+		s.disk.Before(func(op testdisk.Op, name string) error {
+			mu.Lock()
+			defer mu.Unlock()
+			queue, number, _ := strings.Cut(name, ".diskqueue.")
+			if op == testdisk.Sync && number == "000000.dat" {
+				synced[queue] = true
+			}
+			if op == testdisk.Remove && name == "t.diskqueue.000000.dat" {
+				removed = true
+				if !synced[QueueName("t", "c")] || !synced[QueueName("t", "other")] {
+					t.Errorf("the topic's file is removed after syncs of only %v", synced)
+				}
+			}
+			return nil
+		})
+		s.topic().Pause(false)
+		time.Sleep(time.Minute)
+		mu.Lock()
+		defer mu.Unlock()
+		if !removed {
+			t.Error("the topic's file stays")
+		}
 	}, withoutMemory)
 }

@@ -49,14 +49,14 @@ type dueFile struct {
 
 	// peak is the largest size of byID since forgetPassed rebuilt it. A map keeps the memory for that
 	// many entries.
-	peak int
+	peak int32
+
+	syncer syncer
 
 	notDue dueCount
 
 	// file is opened by the first append, and nil while it is closed.
 	file files.Handle
-
-	syncer syncer
 
 	// count is the number of entries in the file, including obsolete ones and the format entry.
 	count int
@@ -172,8 +172,8 @@ func (d *dueFile) add(batch []message.Message, now int64, maxDefer time.Duration
 // before the backlog ahead of it is read.
 func (d *dueFile) forgetPassed(now int64) {
 	const few = 32 // a node may have thousands of queues
-	d.peak = max(d.peak, len(d.byID))
-	if d.peak <= few || d.peak <= 2*int(d.notDue.after(now))+few {
+	d.peak = max(d.peak, int32(len(d.byID)))
+	if d.peak <= few || int(d.peak) <= 2*int(d.notDue.after(now))+few {
 		return
 	}
 	toCome := map[message.ID]int64{}
@@ -184,7 +184,7 @@ func (d *dueFile) forgetPassed(now int64) {
 			delete(d.copies, id)
 		}
 	}
-	d.byID, d.peak = toCome, len(toCome)
+	d.byID, d.peak = toCome, int32(len(toCome))
 }
 
 // remember notes the due time of a message in memory. An id can be there several times, because a message that moves to

@@ -54,13 +54,46 @@ func (q *Queue) Lend(into []message.Message, n int) ([]message.Message, error) {
 }
 
 // Release removes the lent messages, if there are any.
-func (q *Queue) Release() {
+func (q *Queue) Release() { q.ReleaseCopied(nil) }
+
+// ReleaseCopied is like Release for messages of which other queues have got copies. Its files keep them until it has
+// called syncCopies, so that a power cut cannot take both. It does that once for many batches, and with the queue locked.
+func (q *Queue) ReleaseCopied(syncCopies func() error) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.isLending() && q.markUsed() == nil {
-		q.unsynced += q.lent.records
-		q.endLoan()
-		q.endRead()
+	if !q.isLending() || q.markUsed() != nil {
+		return
+	}
+	if syncCopies == nil {
+		q.forgetCopied()
+	} else {
+		records, bytes := q.copied.size()
+		q.copied = &copiedRecords{records + q.lent.records, bytes + q.lent.bytes, syncCopies}
+	}
+	q.unsynced += q.lent.records
+	q.endLoan()
+	q.endRead()
+}
+
+// copiedRecords counts the released records whose copies may not be synced. A nil one has none.
+type copiedRecords struct {
+	records, bytes int64
+	syncCopies     func() error
+}
+
+func (c *copiedRecords) size() (records, bytes int64) {
+	if c == nil {
+		return 0, 0
+	}
+	return c.records, c.bytes
+}
+
+// forgetCopied syncs the copies of the released messages, and lets the files forget those. It does so even after a
+// failure, which the other queue makes up for: on a full disk, only the removal of the originals frees space. q.mu is held.
+func (q *Queue) forgetCopied() {
+	if q.copied != nil {
+		q.logFailure("failed to sync disk queue", q.copied.syncCopies())
+		q.copied = nil
 	}
 }
 
@@ -72,13 +105,14 @@ func (q *Queue) Return(batch []message.Message) bool {
 		return false
 	}
 	q.stopEngine()
-	now, s := q.o.Clock.Now(), q.state()
+	now := q.o.Clock.Now()
 	for i := range batch {
 		if batch[i].Due > now {
 			q.due.remember(&batch[i], now)
 		}
 	}
-	q.read, q.lent = s.read, nil
-	q.setUnread(s.depth)
+	q.read.offset -= q.lent.bytes
+	q.setUnread(q.unread + q.lent.records)
+	q.lent = nil
 	return true
 }

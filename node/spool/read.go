@@ -145,6 +145,9 @@ func (q *Queue) readBatch(into []message.Message, n int, lends bool) (batch []me
 	if err != nil {
 		return into, 0, err
 	}
+	if q.isLending() || !lends { // state can keep only records that end at the read position
+		q.forgetCopied()
+	}
 	q.endLoan()
 	before := len(into)
 	for size := 0; len(into)-before < n && size < pullBytes; {
@@ -243,6 +246,7 @@ func (q *Queue) advance() (more bool, err error) {
 			q.setUnread(max(q.unread, p.records))
 			return true, q.startEngine(p)
 		}
+		q.forgetCopied()
 		if err := q.discard(p); err != nil {
 			return false, err
 		}
