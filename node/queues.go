@@ -56,7 +56,7 @@ func NewQueues(o queue.Options, room func() bool) *Queues {
 	o.Policy, o.Channels, o.Republish = q.hooks.policy, q.hooks.channels, q.hooks.republish
 	o.ChannelPolicy, o.Limits, o.Paused, o.Creating = q.hooks.channelPolicy, q.hooks.limits, q.hooks.paused, q.hooks.creating
 	o.Claims, o.Relayed, o.AvoidsLeading = q.hooks.claims, q.hooks.relayed, q.hooks.avoidsLeading
-	o.UncountedJournals = q.hooks.uncountedJournals
+	o.UncountedJournals, o.Overflowing = q.hooks.uncountedJournals, q.hooks.overflowing
 	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.hooks, Room: room})
 	return q
 }
@@ -117,7 +117,7 @@ func (h *queueHooks) paused(topic, channel string) bool {
 
 // creating is called before a queue is created. It saves earlier deletes of that name, so that they
 // cannot hit the new queue after a crash. If that fails, it returns the error only for a durable
-// topic.
+// topic. Any other can work from memory, and overflowing tries again.
 func (h *queueHooks) creating(topic, channel string) error {
 	n := h.node.Load()
 	if n == nil {
@@ -131,6 +131,19 @@ func (h *queueHooks) creating(topic, channel string) error {
 		return err
 	}
 	return nil
+}
+
+// overflowing is called before a queue puts messages on disk, where they must survive a crash. It makes
+// up for a save that has failed in creating.
+func (h *queueHooks) overflowing(topic, channel string) error {
+	n := h.node.Load()
+	if n == nil || !n.registry.FollowsUnsavedDelete(topic, channel) {
+		return nil
+	}
+	// nsqd.dat comes first, or a crash would make the deleted channels that it still lists count as new.
+	// That loses no message, so its failure refuses none, and is left to the broker's own retry.
+	_ = n.broker.Persist()
+	return n.registry.Persist()
 }
 
 func (h *queueHooks) limits() *limits.Manager        { return h.node.Load().limits }

@@ -105,7 +105,7 @@ func (q *contents) keepForRelay(excess []message.Message) (rest []message.Messag
 
 // overflow writes the messages that put returned to disk. After an error none of them is stored.
 func (q *contents) overflow(rest []message.Message) error {
-	err := q.disk.Put(rest)
+	err := q.putOnDisk(rest)
 	q.mu.Lock()
 	q.writes.Done()
 	if err == nil {
@@ -113,6 +113,18 @@ func (q *contents) overflow(rest []message.Message) error {
 	}
 	q.unlockAndWake() // consumers may have emptied memory meanwhile
 	return err
+}
+
+// putOnDisk appends messages to the disk queue, unless Options.Overflowing refuses that. q.mu is not held.
+func (q *contents) putOnDisk(batch []message.Message) error {
+	if q.options.stopping.Load() { // memory is about to go, so any place on disk is better
+		return q.disk.Put(batch)
+	}
+	if err := q.options.Overflowing(q.topic, q.name); err != nil {
+		q.options.health.Failed(err)
+		return err
+	}
+	return q.disk.Put(batch)
 }
 
 // mustKeepLoaded reports whether messages that come back stay in memory beyond its limits. They do
@@ -166,7 +178,7 @@ func (q *contents) requeueAndUnlock(requeue []message.Message) {
 	if len(rest) == 0 {
 		return
 	}
-	err := q.disk.Put(rest)
+	err := q.putOnDisk(rest)
 	q.mu.Lock()
 	q.writes.Done()
 	q.footprint.writing -= bytes

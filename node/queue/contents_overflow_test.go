@@ -1,7 +1,9 @@
 package queue
 
 import (
+	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
@@ -113,4 +115,31 @@ func TestFanOutAllocatesNothing(t *testing.T) {
 			t.Errorf("%v allocations for a batch of %d", n, size)
 		}
 	}
+}
+
+func TestNothingOverflowsWhileThatIsRefused(t *testing.T) {
+	var refuses atomic.Bool
+	errUnrecorded := errors.New("the queue is not recorded")
+	inScene(t, "", func(t *testing.T, s *scene) {
+		refuses.Store(true)
+		sub, ids := s.run(Terms{}, "a")
+		s.fill("b") // memory still takes messages
+		wantError(t, s.topic().Put(bodies(0, "refused")), errUnrecorded)
+		requeueNow(t, sub, ids)
+		if n := s.channel().contents.disk.Available(); n > 0 {
+			t.Errorf("%d messages are on disk", n)
+		}
+		refuses.Store(false)
+		s.fill("c")
+		sub.Close()
+		s.wantLeft("a", "b", "c")
+	}, func(o *Options) {
+		o.MemQueueSize = 1
+		o.Overflowing = func(topic, channel string) error {
+			if refuses.Load() && topic == "t" && channel == "c" {
+				return errUnrecorded
+			}
+			return nil
+		}
+	})
 }

@@ -42,10 +42,14 @@ func (i keptIntent) toSave(k string, now instant) savedEntry {
 	return saved
 }
 
-// mayBeKept reports whether an entry is a delete, or the create of a channel, that outlives a restart.
+// mayBeKept reports whether an entry is a delete or create that outlives a restart.
 func (s subject) mayBeKept() bool {
-	return (s.kind == kindDelete || (s.kind == kindCreate && s.channel != "")) && !s.ephemeral()
+	return (s.kind == kindDelete || s.kind == kindCreate) && !s.ephemeral()
 }
+
+// isTopicCreate reports whether an entry is the create of a topic. A node that misses one loses nothing, so it
+// is kept only for an author that has failed to save it.
+func (s subject) isTopicCreate() bool { return s.kind == kindCreate && s.channel == "" }
 
 // recheckIntentsAfter schedules the decision whether to keep the intents that a changed entry concerns. r.mu is held.
 func (r *Registry) recheckIntentsAfter(changed subject) {
@@ -78,6 +82,11 @@ func (r *Registry) recheckIntentsAfter(changed subject) {
 }
 
 func (r *Registry) recheck(intent subject) {
+	if intent.isTopicCreate() && len(r.noteOwners[failedSaveNote]) == 0 {
+		if _, isKept := r.kept.byKey[key(kindCreate, intent.topic)]; !isKept {
+			return
+		}
+	}
 	if intent.mayBeKept() && r.opts.DataPath != "" && !seeded.Sometimes(seeded.ForgetDeletes, 1) {
 		r.kept.unchecked[intent] = struct{}{}
 		r.saveWithin(saveDelay)
@@ -101,7 +110,9 @@ func (r *Registry) checkKeptIntents() {
 		i, found := r.foreignIntent(intent, k)
 		inDoubt := someUnknown || (someAway && intent.kind == kindDelete)
 		old, wasKept := r.kept.byKey[k]
-		switch keep := found && (inDoubt || r.index.isPending(intent, i.stamp)); {
+		mayBeMissed := found && !intent.isTopicCreate() && (inDoubt || r.index.isPending(intent, i.stamp))
+		isUnsaved := found && intent.kind == kindCreate && r.savesForAuthor(intent, k)
+		switch keep := mayBeMissed || isUnsaved; {
 		case keep && i != old:
 			r.kept.byKey[k] = i
 			r.store.changed[k] = struct{}{}

@@ -196,6 +196,8 @@ const (
 	ReplicatedNote NoteKind = "e" // node/internal/inspect
 	EpochNote      NoteKind = "i" // node/internal/fence
 	DiskNote       NoteKind = "s" // node/internal/diskspeed
+
+	failedSaveNote NoteKind = "l" // unsaved.go
 )
 
 func signalsNotesChanged(k string) bool {
@@ -256,14 +258,16 @@ func (r *Registry) PoliciesOf(owner string) map[string]string {
 // noteChanged records that a document has got, changed or lost its note of a kind. r.mu is held.
 func (r *Registry) noteChanged(d *document, kind NoteKind, e entry) {
 	r.noteVersions[kind]++
-	if e.deleted {
-		delete(r.noteOwners[kind], d)
-		return
-	}
 	if r.noteOwners[kind] == nil {
 		r.noteOwners[kind] = map[*document]struct{}{}
 	}
 	r.noteOwners[kind][d] = struct{}{}
+	if kind == failedSaveNote {
+		r.recheckCreatesOf(d)
+	}
+	if e.deleted {
+		delete(r.noteOwners[kind], d)
+	}
 }
 
 // NoteVersion returns a number that rises whenever a note of a kind changes, on any node.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
@@ -114,6 +115,14 @@ type store struct {
 	deletes      uint64
 	savedDeletes uint64
 
+	// unrecorded holds the names for which PersistDeletes has failed since the last successful save.
+	// hasUnrecorded is set while there are any, and can be read without a lock.
+	unrecorded    map[subject]bool
+	hasUnrecorded atomic.Bool
+
+	// savedVersion is the version of this node's document that is on disk.
+	savedVersion uint64
+
 	// saving is held during a save, and guards stateFiles. It is taken before Registry.mu, which is
 	// released while the disk is busy.
 	saving sleep.Mutex
@@ -142,6 +151,7 @@ func (r *Registry) Load() error {
 	r.mu.Lock()
 	defer r.commitAndUnlock()
 	r.restore(s)
+	r.store.savedVersion = r.own.version
 	if lost {
 		r.saveWithin(saveDelay)
 	}
@@ -328,7 +338,25 @@ func (r *Registry) PersistDeletes(topic, channel string) error {
 	if saved || !r.DeletedSince(topic, channel, 0) {
 		return nil
 	}
-	return r.Persist()
+	err := r.Persist()
+	if err != nil {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.store.unrecorded[subject{topic: topic, channel: channel}] = true
+		r.store.hasUnrecorded.Store(true)
+	}
+	return err
+}
+
+// FollowsUnsavedDelete reports whether PersistDeletes has failed for a queue, and no save has succeeded since.
+// While there is no such queue, it takes no lock.
+func (r *Registry) FollowsUnsavedDelete(topic, channel string) bool {
+	if !r.store.hasUnrecorded.Load() {
+		return false
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.store.unrecorded[subject{topic: topic, channel: channel}]
 }
 
 // saveWithin makes Run save the changes after d at the latest. r.mu is held.
@@ -373,6 +401,7 @@ func (r *Registry) saveLocked(now instant) error {
 		}
 	}
 	id, deletes, newDeletes := r.changedIdentity(), st.deletes, st.deletes > st.savedDeletes
+	version := r.own.version
 	policies, policyChanges := r.policiesToSave(rewrite), st.policyChanges
 	st.changed = map[string]struct{}{} // a cleared map would stay as slow to read as at its largest
 	st.saveAt = 0
@@ -392,7 +421,8 @@ func (r *Registry) saveLocked(now instant) error {
 		st.closeLog() // the next save writes everything
 		r.mu.Lock()
 		r.saveWithin(retryDelay(len(r.own.entries)))
-		r.mu.Unlock()
+		r.announceFailedSave()
+		r.commitAndUnlock()
 		return fmt.Errorf("write %s: %w", stateFile, err)
 	}
 	if policies != nil {
@@ -403,8 +433,12 @@ func (r *Registry) saveLocked(now instant) error {
 		}
 	}
 	r.mu.Lock()
-	defer r.mu.Unlock()
-	st.savedDeletes = deletes
+	defer r.commitAndUnlock()
+	st.savedDeletes, st.savedVersion = deletes, version
+	if st.hasUnrecorded.Swap(false) {
+		st.unrecorded = map[subject]bool{}
+	}
+	r.remove(string(failedSaveNote))
 	return nil
 }
 

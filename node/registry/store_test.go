@@ -62,6 +62,24 @@ func TestQueueThatFollowsADeleteIsSavedOrRefused(t *testing.T) {
 	}
 }
 
+func TestQueueFollowsAnUnsavedDeleteUntilTheNextSave(t *testing.T) {
+	r, disk := onTestDisk(t)
+	r.SetTopic("t", with("c"))
+	deleteTopic(r, "t")
+	disk.Fail(testdisk.Write, "*")
+	if r.PersistDeletes("t", "c") == nil || r.Persist() == nil || !r.FollowsUnsavedDelete("t", "c") {
+		t.Error("the delete counts as saved")
+	}
+	if r.FollowsUnsavedDelete("t", "older") {
+		t.Error("a queue that was not created meanwhile must wait for the save too")
+	}
+	disk.Mend()
+	succeed(t, r.Persist())
+	if r.FollowsUnsavedDelete("t", "c") {
+		t.Error("the delete still counts as unsaved")
+	}
+}
+
 func TestFailedSaveIsRetriedSoonUnlessTheStateIsLarge(t *testing.T) {
 	if got := retryDelay(1_000_000); got != 30*time.Second {
 		t.Errorf("the largest states wait for %v", got)

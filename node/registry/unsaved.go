@@ -3,12 +3,53 @@ package registry
 import (
 	"cmp"
 	"slices"
+	"strconv"
 	"strings"
 )
 
 // A node announces a create, delete or pause before it has saved it. After a crash, a full disk or the restore of an
 // old disk, it can therefore start without one that the other nodes have applied. Its successors, a few nodes chosen
 // by hash, notice that when its new document replaces the old one, and publish the intent in its place.
+//
+// They cannot do so if they have restarted too. So a node whose saves fail says that in a note, and its successors
+// keep the creates that it has not saved on their own disks (kept.go). They keep no others, because a node that misses
+// a delete for too long brings back all that it has kept.
+
+// announceFailedSave publishes which version of this node's document is on its disk. The next successful
+// save removes that note. r.mu is held.
+func (r *Registry) announceFailedSave() {
+	r.put(string(failedSaveNote), strconv.FormatUint(r.store.savedVersion, 10), noExpiry)
+}
+
+// hasFailedToSave reports whether the owner of d says that its entry with the key k is not on its disk.
+func (d *document) hasFailedToSave(k string) bool {
+	saved, err := strconv.ParseUint(d.entries[string(failedSaveNote)].value, 10, 64)
+	return err == nil && d.has(string(failedSaveNote)) && d.entries[k].version > saved
+}
+
+// savesForAuthor reports whether this node must keep a create, because its author has failed to save it.
+// A node that keeps it already goes on, even if it is no successor any more. r.mu is held.
+func (r *Registry) savesForAuthor(create subject, k string) bool {
+	_, isKept := r.kept.byKey[k]
+	return slices.ContainsFunc(r.index.state(create.topic).copiesOfIntent(kindCreate, create.channel), func(d *document) bool {
+		return d.hasFailedToSave(k) && (isKept || r.successorRank(d.owner) < wantedCopies)
+	})
+}
+
+// recheckCreatesOf schedules the decision whether to keep the creates of another node. r.mu is held.
+func (r *Registry) recheckCreatesOf(d *document) {
+	if d == r.own {
+		return
+	}
+	for k := range d.entries {
+		if k[0] != kindCreate {
+			continue
+		}
+		if create, valid := parseKey(k); valid {
+			r.recheck(create)
+		}
+	}
+}
 
 // inheritLostIntents republishes the intents that another node has lost, if this node is one of its successors. d is
 // that node's document before the restart, and restarted has its entries afterwards.

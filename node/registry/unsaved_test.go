@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
 
 // nextRun returns the registry with which the node of r starts if it has saved nothing.
@@ -196,5 +198,58 @@ func TestOnlyANodeThatRanBeforeHasSuccessorsAndTheyAreUp(t *testing.T) {
 	pull(t, r, up)
 	if got := r.Successors(); !slices.Equal(got, []string{up.ID()}) {
 		t.Errorf("the successors are %v, want only %s", got, up.ID())
+	}
+}
+
+func TestSuccessorSavesOnlyTheCreatesThatTheirAuthorCannot(t *testing.T) {
+	r, _ := onTestDisk(t)
+	disk := new(testdisk.Disk)
+	author := New(Options{ID: id(2), Generation: 1, DataPath: t.TempDir(), Disk: disk}, &fakeMembership{})
+	t.Cleanup(author.store.closeLog)
+	wantSaved := func(want ...string) {
+		t.Helper()
+		pull(t, r, author)
+		succeed(t, r.Persist())
+		if got := slices.Sorted(slices.Values(reopened(t, r.opts.DataPath).own.liveKeys())); !slices.Equal(got, want) {
+			t.Errorf("the successor has saved %q, want %q", got, want)
+		}
+	}
+	createChannel(author, "t", "saved")
+	succeed(t, author.Persist())
+	disk.Fail(testdisk.Write, "*")
+	createChannel(author, "t", "first")
+	wantSaved()
+	if author.Persist() == nil {
+		t.Fatal("the disk works")
+	}
+	wantSaved("m/t/first")
+	createTopic(author, "later")
+	deleteChannel(author, "t", "first")
+	createChannel(author, "t", "second")
+	wantSaved("m/later", "m/t/second")
+	disk.Mend()
+	succeed(t, author.Persist())
+	wantSaved()
+}
+
+func TestNextNodeSavesACreateOnceASuccessorIsDown(t *testing.T) {
+	r, _ := onTestDisk(t)
+	author := newTest(2)
+	createChannel(author, "t", "c")
+	author.announceFailedSave()
+	pull(t, r, author)
+	var earlier []*document
+	for n := 3; len(earlier) < wantedCopies; n++ {
+		if other := newTest(n); successorOrder(id(2), other.own) < successorOrder(id(2), r.own) {
+			pull(t, r, other)
+			earlier = append(earlier, r.docs.all[id(n)])
+		}
+	}
+	for _, want := range []bool{false, true} {
+		succeed(t, r.Persist())
+		if got := reopened(t, r.opts.DataPath).Known("t", "c"); got != want {
+			t.Errorf("the node has saved the create: %t, want %t", got, want)
+		}
+		r.docs.setAlive(earlier[0], false)
 	}
 }
