@@ -10,6 +10,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -169,6 +170,42 @@ func TestNodeMayLagOnlyWhileItsGroupIsOutOfReach(t *testing.T) {
 		s.start(0, 0)
 		s.within(time.Minute, "the end of the group", func() bool { return !follower.MayLag(s.t.Context()) })
 	})
+}
+
+func TestOnlyALeaderWithAQuorumLeadsAll(t *testing.T) {
+	simulate(t, 35, func(s *sim) {
+		all := []*simNode{s.start(0, 3), s.start(1, 3), s.start(2, 3), s.start(3, 0)}
+		s.formed(3, 0)
+		s.waitAgreed()
+		leader := s.leader()
+		for _, n := range all {
+			if got := n.LeadsAll(s.t.Context()); got != (n == leader) {
+				s.t.Errorf("%s leads all: %t", n.Status().Role, got)
+			}
+		}
+		s.split([]*simNode{leader}, slices.DeleteFunc(all, func(n *simNode) bool { return n == leader }))
+		if leader.LeadsAll(s.t.Context()) {
+			s.t.Error("a leader that has just been cut off leads all")
+		}
+	})
+}
+
+func TestOnlyALiveNodeWithAnotherHistoryIsApart(t *testing.T) {
+	at, alive := identity{Cluster: "c", Generation: 2}, MeshNode{Alive: true}
+	for name, c := range map[string]struct {
+		peer peer
+		want bool
+	}{
+		"its group":         {peer{alive, announcement{Cluster: "c", Generation: 2}}, false},
+		"an earlier state":  {peer{alive, announcement{Cluster: "c", Generation: 1}}, false},
+		"a later recovery":  {peer{alive, announcement{Cluster: "c", Generation: 3}}, true},
+		"another group":     {peer{alive, announcement{Cluster: "other"}}, true},
+		"one that has died": {peer{MeshNode{}, announcement{Cluster: "other"}}, false},
+	} {
+		if got := at.isApartFrom(c.peer); got != c.want {
+			t.Errorf("%s: got %t", name, got)
+		}
+	}
 }
 
 // fixedPeers is a Membership that never changes, and notes the last announcement.

@@ -173,6 +173,21 @@ func (s *Store) ReadBarrier(ctx context.Context) error {
 	return err
 }
 
+// LeadsAll reports whether this node leads the group, and its machine holds all that was committed before the call.
+// It is false while a live node has another group, or a later recovery of this one: our commands mean nothing there.
+func (s *Store) LeadsAll(ctx context.Context) bool {
+	leads := func() bool { return s.Active() && s.group.Load().Leads() }
+	if !leads() || s.ReadBarrier(ctx) != nil || !leads() {
+		return false
+	}
+	return !slices.ContainsFunc(s.peers(), s.replica.position().isApartFrom)
+}
+
+// isApartFrom reports whether p is alive, and will never get the commands of the group with this identity.
+func (i identity) isApartFrom(p peer) bool {
+	return p.Alive && (p.foreignTo(i.Cluster) || p.Generation > i.Generation)
+}
+
 // MayLag reports whether this node's machine may yet get a command that was committed before the call. It gets
 // none once it has passed a ReadBarrier, or if no node, up or down, has a log of its group any more.
 func (s *Store) MayLag(ctx context.Context) bool {
