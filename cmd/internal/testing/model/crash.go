@@ -44,7 +44,8 @@ func (m *Model) applyCrash(msg *message, node int, blow Blow) {
 func (msg *message) delaySync(node int, unlessBefore, to time.Duration) {
 	for channel, q := range msg.spooled {
 		if q.node == node && q.since >= unlessBefore {
-			msg.spooled[channel] = diskQueue{node, to}
+			q.since = to
+			msg.spooled[channel] = q
 		}
 	}
 }
@@ -69,8 +70,10 @@ func (m *Model) isSafeInDiskQueue(msg *message, channel string, crash event) boo
 		return false
 	}
 	isChannelSaved := channel != anyChannel && msg.topic.channel(channel).on[q.node] > 0
-	isFileSafe := crash.blow == Kill || (crash.blow == PowerCut && q.since < m.savedUntil(q.node))
-	isSafe := q.node != crash.node || (isChannelSaved && isFileSafe)
+	isInChannelsFiles := channel != anyChannel && msg.spooled[channel].node != 0 // a channel that is created again finds them
+	isSynced := q.since < m.savedUntil(q.node) || (q.hasSyncedOriginal && !m.within(Settle, m.badDisk[q.node].ended))
+	survivesKill, survivesPowerCut := isChannelSaved || isInChannelsFiles, isChannelSaved && isSynced
+	isSafe := q.node != crash.node || (crash.blow == Kill && survivesKill) || (crash.blow == PowerCut && survivesPowerCut)
 	if isSafe {
 		invariants.Sometimes("check: a crash spares what is reported to be in a disk queue")
 	}

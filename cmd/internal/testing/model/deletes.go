@@ -173,9 +173,20 @@ func (m *Model) deleting(n *name) bool { return slices.ContainsFunc(n.deletes, m
 // before its answer, as the last one of a channel.
 func (m *Model) deletingOn(node int, n *name) bool {
 	return slices.ContainsFunc(n.deletes, func(del *change) bool {
-		hasIt := del.isKnownTo(node) || (del.heardByAll && m.lastOutage < del.began)
+		hasIt := del.isKnownTo(node) || (del.heardByAll && m.lastOutage < del.began) || m.isRepeatedByLeader(del)
 		return m.isSpreading(del) && !hasIt && !(del.answered && n.isLocalDelete(del))
 	})
+}
+
+// isRepeatedByLeader reports whether the leader of a catalog group has had the time to pass a delete on to a node
+// that has missed it, even if that node's disk keeps its catalog from catching up.
+func (m *Model) isRepeatedByLeader(del *change) bool {
+	if !m.hasCatalog || len(del.knownTo) == 0 || m.within(Settle, del.at) || !m.Connected() {
+		return false
+	}
+	hasBadDisk := func(node int) bool { return m.within(Settle, m.badDisk[node].ended) }
+	sound := slices.DeleteFunc(m.Members(), hasBadDisk)
+	return len(sound) >= len(m.up)-1 && len(m.up)-m.nonVoters >= 3
 }
 
 // Deleting reports whether a delete may still reach a consumer's channel.

@@ -127,6 +127,10 @@ type message struct {
 type diskQueue struct {
 	node  int
 	since time.Duration
+
+	// hasSyncedOriginal is set in a channel's copy of a message that was synced in its topic. The topic keeps
+	// that until the copy is synced too.
+	hasSyncedOriginal bool
 }
 
 // anyChannel is the key of a debt that any channel can pay: the message waits for the first one.

@@ -55,7 +55,9 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 // channel that is paused or has lost its last consumer does that with the messages that it has read
 // ahead, which thus go to the end. A message that is written during its publish keeps its place.
 func (m *Model) spooled(node int, msg *message, channel string) {
-	msg.spooled[channel], msg.wasSpooled = diskQueue{node, m.now()}, true
+	original := msg.spooled[""]
+	isCopy := channel != "" && original.node == node && msg.delay == 0 // a channel does not sync its deferred messages
+	msg.spooled[channel], msg.wasSpooled = diskQueue{node, m.now(), isCopy && original.since < m.savedUntil(node)}, true
 	m.noteOverflow(node, msg)
 	ch, d := msg.topic.channels[channel], msg.debts[channel]
 	if ch == nil || d == nil || !m.smallMemory || !msg.acknowledged || !msg.mayHaveBeenSent(channel) {

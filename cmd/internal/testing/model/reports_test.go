@@ -104,6 +104,15 @@ func TestOnlyWhatIsNamedIsExcused(t *testing.T) {
 			s.crash(Kill)
 			s.end()
 		}},
+		{"a power cut spares a channel's copy of a synced message", "lost", nil, func(s *story, wrong bool) {
+			body := s.publish(0, OK)
+			s.Reported(1, invariants.Queue{Topic: billing.Topic}, invariants.Spooled, body)
+			s.wait(either(wrong, Recovery, time.Second))
+			s.report(invariants.Spooled, body)
+			s.Reported(1, invariants.Queue{Topic: billing.Topic}, invariants.Unspooled, body)
+			s.crash(PowerCut)
+			s.end()
+		}},
 		{"a killed node needs time to sync its disk queue after the start", "lost", nil, func(s *story, wrong bool) {
 			s.report(invariants.Spooled, s.publish(0, OK))
 			s.Down(1, Kill)

@@ -57,6 +57,26 @@ func (p *planner) resetBesideABadDisk() {
 	p.add("wait for=6s")
 }
 
+// missResetWithABadDisk lets a node return after the echo of a delete has ended, with a disk on which its
+// catalog cannot catch up.
+func (p *planner) missResetWithABadDisk() {
+	topic, nodes := p.beginTopic("overdue", ""), some(p, p.members(), 2)
+	publish := onEveryNode("publish node=%d count=2 " + topic)
+	publish(p)
+	p.add("wait for=6s")
+	p.add("disk node=%d fault={writes,syncs,full}", nodes[0])
+	p.add("cut node=%d", nodes[0])
+	p.add("wait for=6s")
+	p.reset(nodes[1], topic)
+	p.add("wait for=70s")
+	p.add("heal")
+	p.add("disk node=%d fault={writes,syncs,full}", nodes[0])
+	p.add("wait for={1ms,12s,12s}")
+	publish(p)
+	p.add("heal")
+	p.add("wait for=6s")
+}
+
 // outliveGroup ends the catalog group as the manual says, and uses its channels and pauses on a new node.
 func (p *planner) outliveGroup() {
 	p.add("restore")

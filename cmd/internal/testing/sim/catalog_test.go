@@ -9,6 +9,9 @@ import (
 
 const groupWithATopic = "mesh nodes=3 raft-bootstrap-expect=3\ncreate\nleader node=1\nwait for=6s"
 
+// oneVoter begins a script in which the catalog of node 1 lags while that is cut from node 3.
+const oneVoter = "mesh nodes=3 raft-bootstrap-expect=1 non-voters=2\nwait\n"
+
 func (w *world) deleteOrders(node int) answer {
 	return w.call(node, lookupPort, "POST /topic/delete", "", "topic", "orders")
 }
@@ -52,23 +55,45 @@ func TestUncommittedDeleteHasNoEffect(t *testing.T) {
 	})
 }
 
-// Rarely, the returning node copies the catalog from a member before its raft server hears from the leader.
-// It then needs no repeated delete, so the test begins again.
-func TestRepeatedDeleteReachesANodeThatHasMissedTheEcho(t *testing.T) {
-	for range 5 {
-		var hasMissedIt bool
-		byHand(t, groupWithATopic, func(w *world, take func(string)) {
-			take("cut node=3\ndelete port=lookupd\nwait for=70s\nheal\ndisk node=3 fault=writes\nwait for=30s")
-			stats, _ := w.stats(3)
-			hasMissedIt = len(stats.Topics) > 0
-			w.deleteOrders(1)
-			w.wantOrders(t, false, 3)
-		})
-		if hasMissedIt {
-			return
+func TestLeaderPassesOnADeleteWhoseEchoHasEnded(t *testing.T) {
+	byHand(t, groupWithATopic, func(w *world, take func(string)) {
+		take("cut node=3\ndelete port=lookupd\nwait for=70s\nheal\ndisk node=3 fault=writes\nwait for=30s")
+		w.wantOrders(t, false, 3)
+	})
+}
+
+func TestStartingNodeWithALaggingCatalogKeepsItsFirstMessages(t *testing.T) {
+	byHand(t, oneVoter+"create\nwait\nstop node=1", func(w *world, take func(string)) {
+		take("cut node=1 from=3\ndelete node=3 port=lookupd\nwait for=70s\nstart node=1")
+		for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); time.Sleep(time.Millisecond) {
+			if w.call(1, nsqdPort, "POST /pub", "first", "topic", "orders").outcome == model.OK {
+				break
+			}
 		}
+		take("wait\nheal\nwait")
+		if stats, _ := w.stats(1); len(stats.Topics) != 1 || stats.Topics[0].Depth != 1 {
+			t.Errorf("the node has %+v, want a new topic with one message", stats.Topics)
+		}
+	})
+}
+
+func TestLeaderPassesOnAChangeThatIsCommittedAfterItsAnswer(t *testing.T) {
+	for _, c := range []struct {
+		path, channel string
+		want          int
+	}{{"POST /channel/create", "new", 2}, {"POST /channel/delete", "old", 0}} {
+		byHand(t, oneVoter+"create channel=old\nwait", func(w *world, take func(string)) {
+			take("cut node=1 from=3\nwait\nthrottle node=3 sync=6s")
+			if w.call(2, lookupPort, c.path, "", "topic", "orders", "channel", c.channel).outcome == model.OK {
+				t.Errorf("%s succeeds in time", c.path)
+			}
+			w.mendDisk(w.nodes[3])
+			take("wait for=30s")
+			if stats, _ := w.stats(1); len(stats.Topics) != 1 || len(stats.Topics[0].Channels) != c.want {
+				t.Errorf("after %s the lagging node has %+v, want %d channels", c.path, stats.Topics, c.want)
+			}
+		})
 	}
-	t.Error("the node has never missed the delete")
 }
 
 func TestEchoOfADeleteSparesRestoredDisks(t *testing.T) {

@@ -11,15 +11,18 @@ import (
 
 // plannedChanges returns those that suit the plan's mesh.
 func (p *planner) plannedChanges() []move {
-	all := []move{(*planner).resetQueues, (*planner).overlapCalls}
+	all := []move{(*planner).resetQueues, (*planner).overlapCalls, (*planner).crashAfterUnpause}
 	if p.nodes > 1 {
 		all = append(all, (*planner).resetQueues, (*planner).resetWhileAway, (*planner).resetWhileCutOff,
 			(*planner).changeDuringDrain, (*planner).deleteNodeByNode, (*planner).reconnectQuickly,
 			(*planner).passOnUnevenly, (*planner).passOnUnevenly, (*planner).resetBesideABadDisk,
-			one("change-settings node=NODE every={0s,0s,1ms,5ms,30ms}"))
+			(*planner).crashAfterUnsavedChanges, one("change-settings node=NODE every={0s,0s,1ms,5ms,30ms}"))
 	}
 	if p.nodes > 2 {
 		all = append(all, (*planner).reuseAndRestart, (*planner).reuseAndRestart)
+	}
+	if p.nodes > 2 && p.hasGroup() {
+		all = append(all, (*planner).missResetWithABadDisk)
 	}
 	return all
 }
@@ -248,4 +251,48 @@ func (p *planner) reconnectQuickly() {
 		p.add("publish node=%d %s", nodes[0], topic)
 		p.add("await-served")
 	}
+}
+
+// crashAfterUnpause ends a node that has just copied an old backlog to its channels.
+func (p *planner) crashAfterUnpause() {
+	topic, node := p.beginTopic("backlog", ""), p.node()
+	p.add("pause node=%d %s", node, topic)
+	p.add("publish node=%d %s count={3,40} by=tcp-batch", node, topic)
+	p.add("stop node=%d", node) // which puts the backlog on disk
+	p.add("start node=%d", node)
+	p.add("wait for=12s")
+	p.add("unpause node=%d %s", node, topic)
+	p.add("wait for={0s,10ms,1s}")
+	p.add("stop node=%d how={kill,power-cut,power-cut}", node)
+	p.add("start node=%d", node)
+	p.add("wait for=6s")
+}
+
+// crashAfterUnsavedChanges makes changes that a node's full disk cannot save. Then all nodes crash, or that node
+// does so just after its disk has taken messages again.
+func (p *planner) crashAfterUnsavedChanges() {
+	topic, nodes := p.beginTopic("unsaved", ""), some(p, p.members(), len(p.members()))
+	full := nodes[0]
+	p.add("publish node=%d %s", full, topic)
+	p.add("wait for=6s")
+	p.add("disk node=%d fault=full", full)
+	if p.IntN(2) == 0 {
+		p.reset(pick(p, nodes...), topic)
+		p.add("wait for={300ms,1500ms}")
+		p.add("heal")
+		p.add("publish node=%d %s count=8 by=tcp-batch", full, topic)
+		nodes = nodes[:1]
+	} else {
+		p.add("create node=%d %s channel=late port=lookupd", full, topic)
+		p.add("wait for=6s")
+	}
+	for _, node := range nodes {
+		p.add("stop node=%d how=kill", node)
+	}
+	p.add("heal")
+	for _, node := range slices.Backward(nodes) {
+		p.add("start node=%d", node)
+	}
+	p.add("wait for=6s")
+	p.add("publish node=%d %s count=2", full, topic)
 }
