@@ -53,6 +53,9 @@ func TestFilesKeepCopiedMessagesUntilTheCopiesAreSynced(t *testing.T) {
 			putOrFail(t, q, numbered(1, shortPut+1))
 			lend(t, q, shortPut+1)
 			q.ReleaseCopied(syncCopies)
+			if s, _, _ := q.files.loadMeta(); s.read != (position{}) {
+				t.Fatalf("the meta file has forgotten the originals: %+v", s)
+			}
 		}
 		putOrFail(t, q, numbered(1, 100))
 		q.Return(lend(t, q, 2))
