@@ -9,17 +9,13 @@ const {setDeadline} = require('./timers.js')
 // Firewalls and load balancers forget idle connections, often after a minute and without a word.
 const MAX_IDLE_MS = 50_000
 
-// Node.js 20 gives each address of a name this long, unless it is the last.
-const USUAL_ATTEMPT_MS = 250
+const LONGEST_TIMER_MS = 2 ** 31 - 1
 
 /** A connection that carries one request at a time. Only a request's deadline keeps the process alive. */
 class Connection {
   localPort = ''
-  /**
-   * The address that has accepted the connection.
-   * @type {string | undefined}
-   */
-  address
+  /** @type {string | undefined} */
+  #acceptedBy
   #socket
   #reader = new ResponseReader()
   #reusableUntil = 0
@@ -28,25 +24,27 @@ class Connection {
   /**
    * @param {URL} url
    * @param {tls.ConnectionOptions | undefined} tlsOptions
-   * @param {import('./addresses.js').Addresses} addresses
-   * @param {number} timeoutMs The time that the connection has to open.
+   * @param {net.LookupFunction} lookup
    */
-  constructor({protocol, hostname, port}, tlsOptions, addresses, timeoutMs) {
+  constructor({protocol, hostname, port}, tlsOptions, lookup) {
     const host = hostname.replace(/^\[|\]$/g, '')
     const servername = net.isIP(host) ? undefined : host
-    const {lookup} = addresses
-    const eachInTurn = tryingEachAddress(timeoutMs)
+    const eachInTurn = tryingEachAddress()
     this.#socket =
       protocol === 'https:'
         ? tls.connect({servername, ...eachInTurn, ...tlsOptions, host, port: Number(port || 443), lookup})
         : net.connect({...eachInTurn, host, port: Number(port || 80), lookup})
-    this.#socket.on('connectionAttemptTimeout', address => addresses.avoid(address))
     this.#socket.once('connect', () => {
-      this.address = this.#socket.remoteAddress
+      this.#acceptedBy = this.#socket.remoteAddress
     })
     this.#socket.on('data', chunk => this.#reader.push(chunk))
     this.#socket.on('error', error => this.#reader.end(error))
     for (const event of ['end', 'close']) this.#socket.on(event, () => this.#reader.end())
+  }
+
+  /** The address that has accepted the connection, or else the last of a name's that was tried. */
+  get address() {
+    return this.#acceptedBy ?? this.#socket.autoSelectFamilyAttemptedAddresses?.at(-1)?.replace(/:\d+$/, '')
   }
 
   /** Whether an idle connection is still open. A request on a closed one would be in doubt. */
@@ -92,17 +90,13 @@ class Connection {
 }
 
 /**
- * Returns the options by which a connection goes through the addresses of a name, whatever flags the program
- * has. Programs turn that off, or allow each address more time, for the sake of slow networks. So an address
- * then gets as much as the timeout can spare.
- * @param {number} timeoutMs
+ * Returns the options by which a connection goes on to the next address of a name, whatever flags the program
+ * has. Programs turn that off so that a slow address keeps its time. So a silent one then takes the whole
+ * timeout, and the next try avoids it.
  */
-function tryingEachAddress(timeoutMs) {
-  const chosenMs = net.getDefaultAutoSelectFamily?.()
-    ? net.getDefaultAutoSelectFamilyAttemptTimeout()
-    : Infinity
-  const sparedMs = Math.max(Math.ceil(timeoutMs / 4), USUAL_ATTEMPT_MS)
-  return {autoSelectFamily: true, autoSelectFamilyAttemptTimeout: Math.min(chosenMs, sparedMs)}
+function tryingEachAddress() {
+  if (net.getDefaultAutoSelectFamily?.()) return {}
+  return {autoSelectFamily: true, autoSelectFamilyAttemptTimeout: LONGEST_TIMER_MS}
 }
 
 module.exports = {Connection}

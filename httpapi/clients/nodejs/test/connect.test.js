@@ -78,6 +78,30 @@ test('a name with several addresses gets past a dead one, whatever the flags are
   assert.equal((await rig.client(`mq.test:${port}`, {retryForMs: 0}).publish('t', 'x')).resent, false)
 })
 
+test('a name with several addresses gets past a silent one, whatever the flags are', async t => {
+  const rig = await Rig.withNode(t)
+  const port = rig.addresses.http.split(':')[1]
+  const before = net.getDefaultAutoSelectFamily()
+  t.after(() => net.setDefaultAutoSelectFamily(before))
+  net.setDefaultAutoSelectFamily(false)
+  // A listener that accepts nothing ignores new connections once its backlog is full.
+  const silent = rig.runProgram(`
+    import net from 'node:net'
+    net.createServer().listen({host: '127.0.0.2', port: ${port}, backlog: 1}, () => {
+      console.log('listening')
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0)
+    })`)
+  await silent.nextLine()
+  for (let i = 0; i < 2; i++) {
+    const filler = net.connect({host: '127.0.0.2', port}).on('error', () => {})
+    t.after(() => filler.destroy())
+    await once(filler, 'connect')
+  }
+  resolveTo(t, '127.0.0.2', '127.0.0.1')
+  await rig.client(`mq.test:${port}`, {timeoutMs: 1000, retryForMs: 30_000}).publish('t', 'x')
+  await rig.awaitCount('message', 1)
+})
+
 function resolveTo(t, ...addresses) {
   const found = addresses.map(address => ({address, family: 4}))
   t.mock.method(dns, 'lookup', (_host, _options, done) => process.nextTick(done, null, found))
