@@ -3,14 +3,13 @@
 import asyncio
 import threading
 from contextlib import suppress
-from dataclasses import replace
 from functools import partial
 from time import sleep
 from typing import Final
 
 from . import _log as log
 from ._answer import FAIL_AS_LOST, FINISH, GIVE_BACK, GIVE_BACK_LATER, Answer
-from ._delivery import Delivery, State
+from ._delivery import Decision, Delivery, State
 from ._failures import Failure, failure_of
 from ._framework import Fate
 from ._in_flight import InFlight
@@ -27,6 +26,11 @@ _FIXED_ANSWERS: Final[dict[Outcome, Answer]] = {
     "fail as lost": FAIL_AS_LOST,
     "give back": GIVE_BACK,
     "give back later": GIVE_BACK_LATER,
+}
+
+_LINES_OF_RETURNS: Final[dict[Outcome, str]] = {
+    "give back": "%s was interrupted, and goes back",
+    "give back later": "%s goes back, as this process cannot run it",
 }
 
 
@@ -52,7 +56,7 @@ class Endings:
             self._places.release(delivery)
             log.warning("the handler of %s has ended after all", self._subjects.of(delivery))
         elif delivery.promised:
-            self._in_flight.answer(delivery, delivery.promised)
+            self._carry_out(delivery, delivery.promised)
         elif not failure:
             outcome = outcome_of(state, "skip" if delivery.job._has_told_loss else "return", "job")
             self._in_flight.answer(delivery, _FIXED_ANSWERS[outcome])
@@ -65,13 +69,15 @@ class Endings:
 
     def decide(self, delivery: Delivery, failure: Failure) -> Fate:
         """Fix the answer of a job whose handler is about to end. It may wait for a signal to arrive."""
-        state = delivery.state
-        if self._may_precede_the_end(delivery, state, failure):
-            sleep(_NOTICE_TIME)
-        if delivery.is_lost or not (answer := self._judge(delivery, state, failure)):
+        if not delivery.promised:
+            state = delivery.state
+            if self._may_precede_the_end(delivery, state, failure):
+                sleep(_NOTICE_TIME)
+            if not delivery.is_lost:
+                delivery.promise(self._judge(delivery, state, failure))
+        if not delivery.promised:
             return "not ours"
-        if not delivery.promise(answer):
-            return "not ours"
+        answer = delivery.promised.answer
         if answer.route == "postpone":
             return "returned"
         return "given up" if answer.route == "reject" or delivery.job.last_attempt else "retried"
@@ -84,9 +90,8 @@ class Endings:
             self._in_flight.abandon(delivery)
             log.aside(partial(log.error, "%s will time out, as the event loop is blocked", subject))
         elif outcome == "fail for limit" and (error := delivery.limit_error):
-            self._in_flight.answer(
-                delivery, delivery.promised or self._answer_to(delivery, failure_of(error))
-            )
+            decision = delivery.promised or self._decide_retry(delivery, failure_of(error))
+            self._in_flight.answer(delivery, decision.answer)
             log.aside(partial(log.error, "%s fails, and its handler is stuck", subject, error=error))
         elif outcome == "give back":
             self._in_flight.answer(delivery, GIVE_BACK)
@@ -114,39 +119,44 @@ class Endings:
         return False
 
     def _fail(self, delivery: Delivery, state: State, failure: Failure) -> None:
-        answer = None
+        self._carry_out(delivery, self._judge(delivery, state, failure))
+
+    def _carry_out(self, delivery: Delivery, decision: Decision) -> None:
         try:
-            answer = self._judge(delivery, state, failure)
+            decision.log()
         finally:  # On the main thread, Ctrl-C can interrupt the log.
-            self._in_flight.answer(delivery, answer or self._answer_to(delivery, failure))
+            self._in_flight.answer(delivery, decision.answer)
 
-    def _judge(self, delivery: Delivery, state: State, failure: Failure) -> Answer | None:
-        """Log the outcome of a failure, and return its answer, unless the job already has one."""
+    def _judge(self, delivery: Delivery, state: State, failure: Failure) -> Decision:
         outcome = outcome_of(state, failure.ending, self._cause_of(delivery, failure))
-        if outcome == "nothing":
-            return None
         if outcome == "postpone":
-            return Answer("postpone", failure.delay)
-        subject = self._subjects.of(delivery)
-        if outcome == "give back":
-            log.warning("%s was interrupted, and goes back", subject, error=failure.error)
-        elif outcome == "give back later":
-            log.warning("%s goes back, as this process cannot run it", subject, error=failure.error)
-        else:
-            if outcome == "fail for limit":
-                failure = _blame_limit(delivery, failure)
-            report = log.warning if failure.is_deliberate else log.error
-            report("%s failed in attempt %s", subject, delivery.job.attempts, error=failure.error)
-        return _FIXED_ANSWERS.get(outcome) or self._answer_to(delivery, failure)
+            return Decision(Answer("postpone", failure.delay))
+        if line := _LINES_OF_RETURNS.get(outcome):
+            write = partial(log.warning, line, self._subjects.of(delivery), error=failure.error)
+            return Decision(_FIXED_ANSWERS[outcome], write)
+        if outcome == "fail for limit":
+            failure = _blame_limit(delivery, failure)
+        return self._decide_retry(delivery, failure)
 
-    def _answer_to(self, delivery: Delivery, failure: Failure) -> Answer:
-        route = "reject" if failure.ending == "reject" else "fail"
-        answer = Answer(route, failure.delay, failure.summary, failure.trace)
+    def _decide_retry(self, delivery: Delivery, failure: Failure) -> Decision:
+        """Fail or reject a job, by its exception and its own retries."""
+        job, subject = delivery.job, self._subjects.of(delivery)
+        route, delay, remark = "reject" if failure.ending == "reject" else "fail", failure.delay, ""
+        if route == "fail" and (retries := self._subjects.retries_of(delivery)):
+            if retries.is_last(job.attempts):
+                route, delay, remark = "reject", None, ", and is given up, as its @retries allows no more"
+            elif job.last_attempt and retries.max_attempts:
+                remark = f", which is the policy's last, although its @retries allows {retries.max_attempts}"
+            elif delay is None:
+                delay = retries.delay_after(job.attempts)
+        trace = failure.trace
         if purpose := self._subjects.purpose_of(delivery):
-            answer = replace(
-                answer, trace=answer.trace + f"\nThe job was {purpose}.".encode(errors="replace")
-            )
-        return answer
+            trace += f"\nThe job was {purpose}.".encode(errors="replace")
+        report = log.warning if failure.is_deliberate else log.error
+        write = partial(
+            report, "%s failed in attempt %s%s", subject, job.attempts, remark, error=failure.error
+        )
+        return Decision(Answer(route, delay, failure.summary, trace), write)
 
     def _cause_of(self, delivery: Delivery, failure: Failure) -> Cause:
         if self.is_exiting or (failure.suggests_signal and stop_signals.have_come()):
@@ -160,8 +170,10 @@ def _blame_limit(delivery: Delivery, failure: Failure) -> Failure:
     """Return the failure of the time limit, with a note of what the handler has made of it."""
     if not (error := delivery.limit_error):
         return failure
-    if not isinstance(failure.error, asyncio.CancelledError):
-        error.add_note(f"Its handler then raised {failure.summary or type(failure.error).__name__}")
+    if failure.is_death:
+        error.__notes__ = [f"Then {failure.error}."]
+    elif not isinstance(failure.error, asyncio.CancelledError):
+        error.__notes__ = [f"Its handler then raised {failure.summary or type(failure.error).__name__}"]
     return failure_of(error)
 
 

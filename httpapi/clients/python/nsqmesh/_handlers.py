@@ -9,7 +9,7 @@ from contextvars import ContextVar, copy_context
 from functools import partial
 from itertools import takewhile
 from queue import SimpleQueue
-from typing import Final, TypeAlias
+from typing import Final, Protocol, TypeAlias
 
 from ._delivery import Delivery
 from ._endings import Endings
@@ -29,6 +29,41 @@ _NEEDS_LOOP: Final = "Client cannot await a handler; use AsyncClient, or a plain
 _YIELDS: Final = "a handler must not be a generator, because calling it would not run its code"
 
 
+class Runner(Protocol):
+    """Runs a worker's jobs, in this process as `Handlers` does, or in children.
+
+    Attributes:
+        watch: That of the event loop on which handlers may run.
+        grace: The seconds for which the worker waits for an overdue handler, unless that is the usual time.
+    """
+
+    @property
+    def watch(self) -> LoopWatch | None: ...
+
+    @property
+    def grace(self) -> float | None: ...
+
+    def loops(self) -> dict[str, Callable[[], None]]:
+        """Return the loops that each need a thread until `close`, by name."""
+
+    def await_ready(self) -> None:
+        """Wait until each place can begin a job, or raise the reason why one cannot."""
+
+    def start(self, deliveries: list[Delivery]) -> bool:
+        """Start a handler for each job. Return False, and start none, if the event loop is closed."""
+
+    def interrupt(self, delivery: Delivery) -> None:
+        """Ask a job's handler to end."""
+
+    def locate(self, delivery: Delivery, text: str) -> TimeoutError:
+        """Return an error whose traceback shows where a job's handler is."""
+
+    def include_caller(self) -> bool:
+        """Report whether the caller is one of these handlers."""
+
+    def close(self) -> None: ...
+
+
 class Handlers:
     """Runs a handler for each job, and then tells `endings` how it has ended.
 
@@ -36,15 +71,13 @@ class Handlers:
     If it returns an awaitable or a Future, as a lambda or a decorator may, its job ends only with that.
     """
 
+    grace = None
+
     def __init__(
         self, handler: Handler | Framework, concurrency: int, watch: LoopWatch | None, endings: Endings
     ) -> None:
-        if not callable(handler):
-            raise TypeError(f"handler must be a function, not {handler!r}")
-        if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
-            raise TypeError(_YIELDS)
-        is_async = inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__)
-        if is_async and watch is None:
+        check_handler(handler)
+        if is_async(handler) and watch is None:
             raise TypeError(_NEEDS_LOOP)
         self._handler = handler
         self.watch = watch
@@ -52,15 +85,16 @@ class Handlers:
         self._endings = endings
         self._context = copy_context()
         self._context.run(_current.set, self)
-        self._threads = 0 if is_async else concurrency
+        self._threads = 0 if is_async(handler) else concurrency
         self._waiting: SimpleQueue[Delivery | None] = SimpleQueue()  # None ends a thread.
 
     def loops(self) -> dict[str, Callable[[], None]]:
-        """Return the loops that each need a thread until `close`, by name."""
         return {f"handler-{number}": self._keep_handling for number in range(self._threads)}
 
+    def await_ready(self) -> None:
+        pass
+
     def start(self, deliveries: list[Delivery]) -> bool:
-        """Start a handler for each job. Return False, and start none, if the event loop is closed."""
         if not self._threads:
             return self._move_to_loop(deliveries, self._call)
         for delivery in deliveries:
@@ -68,13 +102,11 @@ class Handlers:
         return True
 
     def interrupt(self, delivery: Delivery) -> None:
-        """Ask a job's handler to end."""
         delivery.job.interrupted.set()
         if delivery.is_on_loop:
             self._call_on_loop(partial(_cancel_task, delivery))
 
     def locate(self, delivery: Delivery, text: str) -> TimeoutError:
-        """Return an error whose traceback shows where a job's handler is."""
         if delivery.task and self.watch:
             frames = self.watch.frames_of(delivery.task)
         else:
@@ -83,7 +115,6 @@ class Handlers:
         return TimeoutError(text).with_traceback(traceback_of(of_handler))
 
     def include_caller(self) -> bool:
-        """Report whether the caller is one of these handlers."""
         return _current.get() is self
 
     def close(self) -> None:
@@ -164,6 +195,17 @@ class Handlers:
             delivery, None
         )  # The task's callback comes only after other tasks, which may block.
         return None
+
+
+def check_handler(handler: object) -> None:
+    if not callable(handler):
+        raise TypeError(f"handler must be a function, not {handler!r}")
+    if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
+        raise TypeError(_YIELDS)
+
+
+def is_async(handler: object) -> bool:
+    return inspect.iscoroutinefunction(handler) or inspect.iscoroutinefunction(type(handler).__call__)
 
 
 async def _settled(result: object) -> object:

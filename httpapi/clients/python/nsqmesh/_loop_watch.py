@@ -24,6 +24,7 @@ class LoopWatch:
 
     Attributes:
         jobs: The jobs whose handlers have begun on the loop. A loop itself holds their tasks only weakly.
+        has_answered: Whether the loop has run since the last look that found it free.
     """
 
     def __init__(self, loop: asyncio.AbstractEventLoop) -> None:
@@ -31,7 +32,7 @@ class LoopWatch:
         self.jobs: dict[asyncio.Task[Any] | None, Delivery] = {}
         self._top_frame = watch_caller()
         self._lock = Lock()  # It guards the fields below, but the loop answers without it.
-        self._has_answered = True
+        self.has_answered = True
         self._looked_at = 0.0
         # For how many seconds the question has been open, which task has the loop, and for how long.
         self._silent_for = 0.0
@@ -46,7 +47,7 @@ class LoopWatch:
                 now - self._looked_at, tick
             )  # This leaves out a time in which the process stood still.
             self._looked_at = now
-            if self._has_answered or self.loop.is_closed():
+            if self.has_answered or self.loop.is_closed():
                 self._ask()
                 return None
             # A loop that goes from one blocking task to the next is slow, but not stuck.
@@ -62,12 +63,12 @@ class LoopWatch:
         return frames_below(self._top_frame()) if is_running else frames_of_task(task)
 
     def _ask(self) -> None:
-        self._has_answered, self._holder, self._silent_for, self._held_for = False, None, 0, 0
+        self.has_answered, self._holder, self._silent_for, self._held_for = False, None, 0, 0
         with suppress(RuntimeError):  # The loop is closed.
             self.loop.call_soon_threadsafe(self._answer)
 
     def _answer(self) -> None:
-        self._has_answered = True
+        self.has_answered = True
 
 
 _watches: Final[WeakValueDictionary[asyncio.AbstractEventLoop, LoopWatch]] = WeakValueDictionary()

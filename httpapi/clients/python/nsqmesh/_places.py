@@ -24,6 +24,7 @@ class Places:
         self._unanswered: set[Delivery] = set()
         # The jobs whose handlers go on although the worker no longer waits for them.
         self._stuck: set[Delivery] = set()
+        self._vacant = 0  # The places whose child process is not ready.
         self._is_loop_blocked = False
         self._is_polling = False
         self._has_finished_a_job = False
@@ -82,6 +83,18 @@ class Places:
             self._stuck.discard(delivery)
             self._changed.notify_all()
 
+    def vacate(self, places: int) -> None:
+        """Note that some places have lost their child processes, or with a negative number have new ones."""
+        with self._changed:
+            self._vacant += places
+            self._changed.notify_all()
+
+    def has_vacancy(self) -> bool:
+        return self._vacant > 0
+
+    def are_all_vacant(self) -> bool:
+        return self._vacant == self.count
+
     def set_loop_blocked(self, is_blocked: bool) -> None:
         with self._changed:
             if is_blocked != self._is_loop_blocked:
@@ -99,4 +112,4 @@ class Places:
             return self._changed.wait_for(lambda: not self._unanswered, timeout)
 
     def _free(self) -> int:
-        return self.count - len(self._unanswered) - self.stuck()
+        return self.count - len(self._unanswered) - self.stuck() - self._vacant

@@ -6,7 +6,16 @@ import traceback
 from asyncio import Task
 from collections.abc import Callable, Iterable, Iterator
 from types import FrameType, TracebackType
-from typing import Any
+from typing import Any, NamedTuple
+
+
+class Place(NamedTuple):
+    """A frame of another process."""
+
+    file: str
+    line: int
+    function: str
+    module: str
 
 
 def watch_caller() -> Callable[[], FrameType | None]:
@@ -32,6 +41,16 @@ def traceback_of(frames: Iterable[FrameType]) -> TracebackType | None:
     trace = None
     for frame in frames:
         trace = TracebackType(trace, frame, frame.f_lasti, frame.f_lineno or 0)
+    return trace
+
+
+def traceback_at(places: Iterable[Place]) -> TracebackType | None:
+    """Is like `traceback_of`. Only running code has a frame, so this runs a stub for each place."""
+    trace, stub = None, compile("own_frame()", "", "eval")
+    for file, line, function, module in places:
+        code = stub.replace(co_filename=file, co_name=function, co_firstlineno=line)
+        frame = eval(code, {"own_frame": sys._getframe, "__name__": module}, {})
+        trace = TracebackType(trace, frame, -1, line)
     return trace
 
 

@@ -1,13 +1,14 @@
-"""Names a worker's jobs in its log."""
+"""Says what a worker's jobs are, for its log and their answers."""
 
 from contextlib import suppress
 
 from ._delivery import Delivery
 from ._framework import Framework
+from ._retries import Retries
 
 
 class Subjects:
-    """Knows the worker's topic and channel as `label`, and asks a framework what a job is for."""
+    """Knows the worker's topic and channel as `label`, and asks a framework about a job that has failed."""
 
     def __init__(self, label: str, framework: Framework | None) -> None:
         self.label = label
@@ -21,3 +22,8 @@ class Subjects:
         with suppress(Exception):  # A job needs its answer all the same.
             return self._framework.describe(delivery.job) if self._framework else ""
         return ""
+
+    def retries_of(self, delivery: Delivery) -> Retries | None:
+        with suppress(Exception):
+            return self._framework.retries_of(delivery.job) if self._framework else None
+        return None

@@ -48,7 +48,7 @@ def test_methods_of_clients(kind):
         "cancel": "(topic, id)",
         "find": "(topic, id)",
         "work": "(topic, channel, handler, *, concurrency=1, msg_timeout=60, stop_timeout=25, name=None, "
-        "time_limit=None)",
+        "time_limit=None, processes=None, recycle_jobs=None, recycle_mb=None)",
         "run": "()",
         "close": "()",
     }
@@ -75,14 +75,15 @@ def test_members_of_other_classes():
 
 
 def test_names_for_django():
-    pytest.importorskip("django.tasks", reason="needs Django 6")
+    pytest.importorskip("django", reason="needs Django")
     from nsqmesh.django import Backend, _topics
     from nsqmesh.django.management.commands.nsqmesh_worker import Command
 
-    assert nsqmesh.django.__all__ == ["Backend"]
+    assert nsqmesh.django.__all__ == ["Backend", "retries"]
+    assert signature(nsqmesh.django.retries) == "(*, max_attempts=None, delay=None, max_delay=None)"
     assert public(Backend) - public(Backend.__base__) == set()
     options = {"nodes": "mq1", "token": "", "ca_file": None, "tls": None, "timeout": 5, "retry_for": 15}
-    Backend("default", {"OPTIONS": options | {"prefix": "shop", "results": True}})
+    Backend("default", {"OPTIONS": options | {"prefix": "shop", "results": True, "on_commit": True}})
 
     topics = Backend("default", {})._topics
     assert (topics.of_queue("mail"), topics.results, topics.dead) == (
@@ -99,6 +100,9 @@ def test_names_for_django():
         "backend": "default",
         "reload": False,
         "concurrency": 1,
+        "processes": None,
+        "recycle_jobs": None,
+        "recycle_mb": None,
         "time_limit": 600,
         "msg_timeout": 60,
         "stop_timeout": 25,
@@ -106,7 +110,7 @@ def test_names_for_django():
 
 
 def test_the_message_of_a_task():
-    pytest.importorskip("django.tasks", reason="needs Django 6")
+    pytest.importorskip("django", reason="needs Django")
     from nsqmesh.django._message import message_of, record_of
 
     message = {"task": "shop.tasks.greet", "args": ["Ann"], "kwargs": {"loud": True}, "id": "a" * 32}

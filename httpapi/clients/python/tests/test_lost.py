@@ -73,14 +73,17 @@ def test_the_handler_of_the_readme_does_its_work_even_on_the_last_attempt(proxy,
     assert (saved, queue.count("postpone")) == (["page"], 1)
 
 
-@pytest.mark.parametrize("concurrency", [1, 2])
-def test_a_job_that_a_stop_has_abandoned_fails_if_its_handler_skips_it(mesh, queue, monkeypatch, concurrency):
+@pytest.mark.parametrize(("concurrency", "raises"), [(1, False), (2, False), (2, True)])
+def test_a_job_that_a_stop_has_abandoned_is_answered_if_its_handler_skips_it(
+    mesh, queue, monkeypatch, concurrency, raises
+):
     began, has_stopped = threading.Event(), threading.Event()
 
     def handler(job):
         began.set()
         has_stopped.wait(PATIENCE)
-        assert job.lost
+        if job.lost and raises:
+            raise Postpone(0)
 
     monkeypatch.setattr("nsqmesh._worker._INTERRUPT_GRACE", 0)
     queue.put("x")
@@ -89,7 +92,8 @@ def test_a_job_that_a_stop_has_abandoned_fails_if_its_handler_skips_it(mesh, que
     with pytest.raises(TimeoutError, match="abandoned"):
         mesh.close()
     has_stopped.set()
-    assert (queue.await_error()["error"], queue.next_attempt()) == (SKIPPED, 2)
+    assert queue.next_attempt() == (1 if raises else 2)
+    assert raises or queue.await_error()["error"] == SKIPPED
 
 
 def test_a_test_can_set_the_flag():

@@ -83,8 +83,10 @@ def test_a_cancelled_publish_passes_its_epoch_on_once(proxy, queue, status):
             late = asyncio.create_task(mesh.publish(queue.topic, {"id": 1, "version": 1}))
             await asyncio.to_thread(is_held.wait, PATIENCE)
             late.cancel()
-            await asyncio.wait([late])
-            await mesh.publish(queue.topic, {"id": 1, "version": 2})
+            newer = mesh.publish(queue.topic, {"id": 1, "version": 2})
+            newer.send(None)  # It is under way, while the cancelled task has not yet had the loop.
+            wait(lambda: queue.count("message"))
+            newer.close()
             assert proxy.seen[0].ask_node()[0] == 409
             release.set()
             await mesh.close()  # It waits for the thread of the cancelled call.

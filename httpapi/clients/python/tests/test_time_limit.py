@@ -295,6 +295,43 @@ def test_a_job_may_block_a_shared_loop_within_its_own_limit(
     assert bool(ended_runs) == (limit is None)  # Nothing else would end a job without a limit that hangs.
 
 
+@pytest.mark.parametrize("is_blocker_known", [True, False])
+def test_a_job_that_has_begun_shares_the_blame_only_for_unknown_code(
+    node, queue, release, caplog, monkeypatch, is_blocker_known
+):
+    mails, ended_runs, mail_has_begun = Queue(node, f"{queue.topic}-mails"), [], asyncio.Event()
+
+    async def block():
+        wait(lambda: ended_runs or "within its own time limit" in caplog.text)
+
+    async def report(_):
+        await mail_has_begun.wait()
+        await (block() if is_blocker_known else asyncio.create_task(block()))
+
+    async def mail(_):
+        if not mail_has_begun.is_set():
+            mail_has_begun.set()
+            try:
+                await ask_partner()
+            finally:
+                await asyncio.sleep(0.3)  # Until then, it takes its worker's only place.
+                release.set()
+
+    async def main():
+        async with AsyncClient(node.address, timeout=600) as mesh:
+            await mesh.work(queue.topic, "c", report, time_limit=600)
+            await mesh.work(mails.topic, "c", mail, time_limit=0.5)
+            await asyncio.to_thread(call_partner, release)
+
+    monkeypatch.setattr(_time_limit, "_GRACE", 3)
+    monkeypatch.setattr(_time_limit, "_has_outlasted", lambda *_: False)
+    monkeypatch.setattr("nsqmesh._session.Session.end_run", lambda _, error: ended_runs.append(error))
+    queue.put("x")
+    mails.put("x")
+    asyncio.run(main())
+    assert bool(ended_runs) != is_blocker_known
+
+
 def test_a_blocked_loop_does_not_hold_up_plain_handlers(node, queue, short_grace, release, caplog):
     plain = Queue(node, f"{queue.topic}-plain")
 

@@ -4,8 +4,9 @@ import sys
 from inspect import getattr_static
 from typing import Final
 
-from django.tasks import Task
 from django.utils.module_loading import autodiscover_modules
+
+from ._tasks import Task
 
 _MAX_PATH_LENGTH: Final = 1000
 

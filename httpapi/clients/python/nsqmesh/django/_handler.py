@@ -1,22 +1,32 @@
 """The handler that a worker gets for each queue."""
 
 from collections.abc import Callable
+from functools import partial
+from typing import Any
 
+import django
 from django import db
+from django.core import checks
 from django.urls import set_urlconf
 from django.utils import timezone, translation
 
 from .. import Job
-from .._framework import Decide, Framework
-from ._attempt import Attempt, name_of
+from .._framework import Death, Decide, Framework, Retries
+from ._attempt import Attempt
 from ._backend import Backend
+from ._declared import import_tasks, task_named
 from ._message import record_of
+from ._retries import marks
+from ._tasks import task_backends
 
 
 class Handler(Framework):
-    """`report` gets a line about each task's outcome."""
+    """`report` gets a line about each task's outcome. `has_checked` says that Django's checks have run."""
 
-    def __init__(self, backend: Backend, queue: str, report: Callable[[str], object] | None) -> None:
+    def __init__(
+        self, backend: Backend, queue: str, report: Callable[[str], object] | None, *, has_checked: bool
+    ) -> None:
+        self._has_checked = has_checked
         self._report = report
         self._backend = backend
         self._queue = queue
@@ -32,7 +42,29 @@ class Handler(Framework):
             db.close_old_connections()
 
     def describe(self, job: Job) -> str:
-        return name_of(record_of(job, self._queue))
+        return record_of(job, self._queue).describe()
+
+    def retries_of(self, job: Job) -> Retries | None:
+        task = task_named(record_of(job, self._queue).task)  # The message may have an old path of the task.
+        return marks.get(task.module_path) if task else None
+
+    def record_death(self, job: Job, death: Death, decide: Decide) -> bool:
+        try:
+            return Attempt(self._backend, self._queue, job, decide, self._report).record_death(death)
+        finally:
+            db.connections.close_all()  # A receiver may have opened one, which the parent rarely needs.
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        return _set_up_child, (self._backend.alias, self._queue, bool(self._report), self._has_checked)
+
+
+def _set_up_child(alias: str, queue: str, is_verbose: bool, has_checked: bool) -> Handler:
+    django.setup()
+    if has_checked:  # They import the URLs, and with them the tasks and receivers that only views import.
+        checks.run_checks()
+    import_tasks()
+    report = partial(print, flush=True) if is_verbose else None
+    return Handler(task_backends[alias], queue, report, has_checked=has_checked)
 
 
 def _forget_last_task() -> None:

@@ -4,10 +4,9 @@ import re
 from datetime import UTC, datetime
 from typing import Any
 
-from django.utils.json import normalize_json
-
 from .. import Job, Reject
 from ._record import Record, to_json
+from ._tasks import normalize_json
 
 
 def is_result_id(value: object) -> bool:

@@ -7,10 +7,9 @@ from datetime import UTC, datetime
 from typing import Any, Final, Literal, Self
 
 from django.conf import settings
-from django.tasks import Task, TaskResult, TaskResultStatus
-from django.tasks.base import DEFAULT_TASK_PRIORITY, TaskError
 
 from ._declared import exception_named
+from ._tasks import DEFAULT_TASK_PRIORITY, Task, TaskError, TaskResult, TaskResultStatus
 
 # A task may be retried forever, so a record keeps the errors and workers of only the latest attempts.
 _MAX_HISTORY: Final = 10
@@ -65,6 +64,10 @@ class Record:
     def encode(self, key: str) -> bytes:
         """Return a message whose id is `key`. Raises ValueError if the return value is not JSON."""
         return to_json(vars(self) | {"id": key})
+
+    def describe(self) -> str:
+        """Any publisher can choose the task's path, so it is cut and quoted."""
+        return f"task {self.task!r:.200} with the id {self.id}"
 
     def shortened(self) -> Self:
         errors = [(path, trace[-_SHORT_TRACEBACK:]) for path, trace in self.errors]

@@ -5,13 +5,19 @@ import time
 
 import pytest
 
-pytest.importorskip("django.tasks", reason="needs Django 6")
+pytest.importorskip("django", reason="needs Django")
 
 import django
 from django.conf import settings
 from project import SETTINGS, Project
 
-settings.configure(**SETTINGS, TASKS={"default": {"BACKEND": "nsqmesh.django.Backend"}})
+DATABASE = {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}
+
+settings.configure(
+    **SETTINGS,
+    DATABASES={"default": DATABASE, "other": {**DATABASE}},
+    TASKS={"default": {"BACKEND": "nsqmesh.django.Backend"}},
+)
 django.setup()
 
 numbers = itertools.count()

@@ -10,15 +10,14 @@ from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
+from api import IS_BACKPORT, task_backends, task_enqueued, task_finished, task_started
 from django.core.management import call_command
-from django.tasks import task_backends
-from django.tasks.signals import task_enqueued, task_finished, task_started
 from django.test import override_settings
 from harness import PATIENCE, PROGRAM, running, wait
 
 from nsqmesh import Client
 
-SETTINGS = {"INSTALLED_APPS": ["shop", "nsqmesh.django"]}
+SETTINGS = {"INSTALLED_APPS": ["shop", "nsqmesh.django", *["django_tasks"] * IS_BACKPORT]}
 SIGNALS = {task_enqueued: "enqueued", task_started: "started", task_finished: "finished"}
 
 

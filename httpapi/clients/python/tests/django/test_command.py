@@ -9,6 +9,7 @@ import subprocess
 import threading
 
 import pytest
+from api import PACKAGE
 from django.core.management import CommandError
 from django.test import override_settings
 from harness import LAST_RELEASE, PATIENCE, PROGRAM, start_node, wait
@@ -110,6 +111,7 @@ def test_the_policies_are_read_at_any_node(project, refusing):
         (["mial"], "QUEUES has default, mail, but not mial"),
         (["--backend=other"], "'other' doesn't exist"),
         (["--concurrency=0"], "concurrency must be"),
+        (["--recycle-mb=500"], "recycle_mb needs processes"),
         (["--time-limit=-1"], "time_limit must be"),
     ],
 )
@@ -122,7 +124,7 @@ def test_another_backend_or_no_queue_is_refused(bare):
     bare.configure(queues=[])
     with pytest.raises(CommandError, match="name the queues"):
         bare.start_worker()
-    other = {"BACKEND": "django.tasks.backends.dummy.DummyBackend"}
+    other = {"BACKEND": f"{PACKAGE}.backends.dummy.DummyBackend"}
     with override_settings(TASKS={**bare.tasks, "other": other}), pytest.raises(CommandError, match="is not"):
         bare.start_worker("--backend=other")
 
@@ -183,7 +185,7 @@ def test_each_outcome_is_reported_on_request(project, verbosity):
 
 def test_reload_outlasts_a_syntax_error(bare):
     (app := bare.folder / "fresh").mkdir()
-    source = "from django.tasks import task\n@task\ndef touch(): open('ran', 'w')"
+    source = "from api import task\n@task\ndef touch(): open('ran', 'w')"
     (app / "tasks.py").write_text(source + "+")
     worker = bare.start_process("--reload", "default", INSTALLED_APPS=["fresh", "nsqmesh.django"])
     bare.callback(os.killpg, worker.pid, signal.SIGKILL)

@@ -5,10 +5,16 @@ from uuid import UUID
 from zoneinfo import ZoneInfo
 
 import pytest
+from api import (
+    InvalidTask,
+    Task,
+    TaskResultDoesNotExist,
+    TaskResultMismatch,
+    default_task_backend,
+    task_backends,
+)
 from django.core import checks
 from django.core.exceptions import ImproperlyConfigured
-from django.tasks import Task, default_task_backend, task_backends
-from django.tasks.exceptions import InvalidTask, TaskResultDoesNotExist, TaskResultMismatch
 from django.test import override_settings
 from django.utils import timezone
 from harness import PATIENCE, wait

@@ -5,8 +5,7 @@ import sys
 from datetime import UTC, datetime
 
 import pytest
-from django.tasks import default_task_backend
-from django.tasks.exceptions import TaskResultDoesNotExist
+from api import TaskResultDoesNotExist, default_task_backend
 from django.test import override_settings
 from harness import wait
 from project import classes_of, reach

@@ -3,8 +3,8 @@
 import threading
 
 import pytest
+from api import task_finished, task_started
 from django import db
-from django.tasks.signals import task_finished, task_started
 from harness import PATIENCE, wait
 from project import classes_of, output_of, reach
 from shop import tasks
@@ -318,6 +318,17 @@ def test_a_task_inherits_no_language_zone_or_urls(project, task):
     project.start_worker("default")
     first, second = (reach(task.enqueue(), "SUCCESSFUL").return_value for _ in range(2))
     assert first == second
+
+
+def test_a_failure_is_logged_after_its_record_and_the_connections(project, monkeypatch):
+    """A handler of logging may be slow, or may need the database whose connection the task has broken."""
+    seen = []
+    monkeypatch.setattr(db, "close_old_connections", lambda: seen.append("close"))
+    monkeypatch.setattr("nsqmesh._log.warning", lambda *_, **__: seen.append(project.signals[-1]))
+    tasks.raise_once.enqueue("Reject")
+    project.start_worker("default")
+    project.await_letters()
+    assert seen == ["close", "close", "finished FAILED"]
 
 
 def test_a_failure_names_its_task_and_result(project, caplog):

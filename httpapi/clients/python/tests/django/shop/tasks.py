@@ -5,9 +5,10 @@ import subprocess
 import sys
 import threading
 import time
+from contextlib import suppress
 from functools import wraps
 
-from django.tasks import task
+from api import task
 from django.urls import get_urlconf, set_urlconf
 from django.utils import timezone, translation
 from django.utils.functional import SimpleLazyObject
@@ -153,3 +154,9 @@ def move_abroad():
 @task
 async def move_abroad_async():
     return _move_abroad()
+
+
+@task
+def swallow():
+    with suppress(BaseException):
+        time.sleep(600)

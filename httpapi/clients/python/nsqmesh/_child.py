@@ -1,0 +1,170 @@
+"""The program of a child process. It runs one job at a time, on its main thread, and answers none."""
+
+import faulthandler
+import fcntl
+import inspect
+import os
+import pickle
+import resource
+import signal
+import socket
+import sys
+from concurrent.futures import Future
+from contextlib import suppress
+from io import TextIOWrapper
+from threading import Thread
+from typing import Any, BinaryIO, Final
+
+from ._failures import failure_of
+from ._framework import Fate, Framework
+from ._job import Job
+from ._link import HEADER_BYTES, Ended, Greeting, Notice, Report, pack, report_of
+from ._signals import stop_signals
+from ._traces import causes_of
+from ._version import VERSION
+
+# Makes a child write its stack, and then unwind it. Programs rarely use this signal, and macOS has it too.
+CUT_SHORT: Final = signal.SIGXCPU
+
+NEEDS_PLAIN_HANDLER: Final = "a handler in a process must be a plain function; it may call asyncio.run"
+
+# Whether this process is a child that is importing its handler.
+is_importing = False
+
+
+def main(version: str, *descriptors: str) -> None:
+    if version != VERSION:  # It might not understand the parent's messages.
+        sys.exit(f"nsqmesh {VERSION} has replaced {version} on disk, so restart the worker")
+    link, notices, lifeline, stacks = map(int, descriptors)
+    for descriptor in link, notices, lifeline, stacks:
+        os.set_inheritable(descriptor, False)
+    if (
+        sys.platform == "linux"
+    ):  # The kernel then kills the group when the parent ends, even if code hangs in C.
+        fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
+        fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpid())
+        fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
+    child = _Child(link)
+    signal.signal(CUT_SHORT, child.cut_short)
+    faulthandler.enable(stacks, all_threads=False)
+    faulthandler.register(CUT_SHORT, stacks, all_threads=False, chain=True)
+    signal.siginterrupt(CUT_SHORT, True)  # faulthandler would let a blocked call go on.
+    os.register_at_fork(after_in_child=faulthandler.disable)  # The crash of a job's own fork is not ours.
+    if isinstance(
+        sys.stdout, TextIOWrapper
+    ):  # A kill must lose no line, and two children must not mix theirs.
+        sys.stdout.reconfigure(line_buffering=True)
+    Thread(target=child.follow, args=(notices,), name="nsqmesh notices", daemon=True).start()
+    # systemd and Heroku signal every process, but only the parent decides when a job must end.
+    with stop_signals.calling(lambda: None), suppress(EOFError, ConnectionError, KeyboardInterrupt):
+        child.serve()
+
+
+class _Child:
+    def __init__(self, link: int) -> None:
+        self._pid = os.getpid()
+        self._link = socket.socket(fileno=link)
+        self._link.setblocking(True)
+        self._reader = self._link.makefile("rb")
+        self._running: tuple[int, Job] | None = None
+        self._notice = Notice(0, False, False)
+        self._is_cut_short = self._lacks_memory = False
+
+    def serve(self) -> None:
+        """Run jobs until the parent closes the link, or has cut one short."""
+        greeting: Greeting = _read(self._reader)
+        try:
+            handler = _load(greeting)
+        except BaseException as error:
+            self._link.sendall(pack(Ended(report_of(failure_of(error)))))
+            return
+        ended = Ended(None)
+        while not self._is_cut_short:  # Whatever the handler has made of that, its job is not done.
+            self._link.sendall(pack(ended))
+            number, fields = _read(self._reader)
+            job = Job.__new__(Job)
+            vars(job).update(fields)
+            self._running = number, job
+            self._pass_notice_on()
+            report = self._run(handler, job)
+            if os.getpid() != self._pid:  # The handler has forked, and its copy has returned or raised.
+                os._exit(1 if report else 0)
+            with suppress(Exception):  # A later kill would lose the rest of a line.
+                sys.stdout.flush()
+            is_spent = self._lacks_memory or stop_signals.have_come()
+            ended = Ended(
+                report, job._has_told_loss, _megabytes() if greeting.measures_memory else 0, is_spent
+            )
+        sys.exit(128 + CUT_SHORT)
+
+    def cut_short(self, *_signal: object) -> None:
+        """`except Exception` lets this class pass, and libraries clean up after it, as psycopg does."""
+        self._is_cut_short = True
+        if self._running:
+            self._running[1]._is_cut_short = True
+        raise KeyboardInterrupt("the job has outlasted its time limit or a stop")
+
+    def follow(self, notices: int) -> None:
+        with open(notices, "rb", closefd=False) as reader, suppress(EOFError):
+            while True:
+                self._notice = _read(reader)
+                self._pass_notice_on()
+        os.killpg(0, signal.SIGKILL)  # The parent is gone.
+
+    def _pass_notice_on(self) -> None:
+        """A notice may come before its job."""
+        running, notice = self._running, self._notice
+        if running and running[0] == notice.number:
+            if notice.is_lost:
+                running[1].lost = True
+            if notice.is_interrupted:
+                running[1].interrupted.set()
+
+    def _run(self, handler: Any, job: Job) -> Report | None:
+        try:
+            result = handler(job, self._decide) if isinstance(handler, Framework) else handler(job)
+            while isinstance(result, Future):
+                result = result.result()
+            if result is not None and (
+                inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result)
+            ):
+                raise TypeError(NEEDS_PLAIN_HANDLER)
+        except BaseException as error:  # Even SystemExit fails only its job.
+            with suppress(Exception):  # What a job has filled may stay full, and fail all later ones.
+                self._lacks_memory |= any(isinstance(cause, MemoryError) for cause in causes_of(error))
+            return report_of(failure_of(error))
+        return None
+
+    def _decide(self, error: BaseException) -> Fate:
+        if self._is_cut_short or os.getpid() != self._pid:  # The parent records the end of this process.
+            return "not ours"
+        self._link.sendall(pack(report_of(failure_of(error))))
+        fate: Fate = _read(self._reader)
+        return fate
+
+
+def _load(greeting: Greeting) -> Any:
+    global is_importing
+    sys.argv[:] = greeting.argv
+    is_importing = True
+    handler = pickle.loads(greeting.pickled_handler)
+    is_importing = False
+    if greeting.logs:
+        greeting.logs.apply()
+    return handler
+
+
+def _read(reader: BinaryIO) -> Any:
+    """Raises EOFError once the parent has closed its end."""
+    size = int.from_bytes(reader.read(HEADER_BYTES))
+    body = reader.read(size)
+    if not size or len(body) < size:
+        raise EOFError
+    return pickle.loads(body)
+
+
+def _megabytes() -> float:
+    if sys.platform == "linux":  # Here ru_maxrss would begin at the parent's size.
+        with open("/proc/self/statm") as file:
+            return int(file.read().split()[1]) * resource.getpagesize() / 2**20
+    return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss / (2**20 if sys.platform == "darwin" else 2**10)

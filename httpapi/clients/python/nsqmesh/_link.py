@@ -1,0 +1,97 @@
+"""The messages between a worker and its child process.
+
+Only the handler is pickled as it is. All else crosses as plain values, so no exception can fail to arrive.
+"""
+
+import pickle
+import traceback
+from contextlib import suppress
+from dataclasses import replace
+from typing import Any, Final, NamedTuple
+
+from ._failures import Failure
+from ._log_setup import LogSetup
+from ._stacks import Place, traceback_at
+from ._traces import causes_of
+
+HEADER_BYTES: Final = 8
+
+# These bound what the parent logs. The mesh gets the trace that the child has made.
+_MAX_CAUSES: Final = 10
+_MAX_FRAMES: Final = 100
+_MAX_TEXT: Final = 10_000
+
+
+def pack(message: object) -> bytes:
+    body = pickle.dumps(message)
+    return len(body).to_bytes(HEADER_BYTES) + body
+
+
+class Greeting(NamedTuple):
+    """The parent's first message. The child replies with an Ended, once it has imported the handler."""
+
+    argv: list[str]
+    pickled_handler: bytes
+    logs: LogSetup | None
+    measures_memory: bool
+
+
+class Notice(NamedTuple):
+    """Tells a child, beside its link, what has become of the job with a number."""
+
+    number: int
+    is_interrupted: bool
+    is_lost: bool
+
+
+class _Cause(NamedTuple):
+    module: str
+    name: str
+    text: str
+    notes: list[str]
+    places: list[Place]
+
+
+class Report(NamedTuple):
+    """A failure whose exception is described, from its innermost cause on. A framework sends it to decide."""
+
+    without_error: Failure
+    causes: list[_Cause]
+
+    def failure(self) -> Failure:
+        """Its error has the names, texts and frames of the child's, for the parent's log and for Sentry."""
+        error = None
+        for cause in self.causes:
+            inner, error = error, type(cause.name, (Exception,), {"__module__": cause.module})(cause.text)
+            error.__cause__, error.__traceback__ = inner, traceback_at(cause.places)
+            for note in cause.notes:
+                error.add_note(note)
+        return replace(self.without_error, error=error or Exception())
+
+
+class Ended(NamedTuple):
+    """Says that a handler has returned or raised. A child that `is_spent` should get no further job."""
+
+    report: Report | None
+    has_told_loss: bool = False
+    megabytes: float = 0
+    is_spent: bool = False
+
+
+def report_of(failure: Failure) -> Report:
+    causes = [failure.error]
+    with suppress(Exception):
+        causes = causes_of(failure.error)[-_MAX_CAUSES:]
+    return Report(replace(failure, error=Exception()), list(map(_described, causes)))
+
+
+def _described(error: Any) -> _Cause:
+    text, notes = "", []
+    with suppress(Exception):  # Its class may be broken in any way.
+        text = str(error)[:_MAX_TEXT]
+        notes = [str(note)[:_MAX_TEXT] for note in vars(error).get("__notes__", ())]
+    places = [
+        Place(frame.f_code.co_filename, line or 0, frame.f_code.co_name, str(frame.f_globals.get("__name__")))
+        for frame, line in traceback.walk_tb(error.__traceback__)
+    ]
+    return _Cause(str(type(error).__module__), type(error).__name__, text, notes, places[::-1][:_MAX_FRAMES])

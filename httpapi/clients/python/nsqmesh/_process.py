@@ -1,0 +1,298 @@
+"""The life and death of one child process, as its parent sees it."""
+
+import os
+import pickle
+import re
+import signal
+import socket
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, suppress
+from time import monotonic, sleep
+from typing import Any, Final
+
+from . import _child
+from . import _log as log
+from ._delivery import Delivery
+from ._failures import SIGNALLED, Failure, failure_of
+from ._framework import Fate
+from ._link import HEADER_BYTES, Ended, Greeting, Notice, Report, pack
+from ._stacks import Place, traceback_at
+from ._version import VERSION
+
+# The seconds between two looks at a job that runs.
+_TICK: Final = 0.1
+
+# The seconds from a job's interruption to its KeyboardInterrupt, and from that to the kill. Together they
+# leave a stop nearly two seconds for the job's answer.
+_RAISE_AFTER: Final = 1
+_KILL_AFTER: Final = 2
+
+# The seconds in which a child that ends by itself may run its exit handlers.
+EXIT_TIME: Final = 5
+
+# The seconds for which the programs of a killed child may take to vanish. They run no code meanwhile.
+_VANISH_TIME: Final = 1
+
+_IMPORT_WARNING_INTERVAL: Final = 60
+
+_JOB_FIELDS: Final = "body", "id", "attempts", "last_attempt", "timestamp"
+
+# A line of faulthandler.
+_FRAME: Final = re.compile(r'^  File "(.*)", line (\d+) in (.*)', re.MULTILINE)
+
+# The parent's ends of the pipes by whose closing its children learn that it has died.
+_lifelines: Final[set[int]] = set()
+
+
+class NotBegun(Exception):
+    """A child has died before it has read its job."""
+
+
+class _Gone(Exception):
+    """A child has died, has closed its link, or must be killed."""
+
+
+class Process:
+    """A fresh interpreter in a session of its own, which inherits no lock, connection or Ctrl-C.
+
+    One thread uses it. All its waits end once `is_closed` returns True.
+
+    Attributes:
+        jobs: How many jobs it has been given.
+        megabytes: Its size after the last job, if the greeting has asked for that.
+        is_spent: Whether it must get no further job.
+    """
+
+    def __init__(self, command: list[str], is_closed: Callable[[], bool]) -> None:
+        self.jobs, self.megabytes = 0, 0.0
+        self.is_spent = False
+        self._is_closed = is_closed
+        self._unsent, self._received = memoryview(b""), bytearray()
+        self._has_left_input = False
+        self._notice = Notice(0, False, False)
+        self._raise_at: float | None = None
+        self._kill_at: float | None = None
+        with ExitStack() as ours, ExitStack() as theirs:
+            self._link, far = socket.socketpair()
+            ours.enter_context(self._link)
+            theirs.enter_context(far)
+            notices, self._notices = _pipe(theirs, ours)
+            lifeline, our_lifeline = _pipe(theirs, ours)
+            self._stacks, stacks = _pipe(ours, theirs)
+            for descriptor in self._notices, self._stacks, stacks:
+                os.set_blocking(descriptor, False)
+            _lifelines.update((self._notices, our_lifeline))
+            ours.callback(_lifelines.difference_update, (self._notices, our_lifeline))
+            passed = far.fileno(), notices, lifeline, stacks
+            self._popen = subprocess.Popen(
+                [*command, *map(str, passed)],
+                stdin=subprocess.DEVNULL,
+                pass_fds=passed,
+                start_new_session=True,
+            )
+            self._open: ExitStack | None = ours.pop_all()
+        self._link.settimeout(_TICK)
+
+    def greet(self, greeting: Greeting) -> None:
+        """Wait until the child has imported its handler, or raise ChildProcessError.
+
+        That has no limit, because an import may load a model for minutes.
+        """
+        warn_at = monotonic() + _IMPORT_WARNING_INTERVAL
+
+        def warn() -> None:
+            nonlocal warn_at
+            if monotonic() > warn_at:
+                log.warning("process %s is still importing its handler, and takes no job", self._popen.pid)
+                warn_at += _IMPORT_WARNING_INTERVAL
+
+        try:
+            ended: Ended = self._exchange(greeting, warn)
+        except _Gone:
+            raise self._bury("while it was starting") from None
+        if ended.report:
+            cause = ended.report.failure().error
+            text = f"a process cannot import the handler: {type(cause).__name__}: {cause}"
+            raise ChildProcessError(text) from cause
+
+    def run(self, delivery: Delivery, decide: Callable[[Failure], Fate]) -> Failure | None:
+        """Run a job, and return its failure. If the child has died, all that it has started is gone too.
+
+        Raises:
+            NotBegun: The job is not to blame for the child's death.
+        """
+        self.jobs += 1
+        self._raise_at = None
+        request: object = self.jobs, {name: getattr(delivery.job, name) for name in _JOB_FIELDS}
+        has_spoken = False
+        try:
+            while isinstance(reply := self._exchange(request, lambda: self._watch(delivery)), Report):
+                has_spoken, request = True, decide(reply.failure())
+            ended: Ended = reply
+            self.megabytes, self.is_spent = ended.megabytes, ended.is_spent or self._kill_at is not None
+            delivery.job._has_told_loss = ended.has_told_loss
+            return ended.report.failure() if ended.report else None
+        except _Gone:
+            error = self._bury()
+            if self._has_left_input and not has_spoken:
+                raise NotBegun from None
+            failure = failure_of(error)
+            failure.is_death, failure.suggests_signal = True, self._popen.returncode in SIGNALLED
+            return failure
+        except Exception as error:  # The handler has written into the link.
+            self._bury()
+            return failure_of(error)
+
+    def has_exited(self) -> bool:
+        return self._popen.poll() is not None
+
+    def fate(self) -> str:
+        """Say how the child has ended, or is about to."""
+        status = self._popen.returncode
+        if status is None:
+            return "was killed" if self._kill_at or self._is_closed() else "has closed its link to the worker"
+        if self._kill_at and status >= 0:
+            return "was ended by KeyboardInterrupt"
+        if status >= 0:
+            return f"has exited with status {status}"
+        name = f"signal {-status}"
+        with suppress(ValueError):
+            name = signal.Signals(-status).name
+        return f"was ended by {name}" + (", perhaps for lack of memory" if name == "SIGKILL" else "")
+
+    def end(self) -> None:
+        """Let the child run its exit handlers, and then kill all that it has started."""
+        if self._open:
+            with suppress(OSError):
+                self._link.shutdown(socket.SHUT_WR)  # A fork of this process may have the socket too.
+            self._await_exit(EXIT_TIME)
+            self.kill()
+
+    def kill(self) -> None:
+        """Kill the child and all that it has started in its session, and wait until they are gone."""
+        if not self._open:
+            return
+        with self._open:
+            self._open = None
+            session = self._popen.pid
+            with suppress(OSError):
+                os.killpg(session, signal.SIGKILL)
+            self._popen.wait()
+            deadline = monotonic() + _VANISH_TIME
+            while _kill_members(session) and monotonic() < deadline:
+                sleep(0.005)
+
+    def _exchange(self, message: object, each_tick: Callable[[], None]) -> Any:
+        """Send a message, and return the child's next one. Raises _Gone."""
+        self._unsent, has_exited = memoryview(pack(message)), False
+        while (reply := self._take_message()) is None:
+            try:
+                if self._unsent:
+                    self._unsent = self._unsent[self._link.send(self._unsent) :]
+                elif data := self._link.recv(65_536):
+                    self._received += data
+                else:
+                    raise _Gone
+            except TimeoutError:
+                # A fork of the child may keep the link open. One more round reads the child's last words.
+                if has_exited or self._is_closed():
+                    raise _Gone from None
+                has_exited = self.has_exited()
+                each_tick()
+            except ConnectionError:  # That is how the system tells of input that nobody has read.
+                self._has_left_input = True
+                raise _Gone from None
+        return reply
+
+    def _take_message(self) -> Any:
+        end = HEADER_BYTES + int.from_bytes(self._received[:HEADER_BYTES])
+        if len(self._received) < end:
+            return None
+        message = pickle.loads(self._received[HEADER_BYTES:end])
+        del self._received[:end]
+        return message
+
+    def _watch(self, delivery: Delivery) -> None:
+        """Interrupt a job that must end, then unwind it, and then have it killed."""
+        now, notice = monotonic(), Notice(self.jobs, delivery.state != "running", delivery.is_lost)
+        if (notice.is_interrupted or notice.is_lost) and notice != self._notice:
+            with suppress(OSError):  # The pipe is full, or the child is gone.
+                os.write(self._notices, pack(notice))
+                self._notice = notice
+        if not notice.is_interrupted:
+            return
+        if self._raise_at is None:
+            self._raise_at = now + _RAISE_AFTER
+        elif self._kill_at is None and now >= self._raise_at:
+            self._kill_at = now + _KILL_AFTER
+            self._popen.send_signal(_child.CUT_SHORT)
+        elif self._kill_at is not None and now >= self._kill_at:
+            raise _Gone
+
+    def _bury(self, when: str = "") -> ChildProcessError:
+        """Kill what is left of the child, and return an error with its fate and its last stack."""
+        self.is_spent = True
+        if not self._is_closed():
+            self._await_exit(self._kill_at - monotonic() if self._kill_at else _KILL_AFTER)
+        dump = b""
+        with suppress(BlockingIOError):
+            dump = os.read(self._stacks, 65_536)
+        error = ChildProcessError(f"the handler's process {self.fate()} {when}".rstrip())
+        self.kill()
+        frames = _FRAME.findall(dump.decode(errors="replace"))
+        places = (Place(file, int(line), name, "") for file, line, name in frames if file != "<string>")
+        return error.with_traceback(traceback_at(places))
+
+    def _await_exit(self, seconds: float) -> None:
+        with suppress(subprocess.TimeoutExpired):
+            self._popen.wait(max(seconds, 0))
+
+
+def command_for_children() -> list[str]:
+    """Links are resolved once, or a deploy that swaps one would give children half of another release."""
+    path = [os.path.realpath(one) if os.path.exists(one or ".") else str(one) for one in sys.path]
+    prefix, *python = sys.executable.rsplit("/", 2)  # In a virtualenv, the link bin/python must stay.
+    flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]  # As multiprocessing does.
+    program = f"import sys; sys.path[:] = {path!a}; from {_child.__name__} import main; main(*sys.argv[1:])"
+    return [os.path.join(os.path.realpath(prefix or "/"), *python), *flags, "-c", program, VERSION]
+
+
+def _pipe(of_reader: ExitStack, of_writer: ExitStack) -> tuple[int, int]:
+    reader, writer = os.pipe()
+    of_reader.callback(os.close, reader)
+    of_writer.callback(os.close, writer)
+    return reader, writer
+
+
+def _kill_members(session: int) -> bool:
+    """Report whether a session still had a live process. Programs such as `timeout` leave their group."""
+    has_found_one = False
+    for pid in _members_of(session):
+        with suppress(OSError):
+            os.kill(pid, signal.SIGKILL)
+            with open(f"/proc/{pid}/stat", "rb") as file:
+                has_found_one |= file.read().rpartition(b")")[2].split()[0] != b"Z"
+            os.waitpid(pid, os.WNOHANG)  # The first process of a container inherits all orphans.
+    return has_found_one
+
+
+def _members_of(session: int) -> Iterator[int]:
+    with suppress(OSError):
+        for name in filter(str.isdigit, os.listdir("/proc") if sys.platform == "linux" else ()):
+            with suppress(OSError):
+                if os.getsid(int(name)) == session:
+                    yield int(name)
+
+
+def _drop_lifelines() -> None:
+    """A fork of the parent must not keep its children alive. The numbers stay taken, to be closed later."""
+    if _lifelines:
+        nowhere = os.open(os.devnull, os.O_WRONLY)
+        while _lifelines:
+            os.dup2(nowhere, _lifelines.pop(), inheritable=False)
+        os.close(nowhere)
+
+
+os.register_at_fork(after_in_child=_drop_lifelines)
