@@ -5,6 +5,8 @@ from django.db.models import Count, Sum
 from django.tasks import TaskContext, task
 from django.utils import timezone
 
+from nsqmesh.django import retries
+
 from .models import Order
 
 
@@ -18,6 +20,7 @@ def send_receipt(order_id: int) -> None:
 
 
 @task
+@retries(max_attempts=2)  # Somebody is waiting for it.
 def sum_up_sales() -> dict[str, int]:
     return Order.objects.aggregate(orders=Count("id"), sales=Sum("total", default=0))
 

@@ -20,10 +20,8 @@ class ViewTests(TestCase):
     def setUp(self) -> None:
         default_task_backend.clear()
 
-    def test_the_receipt_is_enqueued_on_commit(self) -> None:
-        with self.captureOnCommitCallbacks(execute=True):
-            self.client.post("/", {"email": "ann@example.com", "total": 17})
-            self.assertEqual(default_task_backend.results, [])
+    def test_an_order_enqueues_its_receipt(self) -> None:
+        self.client.post("/", {"email": "ann@example.com", "total": 17})
         [result] = default_task_backend.results
         self.assertEqual((result.task.name, result.args), ("send_receipt", [Order.objects.get().id]))
 

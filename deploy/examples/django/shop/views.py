@@ -1,5 +1,3 @@
-from functools import partial
-
 from django.db import transaction
 from django.forms import modelform_factory
 from django.http import Http404, HttpRequest, HttpResponse
@@ -19,8 +17,8 @@ def orders(request: HttpRequest) -> HttpResponse:
         return render(request, "orders.html", {"form": form, "orders": Order.objects.order_by("-id")[:20]})
     with transaction.atomic():
         order = form.save()
-        # Before the commit, a worker would not find the order.
-        transaction.on_commit(partial(send_receipt.enqueue, order.id))
+        # Before the commit, a worker would not find the order. The option on_commit waits for that.
+        send_receipt.enqueue(order.id)
     return redirect("orders")
 
 

@@ -1,5 +1,7 @@
 """The manual's recipes for running workers do what it says."""
 
+import os
+import sys
 import threading
 from contextlib import closing
 from http.client import HTTPConnection
@@ -8,11 +10,15 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from harness import PATIENCE, wait
+from harness import PATIENCE, raising, running, wait
+
+from nsqmesh import Postpone, Retry
+
+ROOT = Path(__file__).parents[4]
 
 
 def recipe(name):
-    blocks = (Path(__file__).parents[4] / "docs/recipes.md").read_text().split("```")
+    blocks = (ROOT / "docs/recipes.md").read_text().split("```")
     return next(block for block in blocks if f"def {name}(" in block).removeprefix("python")
 
 
@@ -35,6 +41,28 @@ def test_sentry_gets_one_event_for_each_failure_without_the_user_of_another(queu
     with queue.run_program(source, before=recipe("reported")) as process:
         queue.await_count("deferred", 3)
         assert process.communicate()[0].splitlines() == ["{'id': 'anna'}", "None"]
+
+
+def test_a_handler_gives_up_sooner_than_its_channel(proxied, proxy, queue):
+    errors = [Postpone(0), OSError("first"), Retry("own", 0), OSError("mail server")]
+    names = {"send": lambda _: raising(errors.pop(0))(None)}
+    exec(recipe("retrying"), names)
+    queue.put("{}")
+    proxied.work(queue.topic, "c", names["mail"])
+    assert "mail server" in wait(lambda: proxy.requests("/reject"))[0].query["error"]
+    assert [exchange.query["delay"] for exchange in proxy.requests("/fail")] == ["1000ms", "0ms"]
+
+
+def test_the_worker_with_processes_runs(node, tmp_path):
+    for block in (ROOT / "docs/processes.md").read_text().split("```python\n# ")[1:]:
+        name, _, source = block.partition("```")[0].partition("\n")
+        (tmp_path / name).write_text(source)
+    (tmp_path / "report").write_text("x")
+    node.request("POST", "/pub?topic=files", b"report")
+    with running(
+        sys.executable, "worker.py", cwd=tmp_path, env=os.environ | {"NSQMESH_ADDRESS": node.address}
+    ):
+        wait((tmp_path / "report.gz").exists)
 
 
 def test_the_probe_fails_while_a_handler_is_stuck(mesh, queue):

@@ -12,6 +12,7 @@ from urllib.parse import urlencode
 from urllib.request import HTTPCookieProcessor, ProxyHandler, build_opener
 
 import pytest
+from api import IS_BACKPORT, PACKAGE
 from django.test import override_settings
 from harness import PATIENCE, PROGRAM, running, start_node, wait
 from shop import tasks
@@ -19,7 +20,7 @@ from shop import tasks
 import nsqmesh
 
 ROOT = Path(__file__).parents[5]
-PAGE = (ROOT / "docs/django.md").read_text()
+PAGE = (ROOT / "docs/django.md").read_text().replace("django.tasks", PACKAGE)
 
 
 def blocks(page, language):
@@ -69,7 +70,7 @@ def test_a_new_project_runs_its_first_task_and_a_periodic_one(shell):
     shell.run("python manage.py startapp shop")
     with (shell.folder / "site_/settings.py").open("a") as settings:
         settings.write(f'INSTALLED_APPS += ["shop"]\n{listing("settings.py")}')
-    (shell.folder / "shop/tasks.py").write_text(listing("tasks.py"))
+    (shell.folder / "shop/tasks.py").write_text(listing("tasks.py") + listing("tasks.py, with retries"))
     enqueue, work, *printed = blocks(PAGE, "console")[0].splitlines()
     shell.run(enqueue.removeprefix("$ "))
     worker = shell.start(work.removeprefix("$ "))
@@ -141,6 +142,7 @@ unittest.main()
     shell.run("python check.py")
 
 
+@pytest.mark.skipif(IS_BACKPORT, reason="needs Django 6")
 def test_the_example_runs(shell):
     ignored = shutil.ignore_patterns("db.sqlite3")
     shutil.copytree(ROOT / "deploy/examples/django", shell.folder, ignore=ignored, dirs_exist_ok=True)
@@ -166,7 +168,9 @@ def test_the_example_runs(shell):
     report, page = visit(f"{site}/reports/", csrfmiddlewaretoken=token)
     assert "waiting for a worker" in page
 
-    shell.start("python manage.py nsqmesh_worker")
+    shell.start(
+        re.search("python manage.py nsqmesh_worker.*", (ROOT / "deploy/examples/README.md").read_text())[0]
+    )
     wait(lambda: "Orders: 1. Sales: 17." in visit(report)[1])
     assert "refresh" not in visit(report)[1]
     wait(lambda: "The receipt is sent." in visit(site)[1])
