@@ -122,7 +122,9 @@ func (s *statsAnswer) only(sees topicFilter) *statsAnswer {
 		return nil
 	}
 	s = new(*s)
-	s.Uncounted = s.Uncounted.OfTopics(sees)
+	if sees != nil {
+		s.Uncounted = s.Uncounted.OfTopics(sees)
+	}
 	s.Topics = visible(sees, s.Topics, func(t api.Topic) string { return t.Name })
 	return s
 }

@@ -3,6 +3,8 @@ package admin
 import (
 	"encoding/json"
 	"fmt"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -98,5 +100,12 @@ func TestRiskNamesTheCommandThatEndsALeftoverJournal(t *testing.T) {
 	}
 	if advice := strings.Join(s.Risk().Advice, " "); !strings.Contains(advice, "`nsqmesh journal recover --data-path=DIR j`") {
 		t.Errorf("got the advice %q", advice)
+	}
+}
+
+func TestTrafficIsServedBesideAnUncountedStore(t *testing.T) {
+	req := httptest.NewRequestWithContext(WithUser(t.Context(), anAdmin), http.MethodGet, "/api/v1/traffic", nil)
+	if traffic, err := fleetLacking(unreadableQueue).patientAdmin().showTraffic(req); err != nil || len(traffic.(*Traffic).Flows) != 2 {
+		t.Errorf("got %+v, %v", traffic, err)
 	}
 }
