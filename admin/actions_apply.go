@@ -218,9 +218,9 @@ func (d definitions) planDeletes(ctx context.Context, c *api.Comparison) (spared
 		return nil, err
 	}
 	down := filter(withLeavers, func(m *member) bool { return !m.Sidecar && (m.Stopping || !m.reachable()) })
+	deadline := previewDeadline(ctx)
 	c.Delete = slices.DeleteFunc(c.Delete, func(q api.QueueName) bool {
-		p := d.newPlanner(actionOn("delete", q), mesh)
-		p.planDelete(ctx, p.countQueue(ctx))
+		p := d.preview(ctx, mesh, actionOn("delete", q), deadline, func(p *planner) { p.planDelete(ctx, p.countQueue(ctx)) })
 		if why := p.whyInUse(ctx, down); why != "" {
 			c.Plan.Notes = append(c.Plan.Notes, fmt.Sprintf("%v is not pruned: %s", q, why))
 			spared = append(spared, q)
@@ -239,7 +239,7 @@ func (p *planner) whyInUse(ctx context.Context, down memberList) string {
 		return "it has " + Plural(p.consumers, "consumer")
 	}
 	for _, m := range p.nodes {
-		if m.reachable() && !m.lacksHTTPPort() && slices.Contains(p.plan.Uncounted, m.Name) {
+		if !m.lacksHTTPPort() && slices.Contains(p.silent, m.Name) {
 			return m.Name + " does not answer, and may have a consumer of it"
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Preview returns what an action would take away, such as messages, and changes nothing. It needs the same rights as
@@ -26,20 +27,65 @@ func (a *Admin) Preview(ctx context.Context, act Action) (*Result, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, max(a.Timeout, actionTimeout))
-	defer cancel()
-	p := a.newPlanner(act, mesh)
-	if plan := actions[act.Kind].plan; plan != nil {
-		plan(p, ctx)
-	} else if act.dropsQueue() {
-		actions[act.Kind].planDrops(p, ctx, p.countQueue(ctx))
-	}
+	p := a.preview(ctx, mesh, act, previewDeadline(ctx), func(p *planner) {
+		ctx, cancel := context.WithTimeout(ctx, max(a.Timeout, actionTimeout))
+		defer cancel()
+		if plan := actions[act.Kind].plan; plan != nil {
+			plan(p, ctx)
+		} else if act.dropsQueue() {
+			actions[act.Kind].planDrops(p, ctx, p.countQueue(ctx))
+		}
+	})
 	if p.refused != nil {
 		return nil, asAPIError(p.refused)
 	}
 	r := &Result{Action: act, OK: true, Nodes: append([]NodeResult{}, p.results...), Plan: p.plan, Policy: p.changed}
 	r.Summary = cmp.Or(strings.Join(r.Plan.Warnings(), "; "), "nothing is lost")
 	return r, nil
+}
+
+// previewDeadline returns until when a preview waits for leaders. Only that of a command does: a page names the gap.
+func previewDeadline(ctx context.Context) time.Time {
+	return time.Now().Add(keepIf(freshCacheOf(ctx) != nil, LeaderWait))
+}
+
+// preview calls work with a new planner, and again until the deadline if a journal has changed its leader meanwhile.
+// The plan says what the last count may have missed.
+func (a *Admin) preview(ctx context.Context, mesh memberList, act Action, deadline time.Time, work func(*planner)) *planner {
+	sumsNodes := act.dropsQueue() || act.Kind == Retry || (act.Kind == DropWaiting && len(act.IDs) == 0)
+	if !sumsNodes { // it searches, or asks one node for the whole mesh, and those answers name their own gaps
+		p := a.newPlanner(act, mesh)
+		work(p)
+		return p
+	}
+	for {
+		check := a.awaitLeaders(ctx, mesh, act, deadline)
+		p := a.newPlanner(act, check.mesh)
+		work(p)
+		missed := check.missed(ctx, append(unansweredIn(p.results), p.silent...))
+		if !missed.areExpected() || !time.Now().Before(deadline) || !sleep.For(ctx, leaderPause) {
+			p.noteMissed(missed.gaps)
+			return p
+		}
+		mesh = check.mesh
+	}
+}
+
+// noteMissed adds to a preview the journals that it may have missed. It also lists the nodes that drain, because a
+// batch may leave one after its target has counted.
+func (p *planner) noteMissed(gaps api.UncountedStores) {
+	if p.act.Kind == Retry && len(gaps) > 0 {
+		p.results = failMissed(p.results, gaps)
+		p.refused = keepIf(!errors.Is(p.refused, errNothingToDo), p.refused)
+	}
+	said := strings.Join(p.plan.Doubts, "\n")
+	gaps = slices.DeleteFunc(gaps, func(s api.UncountedStore) bool { return strings.Contains(said, s.String()) })
+	p.plan.Add(api.Plan{Doubts: gaps.Warnings()})
+	for _, m := range p.nodes {
+		if m.Draining && m.reachable() && m.hasTopic(p.act.Topic) {
+			p.plan.Add(api.Plan{Uncounted: []string{m.Name}})
+		}
+	}
 }
 
 // asAPIError converts a node's refusal into an error that is shown to the user with the same status. Other errors are
@@ -68,6 +114,9 @@ type planner struct {
 	replicaNodes memberList
 
 	plan api.Plan
+
+	// silent names those of the nodes that are up, and have not sent their counters.
+	silent []string
 
 	// counted holds the counters of a queue that is deleted or emptied: first those of nodes that give
 	// no report, and after actualPlan all.
@@ -186,6 +235,9 @@ func countOn[T any](ctx context.Context, p *planner, nodes memberList, target st
 	for _, r := range all {
 		if r.err != nil && slices.Contains(p.nodes, r.member) {
 			p.plan.Add(api.Plan{Uncounted: []string{r.member.Name}})
+			if r.member.reachable() {
+				p.silent = append(p.silent, r.member.Name)
+			}
 		}
 	}
 	return all.answered()

@@ -20,6 +20,7 @@
 //	safety      which failures a topic survives, and what the failure of each node would cost
 //	alerts      the table of problems, their conditions, and the diagnosis of a stuck queue
 //	actions     the table of actions, running and previewing them, and nsqmesh apply
+//	leaders     whether each replicated journal had one leader throughout a count or an action
 //	audit       the logs of actions and events: recording, bounding, copying and merging them
 //	auth        logins, CSRF, rights, users, and hiding the topics that a user may not see
 //	operations  the tables of routes, each with its rights and its OpenAPI description

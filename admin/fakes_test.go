@@ -26,6 +26,7 @@ type fakeNode struct {
 	hangs        bool
 	sidecar      bool
 	outdated     bool
+	draining     bool
 	asked        int // for all topics
 	generation   uint64
 	cleanRestart bool
@@ -181,7 +182,7 @@ func (f *fakeFleet) lookup(w http.ResponseWriter, req *http.Request) {
 			view.Members = append(view.Members, api.Member{
 				ID: "id-" + n.name, Name: n.name, Status: n.status, Self: i == 0, StatusForMs: 5000,
 				BroadcastAddress: fmt.Sprintf("10.0.0.%d", i+1), HTTPPort: 4151, TCPPort: 4150, LookupHTTPPort: 4161, Version: "1.3.0", Hostname: n.name + ".example", Generation: n.generation,
-				CleanRestart: n.cleanRestart, Outdated: n.outdated, Sidecar: n.sidecar,
+				CleanRestart: n.cleanRestart, Outdated: n.outdated, Sidecar: n.sidecar, Draining: n.draining,
 			})
 		}
 		view.Members = append(view.Members, f.addressless...)

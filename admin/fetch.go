@@ -198,14 +198,14 @@ func fetch[T any](ctx context.Context, a *Admin, m *member, c caller, target str
 	return cached(ctx, cache, cacheKey{m.addressOrID(), target}, ttl, func() (*T, error) {
 		ctx, cancel := context.WithTimeout(context.Background(), cache.timeout) // other callers share this request
 		defer cancel()
-		into := new(T)
+		into, askedAt := new(T), time.Now()
 		err := c.get(ctx, target, into)
 		cache.noteResult(m.addressOrID(), err)
 		if err != nil {
 			return nil, err
 		}
 		if s, ok := any(into).(*statsAnswer); ok {
-			s.at = time.Now().Add(-time.Duration(s.AgeMs) * time.Millisecond)
+			s.at, s.askedAt = time.Now().Add(-time.Duration(s.AgeMs)*time.Millisecond), askedAt
 		}
 		return into, nil
 	})

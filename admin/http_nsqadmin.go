@@ -251,9 +251,15 @@ func (a *Admin) stockTopic(req *http.Request) (any, error) {
 		return nil, upstreamError("nsqlookupd", err)
 	}
 	target := "/stats" + Query("format", "json", "topic", name, "channel", channel, "include_clients", strconv.FormatBool(channel != ""))
+	began := time.Now()
 	replies, missing, err := a.currentStats(req.Context(), name, target, func(m *member) bool { return m.hasTopic(name) && !m.isTombstoned(name) })
 	if err != nil {
 		return nil, err
+	}
+	if len(missing) == 0 {
+		for _, text := range a.gapsSince(req.Context(), began, name, channel).Warnings() {
+			missing = append(missing, errors.New(text))
+		}
 	}
 	all := &stockTopic{Node: "*", Topic: api.Topic{Name: name}, Latency: stockLatency{Topic: name, Host: "*"}}
 	for m, answer := range replies.answered() {

@@ -54,8 +54,27 @@ func (c Coverage) about(topic, channel string) Coverage {
 	return c
 }
 
-// Gaps returns the uncounted stores, without those whose journals are about to get a leader.
-func (c Coverage) Gaps() api.UncountedStores { return c.Uncounted.Except(api.StoreInElection) }
+// addGaps adds the journals that have not had one leader throughout the count, unless a replica has reported them itself.
+func (s *MeshState) addGaps(gaps api.UncountedStores) {
+	for _, gap := range gaps {
+		if !slices.ContainsFunc(s.Uncounted, isOfJournal(gap.Journal)) {
+			s.Uncounted = append(s.Uncounted, gap)
+		}
+	}
+}
+
+// Gaps returns the uncounted stores that make the numbers of the listed topics incomplete. A journal without a leader
+// that cannot name its topics does so only if one of them may be replicated.
+func (l *Listing) Gaps() api.UncountedStores {
+	mayBeReplicated := func(t TopicRow) bool { return t.Safety.Replicas != 1 } // it is 0 if the policies are unknown
+	if len(l.Topics) == 0 || slices.ContainsFunc(l.Topics, mayBeReplicated) {
+		return l.Uncounted
+	}
+	return filter(l.Uncounted, func(s api.UncountedStore) bool { return len(s.Topics) > 0 || s.Cause == api.StoreClosed })
+}
+
+// AwaitsLeader reports whether one of the Gaps is a journal that is about to get a leader.
+func (l *Listing) AwaitsLeader() bool { return hasElection(l.Gaps()) }
 
 const unreadableProblem = "unreadable"
 

@@ -398,8 +398,12 @@ func (a *Admin) Peek(ctx context.Context, topic, channel string, state State, no
 	if channel != "" {
 		target = fmt.Sprintf("/channel/peek?topic=%s&channel=%s&state=%s&max=%d", url.QueryEscape(topic), url.QueryEscape(channel), url.QueryEscape(string(state)), most)
 	}
+	began := time.Now().Add(-cacheTTL) // the answers may come from the cache
 	replies := askAll[api.Peek](ctx, a, targets, target)
 	p := &Peek{Coverage: replies.coverage(""), Topic: topic, Channel: channel, State: state, Messages: []Message{}}
+	if len(nodes) == 0 {
+		p.Uncounted = a.gapsSince(ctx, began, topic, channel)
+	}
 	for m, answer := range replies.answered() {
 		p.Total += answer.Total
 		p.Hidden += answer.OnDisk

@@ -46,9 +46,10 @@ func (a *Admin) showTraffic(req *http.Request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	target := "/stats" + Query("format", "json", "include_clients", "false", "include_mem", "false", "topic", topic, "channel", channel)
+	target := "/stats" + Query("format", "json", "include_clients", "false", "include_mem", "false", "journals", "true", "topic", topic, "channel", channel)
 	replies := askAll[statsAnswer](ctx, a, members, target)
 	t := &Traffic{Coverage: replies.coverage(""), Flows: map[string][]Flow{}}
+	t.Uncounted = gapsIn(replies).OfTopics(UserOf(ctx).Sees)
 	sums := newAggregator(0)
 	for _, r := range replies {
 		m, counters := r.member, r.value.only(topicFilterOf(ctx))

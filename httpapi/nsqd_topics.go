@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // addTopics adds the routes that create, delete, empty and pause a topic, and the one that reads its
@@ -21,7 +25,7 @@ func (a *Nsqd) addTopics(r *router) {
 
 	r.change(opCreateTopic, admin.CreateTopic, create)
 	r.change(opDeleteTopic, admin.DeleteTopic, a.wrapDelete(remove))
-	r.change(opEmptyTopic, admin.EmptyTopic, reportingDrops(empty))
+	r.change(opEmptyTopic, admin.EmptyTopic, reportingDrops(a.afterElection(empty)))
 	r.change(opPauseTopic, admin.PauseTopic, a.succeedOnStandIn(a.pauseTopic(true)))
 	r.change(opUnpauseTopic, admin.UnpauseTopic, a.succeedOnStandIn(a.pauseTopic(false)))
 	r.route(opReadMessages, ofTopic(access.Consume), r.logged(a.messages))
@@ -35,10 +39,34 @@ func (a *Nsqd) addChannels(r *router) {
 
 	r.change(opCreateChannel, admin.CreateChannel, create)
 	r.change(opDeleteChannel, admin.DeleteChannel, a.wrapDelete(remove))
-	r.change(opEmptyChannel, admin.EmptyChannel, reportingDrops(empty))
+	r.change(opEmptyChannel, admin.EmptyChannel, reportingDrops(a.afterElection(empty)))
 	r.change(opPauseChannel, admin.PauseChannel, a.succeedOnStandIn(a.pauseChannel(true)))
 	r.change(opUnpauseChannel, admin.UnpauseChannel, a.succeedOnStandIn(a.pauseChannel(false)))
 	r.change(opReplayChannel, admin.Replay, replay(a.Node))
+}
+
+const (
+	// electionWait is shorter than the 5 s after which NSQ's tools give a request up.
+	electionWait  = 3 * time.Second
+	electionPause = 20 * time.Millisecond
+)
+
+// afterElection makes an empty wait while a journal of its topic is about to get a leader, so that NSQ's tools, which
+// call one node after another, do not miss it. The admin API sets a scope, and has waited itself.
+func (a *Nsqd) afterElection(next executor) executor {
+	return func(req *http.Request, q *params, act admin.Action) (any, error) {
+		isElecting := func(s api.UncountedStore) bool {
+			isReplicated := func() bool { return a.Node != nil && a.Node.Policies().For(act.Topic).Replicas > 1 }
+			return s.Cause == api.StoreInElection && (len(s.Topics) > 0 || isReplicated())
+		}
+		deadline := time.Now().Add(electionWait)
+		for q.Get("scope") == "" && act.Topic != "" && slices.ContainsFunc(a.uncounted(q), isElecting) && time.Now().Before(deadline) {
+			if !sleep.For(req.Context(), electionPause) { // its client has gone, and may be publishing by now
+				return nil, req.Context().Err()
+			}
+		}
+		return next(req, q, act)
+	}
 }
 
 // emptyTopic drops the messages of the topic queue. The channels keep theirs.

@@ -28,6 +28,7 @@ var (
 			openapi.Switch("include_clients", "true by default"),
 			openapi.Switch("include_mem", "true by default"),
 			openapi.Switch("holding", "only topics with messages; not in NSQ"),
+			openapi.Switch("journals", "also the replicated journals that the counters include or lack; not in NSQ"),
 			openapi.Text("since", "only topics that have changed since an answer's `cursor`, which an empty value asks for; not in NSQ"),
 		},
 		Answer: openapi.Either{api.Stats{}, openapi.PlainText},

@@ -19,6 +19,9 @@ func (a *Nsqd) stats(req *http.Request, q *params) (any, error) {
 	if stats.Uncounted = uncounted; len(uncounted) == 0 {
 		stats.Uncounted = a.uncounted(q)
 	}
+	if q.Get("journals") == "true" { // after the counters, so that a leader's time includes them
+		stats.Journals = append([]api.JournalRole{}, a.roles(a.shownTopic(req, q))...)
+	}
 	if hidden := a.routes.hiddenTopics(req); hidden != nil {
 		hideStats(stats, hidden)
 	}
@@ -33,6 +36,21 @@ func (a *Nsqd) uncounted(q *params) api.UncountedStores {
 		return nil
 	}
 	return a.Uncounted(q.Get("topic"), q.Get("channel"))
+}
+
+// shownTopic returns the topic of a request, or none if the sender may not see it.
+func (a *Nsqd) shownTopic(req *http.Request, q *params) string {
+	if hidden := a.routes.hiddenTopics(req); hidden != nil && hidden(q.Get("topic")) {
+		return ""
+	}
+	return q.Get("topic")
+}
+
+func (a *Nsqd) roles(topic string) []api.JournalRole {
+	if a.Node == nil {
+		return nil
+	}
+	return a.Node.Replication.Roles(topic)
 }
 
 // readStats returns the statistics that a request selects. An empty topic or channel name means all. since=CURSOR keeps

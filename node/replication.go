@@ -66,7 +66,7 @@ func newReplication(o *Options, p *peers.Peers, rules *policies.Store, homes fun
 		Open: rn.open, Space: o.Disk.Space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
 	})
 	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)
-	o.Copies, o.OwnJournal = rn.replicasOf, rn.replicas.OwnJournal
+	o.Copies, o.HasLedSince, o.OwnJournal = rn.replicasOf, rn.replicas.HasLedSince, rn.replicas.OwnJournal
 	return rn
 }
 
@@ -222,6 +222,15 @@ func (rn *Replication) Status() []replicas.Journal {
 		return nil
 	}
 	return rn.replicas.Status()
+}
+
+// Roles lists the journals that this node leads, and the others in which it may have messages of a topic, or of any if
+// that is empty.
+func (rn *Replication) Roles(topic string) []api.JournalRole {
+	if rn.replicas == nil {
+		return nil
+	}
+	return rn.replicas.Roles(topic, rn.policies.For(topic).Replicas > 1)
 }
 
 // replicasOf returns this node's journal replicas that may hold messages of a topic.

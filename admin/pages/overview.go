@@ -31,6 +31,7 @@ type overview struct {
 // overview shows the start page. It does not list missing nodes, because the alerts name them.
 func (p *Pages) overview(v *visit) error {
 	o := v.mesh.Overview()
+	v.addUncounted("", "")
 	topics := countTile("Topics", o.Topics)
 	if o.Channels > 0 {
 		topics.Note = plural(o.Channels, "channel")

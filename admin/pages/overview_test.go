@@ -56,3 +56,13 @@ func TestFurtherAlertsLeadToTheListOfTheirSubjects(t *testing.T) {
 		}
 	}
 }
+
+func TestPagesWithNumbersNameAJournalWithoutALeader(t *testing.T) {
+	node := singleNode(fakeNode{"GET /stats": json.RawMessage(`{"health": "OK", "journals": [{"journal": "j"}],
+		"topics": [{"topic_name": "orders", "channels": [{"channel_name": "billing"}]}]}`), "GET /messages/find": json.RawMessage("{}")})
+	for _, path := range []string{"/", "/topics", "/channels", "/topics/orders", "/topics/orders/billing", "/messages?topic=orders"} {
+		if text, _ := read(t, site(t, node, admin.AdminRole), path); !strings.Contains(text, "may lack messages: journal j has no leader") {
+			t.Errorf("%s does not name the gap: %s", path, text)
+		}
+	}
+}

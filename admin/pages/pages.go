@@ -239,6 +239,11 @@ func (v *visit) param(name string) string { return v.req.FormValue(name) }
 // addCoverage records which nodes did not answer, so that the page can say that it is incomplete.
 func (v *visit) addCoverage(c admin.Coverage) { v.Coverage = v.And(c) }
 
+// addUncounted is like addCoverage for a page that names the missing nodes itself. Empty names mean all queues.
+func (v *visit) addUncounted(topic, channel string) {
+	v.addCoverage(admin.Coverage{Uncounted: v.mesh.Uncounted.Of(topic, channel)})
+}
+
 // list reads a table's filter, order and page from the URL. byDefault is the default sort column.
 func (v *visit) list(byDefault string) *list { return readList(v.req.URL, byDefault) }
 

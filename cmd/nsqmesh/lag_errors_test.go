@@ -3,6 +3,8 @@ package main
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -47,5 +49,26 @@ func TestLagExplainsTheGrowthOfABacklogThatClears(t *testing.T) {
 	row := lagRows(&admin.Listing{Channels: []admin.ChannelRow{channel}})[0]
 	if want := "clearing; its growth is the average of up to 5 min"; row.Why != want || row.Stuck != "" {
 		t.Errorf("got %+v, want no alert and %q", row, want)
+	}
+}
+
+func TestLagWaitsForAnElectionButNotForAQuorum(t *testing.T) {
+	for _, test := range []struct {
+		cause       string
+		lasts, want time.Duration
+	}{{api.StoreInElection, time.Second, time.Second}, {api.StoreInElection, time.Hour, admin.LeaderWait}, {api.StoreNoQuorum, time.Hour, 0}} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			list, _ := listWithLeaders(t.Context(), cli.Stdio{}, func(cli.Stdio) (*admin.Listing, error) {
+				l := new(admin.Listing)
+				if time.Since(began) < test.lasts {
+					l.Uncounted = api.UncountedStores{{Cause: test.cause, Journal: "j"}}
+				}
+				return l, nil
+			})
+			if took := time.Since(began); took != test.want || (len(list.Gaps()) > 0) != (test.lasts > test.want) {
+				t.Errorf("%+v: it took %v, and has the gaps %v", test, took, list.Gaps())
+			}
+		})
 	}
 }

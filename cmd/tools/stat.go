@@ -115,6 +115,7 @@ func (t *statTool) loop(ctx context.Context, c *cluster.Cluster, firstPause time
 		if _, found := rates[channelKey{t.topic, t.channel}]; t.channel != "" && !found {
 			return fmt.Errorf("failed to find channel(%s) in stats metadata for topic(%s)", t.channel, t.topic)
 		}
+		failed = append(failed, cli.Map(traffic.Uncounted.Warnings(), errors.New)...)
 		if polls > 0 { // the first answer is the base
 			if err := show(rates, failed); err != nil {
 				return err

@@ -13,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 const statusManual = `nsqmesh status shows the nodes, the totals and all that needs attention, each
@@ -97,7 +98,7 @@ func (t *statusTool) print(o *admin.Overview, std cli.Stdio) {
 	}
 	fmt.Fprintln(std.Out)
 	t.printAlerts(o.Alerts, std.Out, p)
-	cli.PrintLines(std.Out, "note: ", o.Notes)
+	cli.PrintLines(std.Out, "note: ", slices.Concat(o.Uncounted.Except(api.StoreUnreadable, api.StoreClosed).Warnings(), o.Notes)) // those have alerts
 }
 
 // printNodes prints the table of nodes, with those that do not answer first.

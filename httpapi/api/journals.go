@@ -127,3 +127,13 @@ func (j *Journal) waiting() (messages int64) {
 	}
 	return messages
 }
+
+// JournalRole says that a node has a replica of a journal, and whether its counters include that journal.
+type JournalRole struct {
+	// Journal is absent while the node has yet to list its replicas.
+	Journal string `json:"journal,omitempty"`
+
+	// LeadsForMs is how long the node has led the journal without a break. It is 0 while the node
+	// takes it over or hands it on, and absent on a follower.
+	LeadsForMs *int64 `json:"leads_for_ms,omitempty"`
+}

@@ -74,6 +74,11 @@ type Stats struct {
 	// Uncounted lists the stores whose messages the depths may lack, whatever the cursor. It is absent
 	// if they are complete.
 	Uncounted UncountedStores `json:"uncounted,omitempty"`
+
+	// Journals lists the replicated journals that the node leads, or may have messages in. It is present
+	// only with journals=true. A sum over nodes is complete if exactly one node has led each of them
+	// since before the first request.
+	Journals []JournalRole `json:"journals,omitzero"`
 }
 
 // Topic is a topic of one node in /stats. Its counters begin again when the node starts.

@@ -23,7 +23,7 @@ type UncountedStore struct {
 	// Journal is the id of a replicated journal. It is absent while a node has yet to list its replicas.
 	Journal string `json:"journal,omitempty"`
 
-	// Error says why it cannot be read or opened.
+	// Error says why it cannot be read, opened or counted.
 	Error string `json:"error,omitempty"`
 }
 
@@ -54,6 +54,8 @@ func (s UncountedStore) String() string {
 		return "journal " + s.Journal + " has no quorum"
 	case s.Journal == "":
 		return "the replicas" + on + " are not open yet"
+	case s.Error != "":
+		return "journal " + s.Journal + " has no steady leader" + why
 	}
 	return "journal " + s.Journal + " has no leader"
 }

@@ -143,6 +143,13 @@ type state struct {
 	// publishes then.
 	transferring bool
 
+	// paused is set from before transferring, while consumers get time to answer. A retry, drop or
+	// move finds nothing in the journal then.
+	paused bool
+
+	// leadsSince is when delivering was set. resumedAt is the same, or the end of a later pause.
+	leadsSince, resumedAt time.Time
+
 	// invitedAt is when a leader last invited this replica. For inviteTimeout after that, the replica
 	// stays although the group does not list it yet.
 	invitedAt time.Time
@@ -409,9 +416,9 @@ func (g *group) lead(ctx context.Context, member Member, replica Replica) error 
 		return fmt.Errorf("deliver messages: %w", err)
 	}
 	g.log.Info("this node leads a replicated journal", "own", s.isOwner())
-	g.update(func(st *state) { st.delivering = true })
+	g.update(func(st *state) { st.delivering, st.leadsSince, st.resumedAt = true, time.Now(), time.Now() })
 	defer func() {
-		g.update(func(st *state) { st.delivering, st.transferring = false, false })
+		g.update(func(st *state) { st.delivering, st.paused, st.transferring = false, false, false })
 		g.o.Broker.RemoveJournal(g.id) // nothing more is published to it
 		g.r.routePublishes()
 	}()

@@ -316,6 +316,7 @@ func (mg *manager) transferLeadership(ctx context.Context, to string, patience t
 	delivering := g.currentState().delivering
 	name := g.r.nodes()[NodeOf(to)].Name
 	if delivering {
+		g.update(func(st *state) { st.paused = st.delivering })
 		pause, cancel := context.WithTimeout(ctx, patience)
 		_ = g.o.Broker.PauseJournal(pause, g.id)
 		cancel()
@@ -330,6 +331,7 @@ func (mg *manager) transferLeadership(ctx context.Context, to string, patience t
 			g.update(func(st *state) { st.transferring = false })
 			g.r.routePublishes()
 			g.o.Broker.ResumeJournal(g.id)
+			g.update(func(st *state) { st.paused, st.resumedAt = false, time.Now() })
 		}
 		mg.nextTransfer = time.Now().Add(2 * gossipDelay)
 		g.log.Warn("failed to transfer the leadership of a replicated journal", "node", name, "err", err)

@@ -1,5 +1,5 @@
-// Package standing says what an absent member of the mesh means. Nodes and commands decide by its one table, so that
-// they agree.
+// Package standing says what an absent member of the mesh means, and when an answer covers a replicated journal. Nodes
+// and commands both decide by it, so that they agree.
 //
 // This package is a part of the program and may change.
 package standing

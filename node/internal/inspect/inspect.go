@@ -15,6 +15,7 @@ package inspect
 import (
 	"log/slog"
 	"strings"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
@@ -45,6 +46,9 @@ type Options struct {
 
 	// Copies returns this node's replicas of journals that may have messages of a topic.
 	Copies func(topic string) []peers.Copy
+
+	// HasLedSince reports whether this node has led a replicated journal without a break since a moment.
+	HasLedSince func(journal string, moment time.Time) bool
 
 	// Created is called after a replay has created a channel.
 	Created func(topic string)

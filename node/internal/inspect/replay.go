@@ -106,13 +106,13 @@ func (in *Inspector) askHolders(ctx context.Context, q question, alone bool, tak
 	someRetainNothing, someSucceeded := false, false
 	hasNoHistory := func() bool { return someRetainNothing && !someSucceeded && !limits.Retains() }
 	covered := peers.Cover(ctx, began.Add(historyTimeout-lastRound), func(c *peers.Coverage) (mayRetry bool) {
-		q.Waited, q.Without = time.Since(began), c.Answered // a replay must not move a journal twice
+		q.Waited, q.Without = time.Since(began), c.Claims.Journals() // a replay must not move a journal twice
 		holders := in.o.Peers.Holders(q.Topic).Where(func(m peers.Member) bool { return m.Self || !alone })
 		answers, missing := in.historyCall.AskAll(ctx, in.o.Peers, holders, q)
 		c.Missing = missing
 		for _, a := range answers {
 			take(a.From, a.Value)
-			c.Add(a.From, a.Value.Journals, a.Value.Copies)
+			c.Add(a.From, slices.DeleteFunc(a.Value.Journals, c.Claims.Has), a.Value.Copies) // a journal is done with its first answer
 			someRetainNothing = someRetainNothing || a.Value.NotRetained
 			someSucceeded = someSucceeded || a.Value.Error == ""
 		}

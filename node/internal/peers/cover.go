@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // The messages of a topic are in the journals of several nodes. Each node answers for those that it leads, and names the replicated ones of
@@ -26,8 +27,8 @@ type Copy struct {
 
 // Coverage says which journals the members have answered for.
 type Coverage struct {
-	// Answered lists the journals for which a leader has answered.
-	Answered []string
+	// Claims has the journals for which a leader has answered.
+	Claims standing.Claims
 
 	// Missing lists the members that gave no answer in the latest round.
 	Missing Missing
@@ -56,9 +57,11 @@ func Cover(ctx context.Context, deadline time.Time, round func(*Coverage) (mayWa
 	}
 }
 
-// Add records the journals that a member has answered for, and those of which it has replicas.
+// Add records the journals that a member has led throughout its answer, and those of which it has replicas.
 func (c *Coverage) Add(from Member, journals []string, copies []Copy) {
-	c.Answered = append(c.Answered, journals...)
+	for _, id := range journals {
+		c.Claims.Add(from.ID, id, true)
+	}
 	c.copies[from.ID] = copies
 }
 
@@ -66,9 +69,9 @@ func (c *Coverage) allReplicas() []Copy {
 	return slices.Concat(slices.Collect(maps.Values(c.copies))...)
 }
 
-// unansweredJournals returns the journals of which some member has a replica, but for which no leader has answered.
+// unansweredJournals returns the journals of which some member has a replica, but for which no single leader has answered.
 func (c *Coverage) unansweredJournals() []Copy {
-	return slices.DeleteFunc(c.allReplicas(), func(j Copy) bool { return slices.Contains(c.Answered, j.Journal) })
+	return slices.DeleteFunc(c.allReplicas(), func(j Copy) bool { return c.Claims.Cover(j.Journal) })
 }
 
 // Unanswered returns the names of the owners of the replicated journals that nobody has answered for.

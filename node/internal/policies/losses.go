@@ -102,7 +102,7 @@ type topicLoss struct {
 func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicLoss, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, lossScanTime)
 	defer cancel()
-	present := pc.policies.now.Load()
+	began, present := time.Now(), pc.policies.now.Load()
 	proposed, channelPatterns := present.with(q.policies()), q.channelParts()
 	topics := pc.topicsUnder(q, present, proposed)
 	uncounted := pc.o.Broker.Uncounted("", "")
@@ -140,7 +140,7 @@ func (pc *Changer) lossesHere(ctx context.Context, q lossQuestion) (all []topicL
 		}
 		if affected {
 			lacks.hidden = lacks.hidden || isHidden(t)
-			all = append(all, pc.coverageOf(t.Name(), lacks)...)
+			all = append(all, pc.coverageOf(t.Name(), lacks, began)...)
 		}
 	}
 	return all, nil
@@ -181,12 +181,12 @@ func (pc *Changer) topicsUnder(q lossQuestion, present, proposed *snapshot) []*q
 	return pc.policies.localTopics(slices.DeleteFunc(topics, names.Ephemeral))
 }
 
-// coverageOf lists this node's replicas of a topic, and which of them it leads and has thus counted in a preview. From
-// that the asking node finds the journals that nobody has counted. It returns nil if there is nothing to list.
-func (pc *Changer) coverageOf(topic string, lacks countGaps) []topicLoss {
+// coverageOf lists this node's replicas of a topic, and which of them it has led since the count began. From that the
+// asking node finds the journals that nobody has counted. It returns nil if there is nothing to list.
+func (pc *Changer) coverageOf(topic string, lacks countGaps, began time.Time) []topicLoss {
 	entry := topicLoss{Topic: topic, Copies: pc.o.Copies(topic)}
 	for _, c := range entry.Copies {
-		if pc.o.Journals.Leads(c.Journal) {
+		if pc.o.Journals.Leads(c.Journal) && pc.o.HasLedSince(c.Journal, began) {
 			entry.Counted = append(entry.Counted, c.Journal)
 		}
 	}
@@ -207,13 +207,14 @@ func (pc *Changer) coverageOf(topic string, lacks countGaps) []topicLoss {
 
 // countLosses asks all nodes what new policies would drop, and asks again while a handover hides
 // messages. It also names the nodes whose messages are missing from the count: those that have not
-// answered, and the owners of the journals that nobody has counted. stores has the details.
+// answered, the owners of the journals that nobody has counted, and those that drain, because a batch
+// may leave after its target has counted. stores has the details.
 func (pc *Changer) countLosses(ctx context.Context, q lossQuestion) (_ []api.PolicyLoss, uncounted []string, stores api.UncountedStores) {
 	q.Coverage = true
 	var answers []peers.Answer[[]topicLoss]
 	covered := peers.Cover(ctx, time.Now().Add(handoverWait), func(c *peers.Coverage) (mayWait bool) {
 		answers, c.Missing = LossCall.AskAll(ctx, pc.peers, pc.peers.Members(), q)
-		c.Answered, c.Handover, stores = nil, false, nil // only the latest answers are used
+		c.Claims, c.Handover, stores = nil, false, nil // only the latest answers are used
 		for _, a := range answers {
 			var counted []string
 			var copies []peers.Copy
@@ -221,14 +222,15 @@ func (pc *Changer) countLosses(ctx context.Context, q lossQuestion) (_ []api.Pol
 				counted, copies = append(counted, entry.Counted...), append(copies, entry.Copies...)
 				stores = append(stores, entry.Uncounted...)
 			}
-			c.Add(a.From, distinct(counted), copies)
+			c.Add(a.From, counted, copies)
 			c.Handover = c.Handover || slices.ContainsFunc(copies, func(j peers.Copy) bool { return j.Journal == hiddenJournal })
 		}
 		// A node or a journal's leader can stay away for long, and the change may be an urgent repair.
 		return c.Handover && len(c.Missing) == 0
 	})
-	stores = slices.DeleteFunc(stores, func(s api.UncountedStore) bool { return slices.Contains(covered.Answered, s.Journal) })
-	return sumLosses(answers), distinct(append(covered.Missing.Names(), covered.Unanswered()...)), stores
+	stores = slices.DeleteFunc(stores, func(s api.UncountedStore) bool { return covered.Claims.Cover(s.Journal) })
+	draining := pc.peers.Members().Where(func(m peers.Member) bool { return m.Alive && m.Draining })
+	return sumLosses(answers), distinct(slices.Concat(covered.Missing.Names(), covered.Unanswered(), draining.Names())), stores
 }
 
 // distinct sorts a list in place, and removes its duplicates.

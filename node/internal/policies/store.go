@@ -45,6 +45,9 @@ type Options struct {
 	// Copies returns this node's replicas of the journals that may hold messages of a topic.
 	Copies func(topic string) []peers.Copy
 
+	// HasLedSince reports whether this node has led a replicated journal without a break since a moment.
+	HasLedSince func(journal string, moment time.Time) bool
+
 	// OwnJournal returns the id of the journal that a node owns with that number of replicas, and
 	// creates it if necessary.
 	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
