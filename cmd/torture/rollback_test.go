@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -242,21 +243,40 @@ func (b *backlog) awaitDeferred(topic string) {
 	})
 }
 
-// retryAll runs channel retry, and waits until all messages of PREFIX.retried wait for a consumer. Only a replicated topic
-// gets further runs, because the command misses a journal that is just returning to its owner (docs/known-issues.md).
+// retryAll runs channel retry until it succeeds once, which must leave all messages of PREFIX.retried waiting.
 func (b *backlog) retryAll() {
 	b.t.Helper()
-	const retry = "channel retry PREFIX.retried/workers"
-	b.await(retry, "")
+	if b.nodes[0].other != *current {
+		b.awaitOwners()
+	}
+	b.await("channel retry PREFIX.retried/workers", "")
 	testkit.Retry(b.t, func() error {
 		waiting, deferred, err := b.count("retried")
-		if err != nil || (waiting >= 2*backlogSize && deferred == 0) {
-			return err
+		if err == nil && (waiting < 2*backlogSize || deferred > 0) {
+			return fmt.Errorf("%s.retried has %d waiting and %d deferred messages after a retry", b.prefix, waiting, deferred)
 		}
-		if strings.Contains(b.policy, "replicas=") {
-			b.await(retry, "")
+		return err
+	})
+}
+
+// awaitOwners waits until each journal has returned to its owner. A command of 1.1.0 misses one that is on its way.
+func (b *backlog) awaitOwners() {
+	b.t.Helper()
+	testkit.Retry(b.t, func() error {
+		atHome := map[string]bool{}
+		for _, n := range b.nodes {
+			var answer api.Journals
+			if err := get(b.t.Context(), "http://"+n.where().http+"/journals", &answer); err != nil {
+				return err
+			}
+			for _, j := range answer.Journals {
+				atHome[j.ID] = atHome[j.ID] || (j.Role == "leader" && j.Leader == j.Owner)
+			}
 		}
-		return fmt.Errorf("%s.retried has %d waiting and %d deferred messages after a retry", b.prefix, waiting, deferred)
+		if slices.Contains(slices.Collect(maps.Values(atHome)), false) {
+			return fmt.Errorf("not all journals are led by their owners: %v", atHome)
+		}
+		return nil
 	})
 }
 
