@@ -137,7 +137,7 @@ type Alert struct {
 	Grave bool `json:"grave"`
 
 	// Kind is raft, isolated, node, link, sidecar, unchecked, config, setting, clash, ids, drain,
-	// disk, slow-disk, memory, clock, health, replicas, safety, security or release. For channels and topics it
+	// disk, volume, slow-disk, memory, clock, health, replicas, safety, security or release. For channels and topics it
 	// may also be restoring, home, refusing, handover, tick, unreachable, ready, failing, unfinished,
 	// keys, behind, throttled, paused, lost, filter, shared-ids, short-window, timeouts, dead-letters,
 	// depth or consumers.

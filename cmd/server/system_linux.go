@@ -14,7 +14,7 @@ import (
 // so by itself. btrfs counts them when it commits, every 30 s, and an fsync is no commit.
 func committerOf(dir string) func() {
 	var s syscall.Statfs_t
-	if syscall.Statfs(dir, &s) != nil || uint32(s.Type) != unix.BTRFS_SUPER_MAGIC { //nolint:unconvert // its type depends on the architecture
+	if syscall.Statfs(dir, &s) != nil || uint32(s.Type) != unix.BTRFS_SUPER_MAGIC {
 		return nil
 	}
 	return func() {

@@ -59,7 +59,7 @@ func freeInodesOf(s *syscall.Statfs_t) int64 {
 	if s.Files == 0 {
 		return -1
 	}
-	return int64(s.Ffree) //nolint:unconvert // not unsigned on every system
+	return int64(s.Ffree)
 }
 
 // spaceOf returns the available and total bytes, or -1 if they are unknown. A file system without a size reports no

@@ -514,6 +514,15 @@ type Vitals struct {
 	// UnsavedBytes is the disk space that a clean stop needs for the messages that are only in memory.
 	UnsavedBytes int64 `json:"unsaved_bytes,omitempty"`
 
+	// Volume is equal for the nodes of one machine whose data directories are on one file system. It is absent if that is unknown.
+	Volume string `json:"volume,omitempty"`
+
+	// LacksInodes is set if the file system has too few free inodes for the files of a clean stop.
+	LacksInodes bool `json:"lacks_inodes,omitempty"`
+
+	// SharesFiles is set once two queues have shared their files, because the file system ignores the case of their names.
+	SharesFiles bool `json:"shares_files,omitempty"`
+
 	// SlowDisk is absent unless the disk has been slow or has hung within the last two minutes.
 	SlowDisk *SlowDisk `json:"slow_disk,omitempty"`
 
