@@ -32,7 +32,7 @@ var excuses = []*excuse{
 	{"its node lacked the channel", published, loss.lackedChannel,
 		"guarantees.md", "the message is in every channel of its topic on the node that took it"},
 	{"a restart made the mesh forget a subscription", published, loss.missedSubscription,
-		"known-issues.md", "A channel misses the messages of a node that lacks it, after a restart of the whole mesh."},
+		"guarantees.md", "That node learns of the channel only when one of the consumers' nodes is back."},
 
 	{"it was in memory at a crash", crashed, loss.wasInMemory,
 		"guarantees.md", "| all survive | messages in memory are lost | messages not yet synced to disk are lost too |"},
