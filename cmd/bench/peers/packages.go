@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// The packages workload compares libraries for Python and Node.js. One process works off a backlog
+// The packages workload compares libraries for Python and Node.js. One program works off a backlog
 // with empty handlers, or only publishes, so its rate shows what the library and its server cost.
 
 const packagesTurn = 3 * time.Second
@@ -44,6 +44,12 @@ var libraries = []library{
 	{variant("nsqmesh", "nsqjs", startNsqmesh), "node", "worker.js", "", "nsqjs"},
 }
 
+// pools run their jobs in child processes. They share an interpreter, because its build changes their memory.
+var pools = []library{
+	{variant("redis-server", "Celery, prefork", startLoneRedis), "python-with-celery", "pool.py", "", "celery"},
+	{variant("nsqmesh", "nsqmesh for Python, processes", startNsqmesh), "python-with-celery", "pool.py", "", "nsqmesh"},
+}
+
 // startLoneRedis has one Redis with fsync stand in for replicas, because Redis confirms before it replicates.
 func startLoneRedis(v *server, l level) (broker, error) {
 	if l == copies {
@@ -64,6 +70,11 @@ var workerLoads = []libraryLoad{
 	{"one handler", memory, workingWith(1)},
 	{"three replicas, ten handlers", copies, workingWith(10)},
 	{"one handler", copies, workingWith(1)},
+}
+
+var poolLoads = []libraryLoad{
+	{"in memory, two children", memory, workingWith(2)},
+	{"ten children", memory, workingWith(10)},
 }
 
 func publisherLoads(l level, place string) []libraryLoad {
@@ -123,35 +134,59 @@ func (r programRun) cell(peer programRun) string {
 	return fmt.Sprintf("%s%s, %s + %s µs", formatNumber(r.rate()), ratio, perJob(r.last.CPU-r.first.CPU), perJob(r.last.serverCPU-r.first.serverCPU))
 }
 
-// measurePackages prints a table for workers and two for publishers, and returns the systems.
+// cellWithMemory adds the memory after the last job.
+func (r programRun) cellWithMemory(peer programRun) string {
+	if r.jobs() == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s, %.0f MB", r.cell(peer), r.last.Memory/1e6)
+}
+
+// measurePackages prints a table for workers, two for publishers and one for pools, and returns the systems.
 func measurePackages(w io.Writer, chosen *regexp.Regexp, rounds int, turn time.Duration) (measured []system) {
-	var here []library
-	for _, lib := range libraries {
-		if len(installed([]system{lib.system}, chosen)) > 0 {
-			here, measured = append(here, lib), append(measured, lib.system)
+	choose := func(all []library) (here []library) {
+		for _, lib := range all {
+			if len(installed([]system{lib.system}, chosen)) > 0 {
+				here, measured = append(here, lib), append(measured, lib.system)
+			}
 		}
+		return here
 	}
 	turn = cmp.Or(turn, packagesTurn)
 	fmt.Fprint(w, "\n`packages`: jobs a second, their ratio to BullMQ, and the CPU for a job in the program and in the servers. "+
-		"For replicas, BullMQ and Celery have one Redis with fsync.\n")
-	printLibraries(w, "worker", here, workerLoads, rounds, turn)
+		"For replicas, BullMQ and Celery have one Redis with fsync. "+
+		"A pool has its ratio to Celery, and the CPU and the proportional set size of all its processes.\n")
+	here, peer := choose(libraries), libraries[0].name
+	libraryTable{"worker", workerLoads, peer, programRun.cell}.print(w, here, rounds, turn)
 	here = slices.DeleteFunc(here, func(lib library) bool { return lib.publisher == "" })
-	printLibraries(w, "publisher", here, publisherLoads(memory, "in memory"), rounds, turn)
-	printLibraries(w, "publisher", here, publisherLoads(copies, "three replicas"), rounds, turn)
+	libraryTable{"publisher", publisherLoads(memory, "in memory"), peer, programRun.cell}.print(w, here, rounds, turn)
+	libraryTable{"publisher", publisherLoads(copies, "three replicas"), peer, programRun.cell}.print(w, here, rounds, turn)
+	libraryTable{"pool", poolLoads, pools[0].name, programRun.cellWithMemory}.print(w, choose(pools), rounds, turn)
 	return measured
 }
 
-// printLibraries measures and prints a table with a row for each library.
-func printLibraries(w io.Writer, title string, here []library, loads []libraryLoad, rounds int, turn time.Duration) {
-	rows := make([]string, len(here))
-	for _, load := range loads {
+// A libraryTable has a row for each library, and a column for each load.
+type libraryTable struct {
+	title string
+	loads []libraryLoad
+	peer  string // the name of the library that the others are compared with
+	cell  func(run, peer programRun) string
+}
+
+// print measures and prints the table, unless it has no row.
+func (t libraryTable) print(w io.Writer, here []library, rounds int, turn time.Duration) {
+	if len(here) == 0 {
+		return
+	}
+	title, rows := t.title, make([]string, len(here))
+	for _, load := range t.loads {
 		title += " | " + load.title
 		medians := load.medianRuns(here, rounds, turn)
 		for i, lib := range here {
-			rows[i] += " | " + medians[lib.name].cell(medians[libraries[0].name])
+			rows[i] += " | " + t.cell(medians[lib.name], medians[t.peer])
 		}
 	}
-	fmt.Fprintf(w, "\n| %s |\n|---|%s\n", title, strings.Repeat("---|", len(loads)))
+	fmt.Fprintf(w, "\n| %s |\n|---|%s\n", title, strings.Repeat("---|", len(t.loads)))
 	for i, lib := range here {
 		fmt.Fprintf(w, "| %s%s |\n", lib.name, rows[i])
 	}

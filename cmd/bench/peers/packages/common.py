@@ -1,8 +1,9 @@
-"""What worker.py and publisher.py share."""
+"""What worker.py, pool.py and publisher.py share."""
 
 import json
 import resource
 import time
+import warnings
 from pathlib import Path
 from typing import Any
 
@@ -33,6 +34,12 @@ def open_celery(address: str) -> Any:
         worker_redirect_stdouts=False,
     )
     return app
+
+
+def run_celery(app: Any, **options: object) -> None:
+    warnings.filterwarnings("ignore", ".*superuser privileges")  # The usual user of a container.
+    quiet = {"quiet": True, "without_gossip": True, "without_mingle": True, "without_heartbeat": True}
+    app.Worker(loglevel="ERROR", **quiet, **options).start()
 
 
 def publish_by_celery(app: Any, batch: list[Order]) -> None:

@@ -8,9 +8,8 @@ import itertools
 import os
 import sys
 import threading
-import warnings
 
-from common import Order, open_celery, orders, print_reading, publish_by_celery
+from common import Order, open_celery, orders, print_reading, publish_by_celery, run_celery
 
 from nsqmesh import AsyncClient, Client, Job
 
@@ -59,13 +58,11 @@ def work_with_celery() -> None:
         if done.is_set():
             os._exit(0)  # The worker's own stop takes seconds.
 
-    warnings.filterwarnings("ignore", ".*superuser privileges")  # The usual user of a container.
     app = open_celery(address)
     app.task(name="bill")(bill)
     publish_by_celery(app, orders(1000) * thousands)
     pool = "solo" if concurrency == 1 else "threads"  # Both stay in one process, as the other workers do.
-    quiet = {"quiet": True, "without_gossip": True, "without_mingle": True, "without_heartbeat": True}
-    app.Worker(pool=pool, concurrency=concurrency, loglevel="ERROR", **quiet).start()
+    run_celery(app, pool=pool, concurrency=concurrency)
 
 
 if __name__ == "__main__":
