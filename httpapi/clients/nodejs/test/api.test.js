@@ -24,7 +24,10 @@ test('import and require have the same exports', async () => {
 })
 
 test('the classes keep their members', () => {
-  assert.equal(members(new Client()), 'cancel close find publish publishMany run work')
+  assert.equal(
+    members(new Client()),
+    'cancel changePolicy close counts dropWaiting find jobs pause publish publishMany resume run sendBack work',
+  )
   assert.equal(members(new Job('x')), 'attempts body id json lastAttempt lost signal text timestamp')
   assert.equal(members(new Worker()), 'stop')
   assert.equal(members(new RequestError('')), 'code status unconfirmed')
@@ -38,6 +41,7 @@ test('the classes keep their members', () => {
 test('the options keep their names, and others are refused', async () => {
   assert.throws(() => new Client('mq1', {ca: ''}), /are token, caFile, tls, timeoutMs, retryForMs, logger$/)
   await assert.rejects(new Client().publish(null, 'x', {delay: 5}), /are delayMs$/)
+  await assert.rejects(new Client().jobs('t', 'c', {max: 5}), /are state, limit$/)
   await assert.rejects(
     new Client().work('t', 'c', null, {x: 1}),
     /are concurrency, msgTimeoutMs, stopTimeoutMs, name, timeLimitMs$/,

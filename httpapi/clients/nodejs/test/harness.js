@@ -151,10 +151,11 @@ class FaultyProxy {
   requests = route => this.seen.filter(exchange => exchange.route === route)
 
   async #serve(node, request, response) {
-    const {socket, url} = request
+    const {method, socket, url} = request
     const {pathname: route, searchParams} = new URL(url, 'http://proxy')
     const body = await buffer(request)
-    const askNode = () => fetch(`http://${node}${url.replace('wait=5s', 'wait=0s')}`, {method: 'POST', body})
+    const target = `http://${node}${url.replace('wait=5s', 'wait=0s')}`
+    const askNode = () => fetch(target, method === 'GET' ? {} : {method, body})
     const respond = (status, text) =>
       response
         .writeHead(status, {'X-Nsqmesh-Client-Port': this.posesAsNode ? socket.remotePort : 1})

@@ -1,5 +1,15 @@
 // Strict TypeScript must accept this file, as an ES module and as CommonJS.
-import {Client, Job, Postpone, type Published, Reject, RequestError, Retry, type Worker} from 'nsqmesh'
+import {
+  Client,
+  type Counts,
+  Job,
+  Postpone,
+  type Published,
+  Reject,
+  RequestError,
+  Retry,
+  type Worker,
+} from 'nsqmesh'
 
 async function bill(job: Job): Promise<void> {
   job.signal.throwIfAborted()
@@ -15,6 +25,12 @@ export async function main(): Promise<boolean> {
   await worker.stop()
   const found: Job | null = await mesh.find('t', 'a')
   if (found) await bill(found)
+  const counts: Counts = await mesh.counts('t', 'c')
+  const delayed: Job[] = await mesh.jobs('t', 'c', {state: 'delayed', limit: counts.delayed})
+  const dropped: number = (await mesh.dropWaiting('t', 'c')) + (await mesh.sendBack('t_dead'))
+  await mesh.changePolicy('t', {'max-depth': dropped + delayed.length, schedule: null})
+  // @ts-expect-error A pause needs a channel.
+  await mesh.pause('t')
   // @ts-expect-error The option is delayMs.
   await mesh.publish('t', {}, {delay: 5})
   try {

@@ -18,7 +18,7 @@ class Published:
     Attributes:
         resent: Whether an earlier try may be stored too, so that the job could run twice. False
             proves nothing, because a node that stalls can store one try twice.
-        duplicates: How many messages the topic's `dedupe` policy has left out.
+        duplicates: How many messages the topic's `dedupe` or `unique` policy has left out.
     """
 
     resent: bool = False

@@ -144,8 +144,11 @@ class Exchange(BaseHTTPRequestHandler):
         with suppress(OSError):
             self.server.faults.pop(self.route, Exchange.pass_on)(self)
 
+    def do_GET(self):
+        self.do_POST()
+
     def ask_node(self):
-        return self.server.node.request("POST", self.path.replace("wait=5s", "wait=0s"), self.body)
+        return self.server.node.request(self.command, self.path.replace("wait=5s", "wait=0s"), self.body)
 
     def respond(self, status, body):
         self.send_response(status)

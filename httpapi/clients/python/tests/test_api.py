@@ -10,7 +10,7 @@ import sys
 import pytest
 
 import nsqmesh
-from nsqmesh import Job, Postpone, Published, Reject, RequestError, Retry, Worker
+from nsqmesh import Counts, Job, Postpone, Published, Reject, RequestError, Retry, Worker
 
 
 def public(thing):
@@ -27,6 +27,7 @@ def test_exports():
     names = {
         "AsyncClient",
         "Client",
+        "Counts",
         "Job",
         "Postpone",
         "Published",
@@ -47,6 +48,13 @@ def test_methods_of_clients(kind):
         "publish_many": "(topic, bodies)",
         "cancel": "(topic, id)",
         "find": "(topic, id)",
+        "counts": "(topic, channel=None)",
+        "jobs": "(topic, channel=None, *, state='waiting', limit=100)",
+        "pause": "(topic, channel)",
+        "resume": "(topic, channel)",
+        "drop_waiting": "(topic, channel=None)",
+        "send_back": "(dead_letter_topic, channel=None)",
+        "change_policy": "(pattern, settings)",
         "work": "(topic, channel, handler, *, concurrency=1, msg_timeout=60, stop_timeout=25, name=None, "
         "time_limit=None, processes=None, recycle_jobs=None, recycle_mb=None)",
         "run": "()",
@@ -68,6 +76,7 @@ def test_members_of_other_classes():
     }
     assert public(Worker) == {"stop"}
     assert public(Published()) == {"resent", "duplicates"}
+    assert public(Counts(waiting=3)) == {"waiting", "delayed", "running", "paused"}
     assert public(RequestError("")) == {"code", "status", "unconfirmed"}
     assert public(Retry(reason="", delay=1)) == {"reason", "delay"}
     assert public(Reject(reason="")) == {"reason"}

@@ -96,7 +96,8 @@ def test_results_work_before_the_first_letter_where_topics_are_created_by_hand(p
 
 
 def test_policies_that_cannot_be_read_stop_no_worker(bare, proxy):
-    bare.configure(nodes=[proxy.address])  # It passes on no GET.
+    proxy.faults["/policy"] = lambda exchange: exchange.respond(503, b"")
+    bare.configure(nodes=[proxy.address])
     assert "could not be checked" in bare.start_worker("default")
 
 
