@@ -1,5 +1,6 @@
 """The program of a child process. It runs one job at a time, on its main thread, and answers none."""
 
+import _thread
 import faulthandler
 import fcntl
 import inspect
@@ -12,13 +13,12 @@ import sys
 from concurrent.futures import Future
 from contextlib import suppress
 from io import TextIOWrapper
-from threading import Thread
 from typing import Any, BinaryIO, Final
 
 from ._failures import failure_of
 from ._framework import Fate, Framework
 from ._job import Job
-from ._link import HEADER_BYTES, Ended, Greeting, Notice, Report, pack, report_of
+from ._link import HEADER_BYTES, Ended, Greeting, Notice, Report, importing, pack, report_of
 from ._signals import stop_signals
 from ._traces import causes_of
 from ._version import VERSION
@@ -28,9 +28,6 @@ CUT_SHORT: Final = signal.SIGXCPU
 
 NEEDS_PLAIN_HANDLER: Final = "a handler in a process must be a plain function; it may call asyncio.run"
 
-# Whether this process is a child that is importing its handler.
-is_importing = False
-
 
 def main(version: str, *descriptors: str) -> None:
     if version != VERSION:  # It might not understand the parent's messages.
@@ -38,9 +35,8 @@ def main(version: str, *descriptors: str) -> None:
     link, notices, lifeline, stacks = map(int, descriptors)
     for descriptor in link, notices, lifeline, stacks:
         os.set_inheritable(descriptor, False)
-    if (
-        sys.platform == "linux"
-    ):  # The kernel then kills the group when the parent ends, even if code hangs in C.
+    if sys.platform == "linux":
+        # The kernel then kills the group when the parent ends, even if code hangs in C.
         fcntl.fcntl(lifeline, fcntl.F_SETSIG, signal.SIGKILL)
         fcntl.fcntl(lifeline, fcntl.F_SETOWN, -os.getpid())
         fcntl.fcntl(lifeline, fcntl.F_SETFL, os.O_ASYNC)
@@ -50,11 +46,11 @@ def main(version: str, *descriptors: str) -> None:
     faulthandler.register(CUT_SHORT, stacks, all_threads=False, chain=True)
     signal.siginterrupt(CUT_SHORT, True)  # faulthandler would let a blocked call go on.
     os.register_at_fork(after_in_child=faulthandler.disable)  # The crash of a job's own fork is not ours.
-    if isinstance(
-        sys.stdout, TextIOWrapper
-    ):  # A kill must lose no line, and two children must not mix theirs.
+    if isinstance(sys.stdout, TextIOWrapper):
+        # A kill must lose no line, and two children must not mix theirs.
         sys.stdout.reconfigure(line_buffering=True)
-    Thread(target=child.follow, args=(notices,), name="nsqmesh notices", daemon=True).start()
+    # gevent cannot patch a program in which `threading` knows of a second thread.
+    _thread.start_new_thread(child.follow, (notices,))
     # systemd and Heroku signal every process, but only the parent decides when a job must end.
     with stop_signals.calling(lambda: None), suppress(EOFError, ConnectionError, KeyboardInterrupt):
         child.serve()
@@ -144,11 +140,10 @@ class _Child:
 
 
 def _load(greeting: Greeting) -> Any:
-    global is_importing
     sys.argv[:] = greeting.argv
-    is_importing = True
+    importing.set()
     handler = pickle.loads(greeting.pickled_handler)
-    is_importing = False
+    importing.clear()
     if greeting.logs:
         greeting.logs.apply()
     return handler

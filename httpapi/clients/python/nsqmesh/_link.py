@@ -7,6 +7,7 @@ import pickle
 import traceback
 from contextlib import suppress
 from dataclasses import replace
+from threading import Event
 from typing import Any, Final, NamedTuple
 
 from ._failures import Failure
@@ -15,6 +16,9 @@ from ._stacks import Place, traceback_at
 from ._traces import causes_of
 
 HEADER_BYTES: Final = 8
+
+# Is set while this process is a child that imports its handler.
+importing: Final = Event()
 
 # These bound what the parent logs. The mesh gets the trace that the child has made.
 _MAX_CAUSES: Final = 10

@@ -133,6 +133,8 @@ class Process:
             ended: Ended = reply
             self.megabytes, self.is_spent = ended.megabytes, ended.is_spent or self._kill_at is not None
             delivery.job._has_told_loss = ended.has_told_loss
+            if ended.report and delivery.state != "running":
+                self._kill_programs()
             return ended.report.failure() if ended.report else None
         except _Gone:
             error = self._bury()
@@ -176,13 +178,17 @@ class Process:
             return
         with self._open:
             self._open = None
-            session = self._popen.pid
             with suppress(OSError):
-                os.killpg(session, signal.SIGKILL)
+                os.killpg(self._popen.pid, signal.SIGKILL)
             self._popen.wait()
-            deadline = monotonic() + _VANISH_TIME
-            while _kill_members(session) and monotonic() < deadline:
-                sleep(0.005)
+            self._kill_programs()
+
+    def _kill_programs(self) -> None:
+        """None may run beside the job's retry. Later jobs might miss one, so they get a new child."""
+        deadline = monotonic() + _VANISH_TIME
+        while _kill_members(self._popen.pid) and monotonic() < deadline:
+            self.is_spent = True
+            sleep(0.005)
 
     def _exchange(self, message: object, each_tick: Callable[[], None]) -> Any:
         """Send a message, and return the child's next one. Raises _Gone."""
@@ -267,13 +273,13 @@ def _pipe(of_reader: ExitStack, of_writer: ExitStack) -> tuple[int, int]:
 
 
 def _kill_members(session: int) -> bool:
-    """Report whether a session still had a live process. Programs such as `timeout` leave their group."""
+    """Kill all but the leader, and say if one was alive. Programs such as `timeout` leave its group."""
     has_found_one = False
     for pid in _members_of(session):
+        with suppress(OSError), open(f"/proc/{pid}/stat", "rb") as file:
+            has_found_one |= file.read().rpartition(b")")[2].split()[0] != b"Z"
         with suppress(OSError):
             os.kill(pid, signal.SIGKILL)
-            with open(f"/proc/{pid}/stat", "rb") as file:
-                has_found_one |= file.read().rpartition(b")")[2].split()[0] != b"Z"
             os.waitpid(pid, os.WNOHANG)  # The first process of a container inherits all orphans.
     return has_found_one
 
@@ -282,7 +288,7 @@ def _members_of(session: int) -> Iterator[int]:
     with suppress(OSError):
         for name in filter(str.isdigit, os.listdir("/proc") if sys.platform == "linux" else ()):
             with suppress(OSError):
-                if os.getsid(int(name)) == session:
+                if os.getsid(int(name)) == session != int(name):
                     yield int(name)
 
 

@@ -56,8 +56,6 @@ class Processes:
         recycle_mb: int | None,
         on_no_child: Callable[[OSError], None],
     ) -> None:
-        if _child.is_importing:
-            raise RuntimeError("the handler's module starts a worker when it is imported; move that call")
         check_handler(handler)
         if is_async(handler):
             raise TypeError(_child.NEEDS_PLAIN_HANDLER)

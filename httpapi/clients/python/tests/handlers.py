@@ -14,7 +14,7 @@ import time
 from contextlib import suppress
 from pathlib import Path
 
-from nsqmesh import Postpone, Reject, Retry
+from nsqmesh import Client, Postpone, Reject, Retry
 
 kept = []
 
@@ -32,6 +32,9 @@ if sys.orig_argv[-6:-5] and "import main" in sys.orig_argv[-6]:  # This is a chi
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     note("children")
     atexit.register(note, "exited")
+    note("threads", threading.active_count())
+    if exists("starts a worker"):
+        Client().work("other", "c", print)
     if exists("broken"):
         raise ImportError("no module named pillow")
 
@@ -124,6 +127,11 @@ def obeys(job):
     note("ready")
     job.interrupted.wait()
     raise Postpone(0)
+
+
+def leaves_a_program(job):
+    note("spawned", subprocess.Popen(["sleep", "600"]).pid)
+    obeys(job)
 
 
 def skips(job):

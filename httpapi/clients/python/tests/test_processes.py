@@ -165,6 +165,35 @@ def test_a_job_that_obeys_the_limit_keeps_its_process(mesh, queue, notes, limit_
     assert len(notes("children")) == 1
 
 
+def test_a_job_that_obeys_the_limit_leaves_no_program(
+    proxied, proxy, queue, notes, limit_once_ready, monkeypatch
+):
+    survivors = []
+
+    def look(exchange):
+        survivors.extend(filter(is_alive, notes.pids("spawned")))
+        exchange.pass_on()
+
+    monkeypatch.setattr(_process, "_RAISE_AFTER", PATIENCE)
+    proxy.faults["/fail"] = look
+    queue.put("leaves_a_program", "good")
+    proxied.work(queue.topic, "c", handlers.handle, processes=1, time_limit=1)
+    queue.await_count("finish", 1)
+    assert (survivors, len(notes("spawned")), len(notes("children"))) == ([], 1, 2)
+
+
+def test_gevent_would_find_one_thread_in_a_child(mesh, queue, notes):
+    mesh.work(queue.topic, "c", handlers.handle, processes=1)
+    assert notes("threads") == [["1"]]
+
+
+def test_a_child_starts_no_worker_of_its_own(node, mesh, queue, notes, monkeypatch):
+    monkeypatch.setenv("NSQMESH_ADDRESS", node.address)
+    notes.touch("starts a worker")
+    with pytest.raises(ChildProcessError, match="starts a worker when it is imported"):
+        mesh.work(queue.topic, "c", handlers.handle, processes=1)
+
+
 def test_a_stop_gives_back_the_jobs_that_it_has_ended(mesh, queue, notes, monkeypatch):
     monkeypatch.setattr("nsqmesh._worker._INTERRUPT_GRACE", PATIENCE)
     queue.put("obeys", "swallows", "runs_in_c")

@@ -63,8 +63,11 @@ def _set_up_child(alias: str, queue: str, is_verbose: bool, has_checked: bool) -
     if has_checked:  # They import the URLs, and with them the tasks and receivers that only views import.
         checks.run_checks()
     import_tasks()
+    backend = task_backends[alias]
+    if backend._results:
+        backend._results.find_working_node()
     report = partial(print, flush=True) if is_verbose else None
-    return Handler(task_backends[alias], queue, report, has_checked=has_checked)
+    return Handler(backend, queue, report, has_checked=has_checked)
 
 
 def _forget_last_task() -> None:

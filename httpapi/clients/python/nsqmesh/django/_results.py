@@ -25,7 +25,7 @@ def is_too_big(error: RequestError) -> bool:
 
 
 class Results:
-    """All methods but `discard` raise RequestError. Reads raise ImproperlyConfigured without `replace`."""
+    """Reads and writes raise RequestError. Reads raise ImproperlyConfigured without `replace`."""
 
     def __init__(self, mesh: Client, topics: Topics) -> None:
         self._mesh = mesh
@@ -36,6 +36,11 @@ class Results:
         self._find(self._topics.results, _UNUSED_ID)
         self._mesh.cancel(self._topics.results, _UNUSED_ID)  # It needs the right to publish.
         self._can_read_letters()
+
+    def find_working_node(self) -> None:
+        """Fail over now, since the wait for a silent node would count towards the first task's time limit."""
+        with suppress(RequestError):
+            self._mesh.find(self._topics.results, _UNUSED_ID)
 
     def write(self, record: Record) -> None:
         if record.status == "SUCCESSFUL":

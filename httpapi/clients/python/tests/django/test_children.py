@@ -1,5 +1,6 @@
 """Tasks in child processes."""
 
+import itertools
 import os
 import subprocess
 import sys
@@ -13,7 +14,7 @@ from shop import tasks
 APPS = {"INSTALLED_APPS": ["shop", "extra", "nsqmesh.django"]}
 
 EXTRA = """
-import os, time
+import os, sys, time
 from api import task, task_finished
 from nsqmesh.django import retries
 
@@ -22,8 +23,19 @@ from nsqmesh.django import retries
 def crash():
     os.abort()
 
+@task
+def crash_when_told():
+    print("began\\n", end="", flush=True)
+    while not os.path.exists("crash"):
+        time.sleep(0.01)
+    os.abort()
+
+if "-c" in sys.orig_argv and os.path.exists("hang"):
+    print("importing\\n", end="", flush=True)
+    time.sleep(600)
+
 def finished(task_result, **_):
-    print(f"finished {task_result.status}\\n", end="", flush=True)
+    print(f"finished {task_result.status} {type(sys.exception()).__name__}\\n", end="", flush=True)
     if task_result.args == ["then crash"]:
         os._exit(1)
 
@@ -72,12 +84,38 @@ def test_the_parent_records_a_crash_by_the_retries_of_its_task(project, start):
     assert all(
         kind == "builtins.ChildProcessError" and "in crash" in trace for kind, trace in record["errors"]
     )
-    assert len(record["errors"]) == 2 and stop(worker).count("finished FAILED") == 1
+    assert len(record["errors"]) == 2 and stop(worker).count("finished FAILED ChildProcessError") == 1
+
+
+def test_a_last_crash_is_announced_although_results_are_out_of_reach(project, start, proxy):
+    project.set_policy(".*", "max-attempts=1")
+    project.configure(results=True, nodes=[proxy.address])
+    project.publish({"task": "extra.tasks.crash_when_told", "id": "a" * 32})
+    worker = start()
+    assert "began\n" in iter(worker.stdout.readline, "")
+    proxy.faults["/find"] = lambda exchange: exchange.respond(429, b"")
+    (project.folder / "crash").touch()
+    project.await_letters()
+    assert "finished FAILED" in stop(worker)
+
+
+def test_a_child_has_found_a_working_node_before_it_is_ready(project, start, refusing):
+    project.configure(results=True, nodes=[refusing, project.node.address])
+    worker = start()
+    before_start = itertools.takewhile(lambda line: "Running" not in line, iter(worker.stdout.readline, ""))
+    assert sum("failed over" in line for line in before_start) == 2  # in the parent, and in the child
+
+
+def test_a_stop_does_not_wait_for_an_import(project, start):
+    (project.folder / "hang").touch()
+    worker = start()
+    assert "importing\n" in iter(worker.stdout.readline, "")
+    stop(worker)
 
 
 def test_a_task_that_has_succeeded_before_its_process_dies_is_finished(project, start):
     result = tasks.echo.enqueue("then crash")
-    assert "finished SUCCESSFUL\n" in iter(start().stdout.readline, "")
+    assert "finished SUCCESSFUL NoneType\n" in iter(start().stdout.readline, "")
     project.await_count("finish")
     assert reach(result, "SUCCESSFUL").errors == [] and not project.channel().get("requeue_count")
 

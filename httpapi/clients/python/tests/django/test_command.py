@@ -7,10 +7,11 @@ import shlex
 import signal
 import subprocess
 import threading
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from api import PACKAGE
-from django.core.management import CommandError
+from api import PACKAGE, task_backends
+from django.core.management import CommandError, execute_from_command_line
 from django.test import override_settings
 from harness import LAST_RELEASE, PATIENCE, PROGRAM, start_node, wait
 from project import Project, output_of, reach
@@ -99,6 +100,19 @@ def test_policies_that_cannot_be_read_stop_no_worker(bare, proxy):
     proxy.faults["/policy"] = lambda exchange: exchange.respond(503, b"")
     bare.configure(nodes=[proxy.address])
     assert "could not be checked" in bare.start_worker("default")
+
+
+def test_a_subclass_of_the_command_may_do_without_checks(project, monkeypatch):
+    monkeypatch.setattr(
+        "nsqmesh.django.management.commands.nsqmesh_worker.Command.requires_system_checks", []
+    )
+    worker = project.enter_context(ThreadPoolExecutor()).submit(
+        execute_from_command_line, ["-", "nsqmesh_worker"]
+    )
+    project.callback(task_backends["default"]._mesh.close)
+    result = tasks.echo.enqueue()
+    wait(lambda: worker.done() or result.refresh() or result.status == "SUCCESSFUL")
+    assert not worker.done()
 
 
 def test_the_policies_are_read_at_any_node(project, refusing):
