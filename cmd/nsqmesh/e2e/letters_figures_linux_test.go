@@ -13,7 +13,7 @@ import (
 
 var letterFigures = flag.Bool("letter-figures", false, "run TestLetterFigures, which takes some minutes and wants a machine that is not busy")
 
-// TestLetterFigures measures what docs/performance.md has about dead letters.
+// TestLetterFigures measures what docs/appendix/measurements.md has about dead letters.
 func TestLetterFigures(t *testing.T) {
 	if !*letterFigures {
 		t.Skip("only with -letter-figures")
