@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"errors"
+	"io"
 	"net/http"
 	"slices"
 	"strings"
@@ -51,6 +52,8 @@ const (
 	electionPause = 20 * time.Millisecond
 )
 
+var errClientHasGone = &apiError{http.StatusRequestTimeout, "CANCELED"}
+
 // afterElection makes an empty wait while a journal of its topic is about to get a leader, so that NSQ's tools, which
 // call one node after another, do not miss it. The admin API sets a scope, and has waited itself.
 func (a *Nsqd) afterElection(next executor) executor {
@@ -59,10 +62,15 @@ func (a *Nsqd) afterElection(next executor) executor {
 			isReplicated := func() bool { return a.Node != nil && a.Node.Policies().For(act.Topic).Replicas > 1 }
 			return s.Cause == api.StoreInElection && (len(s.Topics) > 0 || isReplicated())
 		}
+		mustWait := func() bool {
+			return q.Get("scope") == "" && act.Topic != "" && slices.ContainsFunc(a.uncounted(q), isElecting)
+		}
 		deadline := time.Now().Add(electionWait)
-		for q.Get("scope") == "" && act.Topic != "" && slices.ContainsFunc(a.uncounted(q), isElecting) && time.Now().Before(deadline) {
-			if !sleep.For(req.Context(), electionPause) { // its client has gone, and may be publishing by now
-				return nil, req.Context().Err()
+		for mustWait() && time.Now().Before(deadline) {
+			// net/http watches for a hang-up only once the body has been read, and many clients send one, such as {}.
+			_, err := io.Copy(io.Discard, req.Body)
+			if err != nil || !sleep.For(req.Context(), electionPause) { // its client has gone, and may be publishing by now
+				return nil, errClientHasGone
 			}
 		}
 		return next(req, q, act)

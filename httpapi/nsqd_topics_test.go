@@ -4,11 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
+	"net/http"
 	"net/http/httptest"
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -187,5 +193,50 @@ func TestLimitErrorNamesTheLimit(t *testing.T) {
 	exchange{"POST", "/pub?topic=t", "x", 429, failure("LIMIT_REACHED: too many topics"), v1JSON}.run(t, n.api)
 	if err := toAPIError(queue.ErrTooMany); err.Error() != "LIMIT_REACHED: too many" {
 		t.Error(err)
+	}
+}
+
+// singleConn is a listener that accepts one connection, and then counts as closed.
+type singleConn struct {
+	net.Conn
+
+	isTaken bool
+}
+
+func (l *singleConn) Addr() net.Addr { return l.LocalAddr() }
+func (l *singleConn) Close() error   { return nil }
+
+func (l *singleConn) Accept() (net.Conn, error) {
+	if l.isTaken {
+		return nil, net.ErrClosed
+	}
+	l.isTaken = true
+	return l.Conn, nil
+}
+
+func TestEmptyThatWaitsForAnElectionEndsWithItsClient(t *testing.T) {
+	a := &Nsqd{}
+	a.Uncounted = func(topic, _ string) api.UncountedStores {
+		return api.UncountedStores{{Cause: api.StoreInElection, Topics: []string{topic}}}
+	}
+	for _, rest := range []string{"\r\n", "Content-Length: 2\r\n\r\n{}", "Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"} {
+		for _, patience := range []time.Duration{electionWait / 2, 2 * electionWait} {
+			synctest.Test(t, func(t *testing.T) {
+				emptied := make(chan bool, 1)
+				handler := func(_ http.ResponseWriter, req *http.Request) {
+					empty := a.afterElection(func(*http.Request, *params, admin.Action) (any, error) { return true, nil })
+					done, _ := empty(req, new(paramsOf(req)), admin.Action{Topic: "a"})
+					emptied <- done != nil
+				}
+				client, server := net.Pipe()
+				_ = http.Serve(&singleConn{Conn: server}, http.HandlerFunc(handler)) // the connection outlives the listener
+				fmt.Fprint(client, "POST /topic/empty?topic=a HTTP/1.1\r\nHost: node\r\n"+rest)
+				time.Sleep(patience)
+				client.Close()
+				if got, want := <-emptied, patience > electionWait; got != want {
+					t.Errorf("with %q and a client that leaves after %v, emptied is %v", rest, patience, got)
+				}
+			})
+		}
 	}
 }
