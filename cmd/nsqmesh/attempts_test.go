@@ -42,6 +42,8 @@ func TestSupportLearnsWhatBecameOfARelayedJob(t *testing.T) {
 			o.await(0, `(?m)^`+topic+` +billing +node2 .* \d\S*s +- +mailer-1 on rack +no$`, "consumer", "list", topic)
 
 			o.run("message", "release", topic+"/billing", job.ID)
+			// The release reaches the worker's node a moment later. Until then, that node would record a lost worker.
+			o.await(0, `(?m)^`+topic+` +billing +node2 .* - +- +mailer-1 on rack +no$`, "consumer", "list", topic)
 			hung.Close()
 			crashing, _ := o.takeJob(2, topic, "mailer-2", 600_000)
 			if listed := o.found("message", "list", topic); len(listed) != 1 || listed[0].Attempts != nil {
