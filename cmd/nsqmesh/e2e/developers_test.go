@@ -133,7 +133,7 @@ func runPrograms(s *pageShell, page string, env ...string) {
 func TestTheTestForDevelopersPasses(t *testing.T) {
 	long(t)
 	dir := t.TempDir()
-	saveListings(t, readManual(t, "developers.md"), dir)
+	saveListings(t, readManual(t, "developers.md")+readManual(t, "appendix/go-recipes.md"), dir)
 	out := mustRun(t, exec.Command("go", "test", "-v", "-vet=off", filepath.Join(dir, "orders.go"), filepath.Join(dir, "orders_test.go")))
 	wantWords(t, out, "--- PASS: TestOrdersSurviveACrash")
 }

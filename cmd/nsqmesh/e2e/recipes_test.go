@@ -42,7 +42,7 @@ func TestRecipesWork(t *testing.T) {
 		t.Errorf("an outbox of three rows has left %d events, want 3", got)
 	}
 
-	testGoRecipes(t, page, s.node)
+	testGoRecipes(t, strings.Split(readManual(t, "appendix/go-recipes.md"), "## Test with real nodes")[0], s.node)
 	testNightlyInPython(t, page, s.node)
 	search := strings.Fields(regexp.MustCompile(`dead-letter list .*`).FindString(page))
 	testkit.Wait(t, "the dead letter with the trace id", func() bool {

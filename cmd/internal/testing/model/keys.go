@@ -258,7 +258,7 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 	}
 }
 
-// mayBeFreedByHandover reports whether a delivery meets a fault that docs/known-issues.md lists: the job
+// mayBeFreedByHandover reports whether a delivery meets a fault that docs/appendix/known-issues.md lists: the job
 // had been returned unrun, and its next consumer has left just as the topic moved to another home.
 func (m *Model) mayBeFreedByHandover(msg *message, t delivery) bool {
 	left, moved := msg.topic.channel(t.holder.Channel).consumerLeft[t.holder.Node], msg.topic.lastHomeChange

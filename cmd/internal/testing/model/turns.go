@@ -17,7 +17,7 @@ const (
 	// roundsAhead is by how many rounds one key may lead another, as a stretch begins and ends in the middle of a round.
 	roundsAhead = 2
 	// shareIfStrict is the part of its weight that a key must get if key-in-flight is 1, and its topic is replicated or its
-	// worker on another node. docs/known-issues.md lists that it gets less than all.
+	// worker on another node. docs/appendix/known-issues.md lists that it gets less than all.
 	shareIfStrict = 0.75
 )
 

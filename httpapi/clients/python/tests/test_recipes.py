@@ -18,7 +18,8 @@ ROOT = Path(__file__).parents[4]
 
 
 def recipe(name):
-    blocks = (ROOT / "docs/recipes.md").read_text().split("```")
+    pages = ROOT / "docs/recipes.md", ROOT / "docs/appendix/workers.md"
+    blocks = "".join(page.read_text() for page in pages).split("```")
     return next(block for block in blocks if f"def {name}(" in block).removeprefix("python")
 
 
@@ -54,7 +55,7 @@ def test_a_handler_gives_up_sooner_than_its_channel(proxied, proxy, queue):
 
 
 def test_the_worker_with_processes_runs(node, tmp_path):
-    for block in (ROOT / "docs/processes.md").read_text().split("```python\n# ")[1:]:
+    for block in (ROOT / "docs/workers.md").read_text().split("```python\n# ")[1:]:
         name, _, source = block.partition("```")[0].partition("\n")
         (tmp_path / name).write_text(source)
     (tmp_path / "report").write_text("x")

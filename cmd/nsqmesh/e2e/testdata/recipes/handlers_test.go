@@ -1,5 +1,5 @@
-// Package recipes is the application around the Go blocks of docs/recipes.md. TestRecipesWork appends them to this
-// file, which therefore has their imports too.
+// Package recipes is the application around the Go blocks of docs/appendix/go-recipes.md. TestRecipesWork appends
+// them to this file, which therefore has their imports too.
 package recipes
 
 import (

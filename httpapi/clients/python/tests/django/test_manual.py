@@ -20,7 +20,8 @@ from shop import tasks
 import nsqmesh
 
 ROOT = Path(__file__).parents[5]
-PAGE = (ROOT / "docs/django.md").read_text().replace("django.tasks", PACKAGE)
+PAGES = ROOT / "docs/django.md", ROOT / "docs/appendix/django.md"
+PAGE = "".join(page.read_text() for page in PAGES).replace("django.tasks", PACKAGE)
 
 
 def blocks(page, language):
