@@ -21,6 +21,7 @@
 //	alerts      the table of problems, their conditions, and the diagnosis of a stuck queue
 //	actions     the table of actions, running and previewing them, and nsqmesh apply
 //	leaders     whether each replicated journal had one leader throughout a count or an action
+//	queues      the routes for programs that count, list and change one queue, wholly or with an error
 //	audit       the logs of actions and events: recording, bounding, copying and merging them
 //	auth        logins, CSRF, rights, users, and hiding the topics that a user may not see
 //	operations  the tables of routes, each with its rights and its OpenAPI description

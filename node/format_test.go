@@ -16,7 +16,7 @@ func TestPurposesAndNotesKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[string]string{
 		"publish-once": string(transfer.Deduped), "policy-trial": policies.TrialCall.Name,
 		"publish": string(transfer.Forwarded), "hand-over": string(transfer.Moved), "history": inspect.HistoryPurpose,
-		"empty": intents.EmptyCall.Name, "search": inspect.SearchPurpose,
+		"empty": intents.EmptyCall.Name, "search": inspect.SearchPurpose, "census": inspect.CensusCall.Name,
 		"origins": transfer.TellOriginsPurpose, "origins-of": transfer.AskOriginsPurpose,
 		"policy-losses": policies.LossCall.Name,
 		"registry-hash": hashCall.Name, "journal/server": journalPurpose("node/server"),

@@ -234,12 +234,23 @@ func (rn *Replication) Roles(topic string) []api.JournalRole {
 }
 
 // replicasOf returns this node's journal replicas that may hold messages of a topic.
-func (rn *Replication) replicasOf(topic string) (all []Copy) {
+func (rn *Replication) replicasOf(topic string) []Copy {
 	replicated := rn.policies.For(topic).Replicas > 1
-	for _, j := range rn.Status() {
+	return rn.replicasWhere(func(j *replicas.Journal) bool {
 		topicsUnknown := j.Unread // the replica has yet to apply its log
-		mayHaveTopic := (topicsUnknown && replicated) || rn.replicas.Holds(j.ID, topic)
-		if !mayHaveTopic {
+		return (topicsUnknown && replicated) || rn.replicas.Holds(j.ID, topic)
+	})
+}
+
+// replicasFitFor returns this node's replicas of the journals that could take a replicated topic, whatever they hold.
+func (rn *Replication) replicasFitFor(topic string) []Copy {
+	wanted := rn.policies.For(topic).Replicas
+	return rn.replicasWhere(func(j *replicas.Journal) bool { return wanted > 1 && j.Replicas >= wanted })
+}
+
+func (rn *Replication) replicasWhere(isWanted func(*replicas.Journal) bool) (all []Copy) {
+	for _, j := range rn.Status() {
+		if !isWanted(&j) {
 			continue
 		}
 		if j.Replicas == 0 {

@@ -103,6 +103,9 @@ func TestEachPortAnswersReadsAsDescribed(t *testing.T) {
 	values := map[string]string{"topic": "t", "channel": "c", "node": n.HTTP, "id": "1000000000000001"}
 	for target, methods := range d.Paths {
 		op, query := methods["get"], url.Values{"format": {"json"}, "wait": {"0s"}}
+		if strings.HasPrefix(target, "/api/v1/queue/") { // these refuse the arguments that they do not know
+			query = url.Values{"channel": {values["channel"]}}
+		}
 		want := op.Responses["200"].Content["application/json"].Schema
 		for _, p := range op.Parameters {
 			target = strings.ReplaceAll(target, "{"+p.Name+"}", values[p.Name])

@@ -47,11 +47,8 @@ func (s *surplus) restore(saved byQueue) {
 	}
 }
 
-// limit returns the depth beyond which drop-oldest drops the messages of a queue. s may be nil.
+// limit returns the depth beyond which drop-oldest drops the messages of a queue.
 func (s *surplus) limit(name string, maxDepth int64) int64 {
-	if s == nil {
-		return maxDepth
-	}
 	if s.arriving.Load() > 0 {
 		return math.MaxInt64
 	}

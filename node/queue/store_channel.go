@@ -75,6 +75,8 @@ func (c *Channel) AddStore(s Store) {
 // Options.Claims, consumers keep those in flight.
 func (c *Channel) RemoveStore(s Store) {
 	q := &c.contents
+	q.topicWide.departures.begin()
+	defer q.topicWide.departures.end()
 	s.Halt()
 	c.mu.Lock()
 	defer c.unlockAndDispatch()

@@ -122,7 +122,7 @@ func (t *Topic) migrateBatch(r *route) (int, error) {
 		return 0, nil
 	}
 	sel := selection{states: anyState, from: outsideJournals, oneBatch: true, flushes: true}
-	n, err := q.moveOut(sel, func(batch []message.Message) error {
+	n, err := q.relocate(sel, func(batch []message.Message) error {
 		if r.sink == nil { // this node has no replicated journal, so another one stores them
 			return t.options.Republish(Again{Topic: t.name, Messages: withoutOrigins(batch)})
 		}
@@ -147,9 +147,9 @@ func (c *Channel) migrateBatch() (n int, err error) {
 		defer c.contents.rereadLanes() // the journal gets older messages, which must go first within their keys
 		sel := selection{states: notInFlight, from: outsideJournals, oneBatch: true, flushes: true}
 		sel.except = func(m *message.Message) bool { return m.Due != 0 } // deferred messages go last, or they would block their keys
-		if n, err = c.contents.moveOut(sel, c.storeSafer); n == 0 && err == nil {
+		if n, err = c.contents.relocate(sel, c.storeSafer); n == 0 && err == nil {
 			sel.except = nil
-			n, err = c.contents.moveOut(sel, c.storeSafer)
+			n, err = c.contents.relocate(sel, c.storeSafer)
 		}
 		return err
 	})

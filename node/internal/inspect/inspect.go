@@ -1,4 +1,4 @@
-// Package inspect searches, reads and replays the messages of a topic on all nodes. Each node answers
+// Package inspect counts, searches, reads and replays the messages of a topic on all nodes. Each node answers
 // for its own queues and for the journals that it leads. A result is complete, or names the nodes that
 // it lacks.
 //
@@ -6,6 +6,7 @@
 //	find_job.go       the queries for the id of a job
 //	find_round.go     one round of a search, at the asking node and at those that answer
 //	find_attempts.go  who has had the messages of a page, and how that ended
+//	census.go         counts a queue on all nodes
 //	replay.go         reads the history of a topic, or moves a channel in it
 //	replay_wire.go    the call for both
 //	replicated.go     whether other nodes have all messages of a node that is down
@@ -17,6 +18,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/search"
@@ -50,6 +52,12 @@ type Options struct {
 	// HasLedSince reports whether this node has led a replicated journal without a break since a moment.
 	HasLedSince func(journal string, moment time.Time) bool
 
+	// CopiesFitFor returns this node's replicas of all journals that could take a replicated topic.
+	CopiesFitFor func(topic string) []peers.Copy
+
+	// Roles lists the journals that this node leads, and the others in which it may have a topic.
+	Roles func(topic string) []api.JournalRole
+
 	// Created is called after a replay has created a channel.
 	Created func(topic string)
 
@@ -80,6 +88,7 @@ func New(o Options) *Inspector {
 	in := &Inspector{o: o, searchCall: newSearchCall(o.MaxMsgSize), historyCall: newHistoryCall(o.MaxMsgSize), searching: make(chan struct{}, 1)}
 	in.searchCall.Handle(o.Peers, in.searchHere)
 	in.historyCall.Handle(o.Peers, in.answerHistory)
+	CensusCall.Handle(o.Peers, in.countHere)
 	return in
 }
 

@@ -1,0 +1,114 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"hash/fnv"
+	"net/http"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/standing"
+)
+
+// QueueJobs is a page of copies of jobs. It is empty only at the end.
+type QueueJobs struct {
+	// Jobs have empty receipts, because they are not delivered.
+	Jobs []api.ReceivedMessage `json:"jobs"`
+
+	// Next is the argument next for the following page. It is absent at the end.
+	Next string `json:"next,omitempty"`
+}
+
+// jobStates maps the values of the argument state to the states of a search.
+var jobStates = map[string]string{"": api.Waiting, "waiting": api.Waiting, "delayed": api.Deferred, "running": api.InFlight}
+
+var errInvalidNext = &apiError{http.StatusBadRequest, "INVALID_NEXT"}
+
+// jobs lists a page of jobs. A search could miss or repeat one that changes its store, so no page follows such a move.
+func (q *queueCall) jobs(ctx context.Context) (any, error) {
+	state, next := jobStates[q.args.Get("state")], q.args.Get("next")
+	firstPlaces, cursor, _ := strings.Cut(next, ".")
+	most, err := positiveArg(q.args, "max", 100, 1000)
+	switch {
+	case state == "":
+		return nil, errInvalidState
+	case err != nil:
+		return nil, err
+	case next != "" && cursor == "":
+		return nil, errInvalidNext
+	}
+	before, err := q.begin(ctx, LeaderWait)
+	if err != nil {
+		return nil, err
+	}
+	places := digestOfPlaces(before)
+	switch why := doubtIn(before); {
+	case why != "":
+		return nil, outOfReach(why)
+	case next != "" && places != firstPlaces:
+		return nil, outOfReach("jobs have moved since the first page; begin again without next")
+	case len(before.Shares) == 0:
+		return QueueJobs{Jobs: []api.ReceivedMessage{}}, nil
+	}
+
+	search := Params("topic", q.topic, "state", state, "max", strconv.Itoa(most), "next", cursor)
+	if sum := before.Sum(); sum.HasChannel && (sum.InTopic == 0 || state != api.Waiting) {
+		search.Set("channel", q.channel)
+	} else if state == api.Waiting { // as in the counts, all jobs in the topic itself are waiting
+		search.Add("state", api.Deferred)
+	}
+	page, err := q.search(ctx, search, func(at api.Location) bool {
+		if at.Channel == "" {
+			return state == api.Waiting
+		}
+		return at.Channel == q.channel && at.State == state
+	})
+	if err != nil {
+		return nil, err
+	}
+	if after := q.census(ctx, 0); !standing.HaveStayed(before.Shares, after.Shares) {
+		return nil, outOfReach("jobs have moved meanwhile")
+	}
+	page.Next = keepIf(page.Next != "", places+"."+page.Next)
+	return page, nil
+}
+
+// digestOfPlaces returns a word that changes when jobs move. It is the same whichever node is asked.
+func digestOfPlaces(c *standing.Census) string {
+	sum := fnv.New64a()
+	for _, s := range c.Shares {
+		fmt.Fprintln(sum, s.NodeID, s.Mark)
+	}
+	return strconv.FormatUint(sum.Sum64(), 36)
+}
+
+// search returns the first page of a search that has messages in a wanted place, or its end.
+func (q *queueCall) search(ctx context.Context, search url.Values, isWanted func(api.Location) bool) (QueueJobs, error) {
+	page := QueueJobs{Jobs: []api.ReceivedMessage{}}
+	for {
+		found, err := q.a.Find(ctx, search)
+		switch {
+		case err != nil:
+			return page, asUnchanged(err)
+		case len(found.Missing) > 0:
+			return page, outOfReach(found.Missing[0].Node + " " + found.Missing[0].Reason)
+		case found.Withheld:
+			return page, &apiError{http.StatusForbidden, "FORBIDDEN: some dead letters come from channels to which you lack the right"}
+		}
+		for i := range found.Messages {
+			m := &found.Messages[i]
+			if at := slices.IndexFunc(m.Places, isWanted); at >= 0 {
+				job := api.ReceivedMessage{ID: m.ID, Attempts: m.Places[at].Attempts, Timestamp: m.Timestamp, Body: m.Body, Base64: m.Base64}
+				page.Jobs = append(page.Jobs, job)
+			}
+		}
+		if page.Next = found.Next; page.Next == "" || len(page.Jobs) > 0 {
+			return page, nil
+		}
+		search.Set("next", page.Next)
+	}
+}
