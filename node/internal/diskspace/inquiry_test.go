@@ -90,6 +90,23 @@ func TestSlowDiskHoldsMemoryTopicsUpOnlyOnce(t *testing.T) {
 	})
 }
 
+func TestShortDiskIsNotAskedForEachPublishOfASmallTopic(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShare(600)
+		s.ForJournal(nil)
+		_ = s.AdmitQueued("small")
+		before := s.calls.Load()
+		for range 100 {
+			if err := s.AdmitQueued("small"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if calls := s.calls.Load() - before; calls > 0 {
+			t.Errorf("the disk was asked %d times", calls)
+		}
+	})
+}
+
 func TestOldFiguresNeitherRefuseABatchNorAdmitAWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShare(600)
