@@ -3,6 +3,7 @@ package node
 import (
 	"errors"
 	"slices"
+	"strconv"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -92,6 +93,25 @@ func TestPublishersWaitOnlyIfTheDeleteOfAChannelWouldLoseTheirMessages(t *testin
 			}
 		}
 	}
+}
+
+func TestPublishBesideADeleteVisitsNotAllChannels(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var channels []string
+		for i := range 50 {
+			channels = append(channels, "c"+strconv.Itoa(i))
+		}
+		a, stalled := pairWithBacklog(t, nil, channels...)
+		for _, channel := range channels {
+			a.change(t, "+"+channel)
+		}
+		a.change(t, "-c7")
+		stalled.hearWhileStalled(t, a)
+		if n := testing.AllocsPerRun(10, func() { stalled.intents.Doomed.Has("t", "") }); n > 10 {
+			t.Errorf("a publish makes %v allocations", n)
+		}
+		time.Sleep(2 * stall)
+	})
 }
 
 func TestPublishersWaitForTheSuccessorOfADeletedChannel(t *testing.T) {

@@ -88,13 +88,7 @@ func (r *Registry) IntentsOf(topic string) []Intent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s := r.index.state(topic)
-	channels := slices.Collect(s.mentioned)
-	for channel := range s.deleted.all() {
-		channels = append(channels, channel)
-	}
-	for channel := range s.committed.deleted.all() {
-		channels = append(channels, channel)
-	}
+	channels := slices.AppendSeq(s.deletedNames(), s.mentioned)
 	slices.Sort(channels)
 	return s.intentsFor(slices.Compact(channels)...)
 }
@@ -105,6 +99,23 @@ func (r *Registry) IntentsFor(topic string, channels ...string) []Intent {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.index.state(topic).intentsFor(channels...)
+}
+
+// Renewed returns the channels of a topic that exist again after a delete of their own, sorted. It visits the
+// topic's deletes or its channels, whichever are fewer.
+func (r *Registry) Renewed(topic string) []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.index.state(topic)
+	isRenewed := func(channel string) bool {
+		return s.deletes.ofTopic.Less(s.deletes.latest(channel)) && s.hasChannel(channel)
+	}
+	if s.deleted.len()+s.committed.deleted.len() > len(s.names) {
+		return s.where(isRenewed)
+	}
+	list := slices.DeleteFunc(s.deletedNames(), func(channel string) bool { return !isRenewed(channel) })
+	slices.Sort(list)
+	return slices.Compact(list)
 }
 
 // Paused reports whether a pause is in force for a channel, or for the topic if channel is empty.

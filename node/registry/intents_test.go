@@ -49,6 +49,27 @@ func TestDeleteOfAChannelHidesItOnly(t *testing.T) {
 	wantLookup(t, a, "t", "c,d | 10.0.0.1")
 }
 
+func TestRenewedChannelsAreThoseThatFollowTheirOwnDelete(t *testing.T) {
+	for _, deleted := range [][]string{{"again", "gone"}, {"again", "gone", "a", "b", "c", "d"}} { // fewer than remain, and more
+		r := newTest(1)
+		r.SetTopic("t", with(append([]string{"kept"}, deleted...)...))
+		for _, channel := range deleted {
+			deleteChannel(r, "t", channel)
+		}
+		r.SetTopic("t", with("kept"))
+		r.SetTopic("t", with("again", "kept"))
+		if got := r.Renewed("t"); !slices.Equal(got, []string{"again"}) {
+			t.Errorf("after %d deletes: got %q", len(deleted), got)
+		}
+		deleteTopic(r, "t")
+		r.RemoveTopic("t")
+		r.SetTopic("t", with("again", "kept"))
+		if got := r.Renewed("t"); len(got) > 0 {
+			t.Errorf("after the delete of the topic: got %q", got)
+		}
+	}
+}
+
 func TestReturningNodeDoesNotRestoreDeletedTopic(t *testing.T) {
 	a, b := newTest(1), newTest(2)
 	a.SetTopic("t", with("c"))

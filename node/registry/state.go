@@ -99,6 +99,17 @@ func (s topicState) mentioned(yield func(channel string) bool) {
 	}
 }
 
+// deletedNames returns the channels that have a delete, and "" if the topic itself has one. It may repeat a name.
+func (s topicState) deletedNames() (list []string) {
+	for channel := range s.deleted.all() {
+		list = append(list, channel)
+	}
+	for channel := range s.committed.deleted.all() {
+		list = append(list, channel)
+	}
+	return list
+}
+
 // where returns the sorted names of the channels that pass test. "" stands for the topic.
 func (s topicState) where(test func(channel string) bool) (list []string) {
 	for channel := range s.mentioned {
