@@ -1,10 +1,12 @@
 """One HTTP connection, with a deadline for each whole request and a safe way to end a poll."""
 
 import _socket
+import select
 import socket
 import ssl
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from io import IOBase
 from threading import Event, Lock
 from time import monotonic
 from typing import Final
@@ -23,6 +25,9 @@ _TIMEOUT_SLACK: Final = 0.005
 
 _READ_BYTES: Final = 65_536
 
+# A longer request would probably not fit into the socket's buffer.
+MAX_BYTES_AT_ONCE: Final = 65_536
+
 
 class Connection:
     """A connection that one thread uses at a time. Deadlines are on the monotonic clock."""
@@ -33,14 +38,27 @@ class Connection:
         self._timeout = timeout
         self._deadline = self._idle_since = 0.0
         self._half_closed = False
+        self._peeked: bytes | OSError = b""
+        self._reservation: IOBase | None = None
+        # With a poll of our own, the socket's timeout can stay at 0, which saves several system calls.
+        # Green sockets and TLS have their own ways to wait.
+        self._poll = None
+        if type(self._socket).__module__ == "socket" and hasattr(select, "poll"):
+            self._poll = select.poll()
+            self._poll.register(self._socket, select.POLLIN)
 
     def secure(self, tls: ssl.SSLContext, host: str) -> None:
         """Begin TLS, and check the certificate against `host`."""
         self._socket = tls.wrap_socket(self._socket, server_hostname=host)
+        self._poll = None
 
     def send(self, request: bytes, deadline: float) -> bool:
         """Send a request, and report whether all of it has left. The deadline is also that of `receive`."""
         self._deadline = deadline
+        if self._poll and 0 < len(request) <= MAX_BYTES_AT_ONCE:
+            request = self.send_now(request)
+        if not request:
+            return True
         self._limit_wait()
         try:
             self._socket.sendall(request)
@@ -48,10 +66,51 @@ class Connection:
             return False  # A node hangs up on a body that is too large, and its response says so.
         return True
 
+    def send_now(self, request: bytes) -> bytes:
+        """Send what can leave without a wait, and return the rest. `send` meets any error again."""
+        try:
+            self._never_wait()
+            return request[self._socket.send(request) :]
+        except OSError:
+            return request
+
     def receive(self) -> HttpResponse:
-        response = ResponseReader(self._read).read()
-        self._idle_since = monotonic()
+        if isinstance(self._peeked, OSError):
+            raise self._peeked
+        response = ResponseReader(self._read, self._peeked).read()
+        self.end_exchange()
         return response
+
+    def peek(self) -> HttpResponse | None:
+        """Return the response if one read brings all of it without a wait. `receive` can still have it."""
+        try:
+            self._peeked = self._socket.recv(_READ_BYTES)
+        except (BlockingIOError, ssl.SSLWantReadError, ssl.SSLWantWriteError):
+            return None
+        except OSError as error:
+            self._peeked = error  # A socket reports it only once.
+            return None
+        try:
+            return ResponseReader(_would_block, self._peeked).read()
+        except OSError:
+            return None
+
+    def end_exchange(self) -> None:
+        """Accept the response, and become idle."""
+        self._peeked, self._idle_since = b"", monotonic()
+
+    def fileno(self) -> int:
+        return self._socket.fileno()
+
+    @property
+    def can_be_watched(self) -> bool:
+        """Whether no event loop still watches the descriptor for an earlier request."""
+        return not self._reservation or self._reservation.closed
+
+    def reserve_descriptor(self) -> IOBase:
+        """Keep the descriptor open even after `close`, until the result is closed too."""
+        self._reservation = self._socket.makefile("rb", 0)
+        return self._reservation
 
     def is_reusable(self, *, must_be_sure: bool) -> bool:
         """Report whether an idle connection is still open. A request on a closed one would be in doubt."""
@@ -60,9 +119,10 @@ class Connection:
             return False
         if idle_time < _FRESH and not must_be_sure:
             return True
+        if self._poll:
+            return not self._poll.poll(0)
         try:
-            self._socket.settimeout(0)
-            self._timeout = -1
+            self._never_wait()
             self._socket.recv(1)
         except OSError as error:
             return isinstance(error, BlockingIOError | ssl.SSLWantReadError)
@@ -83,8 +143,18 @@ class Connection:
         self._socket.close()
 
     def _read(self) -> bytes:
+        if self._poll and self._timeout < 0 and self._poll.poll(max(self._deadline - monotonic(), 0) * 1000):
+            try:
+                return self._socket.recv(_READ_BYTES)
+            except BlockingIOError:
+                pass
         self._limit_wait()  # A socket's own timeout starts again with each byte.
         return self._socket.recv(_READ_BYTES)
+
+    def _never_wait(self) -> None:
+        if self._timeout >= 0:
+            self._socket.settimeout(0)
+            self._timeout = -1
 
     def _limit_wait(self) -> None:
         # A thread may get the interpreter only after its deadline, and then takes what has arrived.
@@ -93,6 +163,10 @@ class Connection:
         if abs(timeout - self._timeout) > _TIMEOUT_SLACK:
             self._socket.settimeout(timeout)
             self._timeout = timeout
+
+
+def _would_block() -> bytes:
+    raise BlockingIOError
 
 
 class Cancellation(Event):

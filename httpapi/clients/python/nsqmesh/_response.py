@@ -1,7 +1,8 @@
 """Reads HTTP/1.1 responses. It replaces http.client, whose parser for mail was a worker's largest cost."""
 
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
+from functools import lru_cache
 from typing import Final, NamedTuple
 
 _MAX_HEAD_BYTES: Final = 65_536
@@ -15,7 +16,7 @@ class HttpResponse(NamedTuple):
     """The names of the headers are in lower case."""
 
     status: int
-    headers: dict[str, str]
+    headers: Mapping[str, str]
     body: bytes
     keep_alive: bool
 
@@ -27,9 +28,9 @@ class ResponseReader:
         unread: The bytes that have arrived and belong to no response yet.
     """
 
-    def __init__(self, receive: Callable[[], bytes]) -> None:
+    def __init__(self, receive: Callable[[], bytes], unread: bytes = b"") -> None:
         self._receive = receive
-        self.unread = b""
+        self.unread = unread
 
     def read(self) -> HttpResponse:
         """Return the next response. Raises OSError."""
@@ -40,13 +41,7 @@ class ResponseReader:
                 raise OSError("E_BAD_PROTOCOL")
             if not b"HTTP/".startswith(self.unread[:5]):  # Another server might never end its "head".
                 raise _not_http(self.unread[:40].decode("latin-1"))
-            first, *lines = self._until(b"\r\n\r\n").split("\r\n")
-            status = _number_in(first, _STATUS, 10)
-        headers = {}
-        for line in lines:
-            name, _colon, value = line.partition(":")
-            headers[name.lower()] = value.strip()
-        keep_alive = first.startswith("HTTP/1.1") and "close" not in headers.get("connection", "").lower()
+            status, headers, keep_alive = _parse_head(self._until(b"\r\n\r\n"))
         if status in (204, 304):
             body = b""
         elif "transfer-encoding" in headers:
@@ -86,6 +81,18 @@ class ResponseReader:
         if not (data := self._receive()):
             raise OSError("the connection ended before the response did")
         return data
+
+
+@lru_cache(16)  # Within a second, most responses have the same head.
+def _parse_head(head: str) -> tuple[int, Mapping[str, str], bool]:
+    """Return the status, the headers, and whether the connection may be used again."""
+    first, *lines = head.split("\r\n")
+    headers = {}
+    for line in lines:
+        name, _colon, value = line.partition(":")
+        headers[name.lower()] = value.strip()
+    keep_alive = first.startswith("HTTP/1.1") and "close" not in headers.get("connection", "").lower()
+    return _number_in(first, _STATUS, 10), headers, keep_alive
 
 
 def _number_in(text: str, pattern: re.Pattern[str], base: int) -> int:

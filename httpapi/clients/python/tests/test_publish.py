@@ -11,7 +11,7 @@ from uuid import UUID
 import pytest
 from harness import PATIENCE, Exchange, wait
 
-from nsqmesh import AsyncClient, Client, Job, Published, RequestError, _session, _transport
+from nsqmesh import AsyncClient, Client, Job, Published, RequestError, _calls, _transport
 from nsqmesh._epochs import Epochs
 
 
@@ -119,7 +119,7 @@ def test_a_publish_that_is_cancelled_before_it_has_an_epoch_is_not_sent(proxy, q
 
 
 def test_one_failure_does_not_fail_the_publishes_that_wait_behind_it(proxy, queue, monkeypatch):
-    monkeypatch.setattr(_session, "_MAX_ASYNC_REQUESTS", 1)
+    monkeypatch.setattr(_calls, "_PLACES", 1)
 
     def succeed_after_retry_for(exchange):
         monkeypatch.setattr(_transport, "monotonic", lambda: time.monotonic() + 700)

@@ -1,0 +1,213 @@
+"""Carries out the calls of an AsyncClient: a quick success on the event loop, and all else on threads."""
+
+import asyncio
+from collections import deque
+from collections.abc import Callable
+from concurrent.futures import Future, ThreadPoolExecutor
+from contextlib import suppress
+from threading import Event, Lock
+from time import monotonic
+from typing import Any, Final
+
+from ._connection import Cancellation, Connection
+from ._request import Request, Response
+from ._transport import Transport
+
+# Each call that has a place needs at most one connection and one thread.
+_PLACES: Final = 32
+
+# A try that the loop has not ended after one or two times these seconds goes to a thread.
+_LOOP_PATIENCE: Final = 0.1
+
+
+class Call(asyncio.Future[Response]):
+    """The result of a request. It passes a cancellation on at once.
+
+    The cancelled task itself goes on only after its canceller, which may by then have made the next call.
+    """
+
+    def __init__(self, transport: Transport, request: Request) -> None:
+        super().__init__()
+        self._transport = transport
+        self.request = request
+        self.made_at = monotonic()
+        request.cancellation = Cancellation()
+
+    def cancel(self, msg: Any = None) -> bool:
+        if not self.done():
+            self._transport.cancel(self.request)
+        return super().cancel(msg)
+
+    def settle(self, outcome: Response | BaseException) -> None:
+        """Only the call's own loop may call this."""
+        if self.done():
+            return
+        if isinstance(outcome, Response):
+            self.set_result(outcome)
+        else:
+            self.set_exception(outcome)
+
+
+class Calls:
+    """Gives calls their places in the order of arrival. Several loops may share it.
+
+    The loop sends a request if a connection is open, and reads a plain success, which spares two changes of
+    threads. A thread continues any other try, and one that takes long. So deadlines and failover are the
+    transport's alone, and go on while the loop is blocked or after it has ended.
+    """
+
+    def __init__(self, transport: Transport) -> None:
+        self._transport = transport
+        self._patience = min(_LOOP_PATIENCE, transport.timeout / 4)
+        self._lock = Lock()  # It guards the fields below.
+        self._executor = _new_executor()
+        self._executor_closed = Event()
+        self._waiting: deque[Call] = deque()
+        self._placed: set[Call] = set()
+        self._awaited: dict[Call, Future[None]] = {}  # By a close.
+        # The calls whose responses a loop waits for. Whoever removes one must continue it.
+        self._on_loop: dict[Call, Connection] = {}
+        self._is_watching = False
+
+    def make(self, request: Request) -> Call:
+        """Begin a call on the running loop."""
+        call = Call(self._transport, request)
+        with self._lock:
+            if len(self._placed) >= _PLACES:
+                self._waiting.append(call)
+                return call
+            self._placed.add(call)
+        self._start(call, call.get_loop())
+        return call
+
+    def under_way(self) -> list[Future[None]]:
+        """Return a future for the end of each call, also of a cancelled one whose try is still open."""
+        with self._lock:
+            return [self._awaited.setdefault(call, Future()) for call in (*self._placed, *self._waiting)]
+
+    def end_threads(self) -> None:
+        """Let the threads end once they are idle. A later call starts new ones."""
+        with self._lock:
+            self._executor.shutdown(wait=False)
+            self._executor_closed.set()
+            self._executor, self._executor_closed = _new_executor(), Event()
+
+    def _start(self, call: Call | None, running: asyncio.AbstractEventLoop | None = None) -> None:
+        """Start a call that has a place, on the `running` loop if it can, and otherwise on a thread."""
+        while call:
+            try:
+                if not (call.get_loop() is running and self._start_on_loop(call)):
+                    self._submit(self._serve, call)
+                return
+            except BaseException as error:  # Such as a name that is not Unicode, or the lack of a thread.
+                self._transport.cancel(call.request)
+                call = self._end(call, error)
+
+    def _start_on_loop(self, call: Call) -> bool:
+        if not (connection := self._transport.begin(call.request)):
+            return False
+        try:
+            call.get_loop().add_reader(connection.fileno(), self._read, call)
+        except NotImplementedError:  # As the default loop of Windows raises.
+            return False
+        with self._lock:
+            self._on_loop[call] = connection
+            was_watching, self._is_watching = self._is_watching, True
+        if not was_watching:
+            self._watch_again()
+        return True
+
+    def _read(self, call: Call) -> None:
+        with self._lock:
+            if not (connection := self._on_loop.pop(call, None)):
+                return
+        loop = call.get_loop()
+        response = None
+        try:
+            loop.remove_reader(connection.fileno())
+            response = self._transport.end(call.request)
+        finally:  # Even Ctrl-C must not strand the call.
+            if response:
+                call.settle(response)
+                self._start(self._pass_place(call), loop)
+            else:
+                self._start(call)
+
+    def _watch_again(self) -> None:
+        """Each round is a task of its own, so that the interpreter's exit waits for only one."""
+        try:
+            self._submit(self._watch)
+        except RuntimeError:
+            with self._lock:
+                unwatched, self._is_watching = list(self._on_loop), False
+            self._take_over(unwatched)
+
+    def _watch(self) -> None:
+        with self._lock:
+            seen, closed = list(self._on_loop), self._executor_closed
+        closed.wait(self._patience)
+        self._take_over(seen)
+        with self._lock:
+            self._is_watching = goes_on = bool(self._on_loop)
+        if goes_on:
+            self._watch_again()
+
+    def _take_over(self, calls: list[Call]) -> None:
+        """Give threads those calls that are still on their loops."""
+        for call in calls:
+            with self._lock:
+                connection = self._on_loop.pop(call, None)
+            if connection:
+                _stop_reading(call.get_loop(), connection)
+                self._start(call)
+
+    def _submit(self, task: Callable[..., None], *arguments: object) -> None:
+        """A loop's own executor would not do, because handlers can fill it."""
+        with self._lock:
+            self._executor.submit(task, *arguments)
+
+    def _serve(self, call: Call | None) -> None:
+        """Carry out a call on this thread, and then those that get its place."""
+        while call:
+            try:
+                response = self._transport.send_queued(call.request, call.made_at)
+            except BaseException as error:
+                call = self._end(call, error)
+            else:
+                call = self._end(call, response)
+
+    def _end(self, call: Call, outcome: Response | BaseException) -> Call | None:
+        with suppress(RuntimeError):  # The loop is closed.
+            call.get_loop().call_soon_threadsafe(call.settle, outcome)
+        return self._pass_place(call)
+
+    def _pass_place(self, ended: Call) -> Call | None:
+        """Return the waiting call that gets the place. The caller must start it."""
+        successor = None
+        with self._lock:
+            self._placed.discard(ended)
+            awaited = self._awaited.pop(ended, None)
+            if self._waiting and len(self._placed) < _PLACES:
+                self._placed.add(successor := self._waiting.popleft())
+        if awaited:
+            awaited.set_result(None)
+        return successor
+
+
+def _stop_reading(loop: asyncio.AbstractEventLoop, connection: Connection) -> None:
+    """Make a loop forget a connection when it next runs. No other socket gets its descriptor till then."""
+    descriptor, reservation = connection.fileno(), connection.reserve_descriptor()
+
+    def stop() -> None:
+        with reservation:
+            loop.remove_reader(descriptor)
+
+    try:
+        loop.call_soon_threadsafe(stop)
+    except RuntimeError:  # The loop is closed.
+        reservation.close()
+
+
+def _new_executor() -> ThreadPoolExecutor:
+    # It starts threads only on demand. The extra one watches the loops.
+    return ThreadPoolExecutor(_PLACES + 1, "nsqmesh request")
