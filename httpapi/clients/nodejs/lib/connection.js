@@ -11,6 +11,9 @@ const MAX_IDLE_MS = 50_000
 
 const LONGEST_TIMER_MS = 2 ** 31 - 1
 
+// All plain connections read into this buffer, which spares each read an allocation and a stream.
+const READ_BUFFER = Buffer.allocUnsafeSlow(65_536)
+
 /** A connection that carries one request at a time. Only a request's deadline keeps the process alive. */
 class Connection {
   localPort = ''
@@ -30,14 +33,24 @@ class Connection {
     const host = hostname.replace(/^\[|\]$/g, '')
     const servername = net.isIP(host) ? undefined : host
     const eachInTurn = tryingEachAddress()
+    const callback = (/** @type {number} */ size) => {
+      this.#reader.push(READ_BUFFER.subarray(0, size))
+      return true
+    }
     this.#socket =
       protocol === 'https:'
         ? tls.connect({servername, ...eachInTurn, ...tlsOptions, host, port: Number(port || 443), lookup})
-        : net.connect({...eachInTurn, host, port: Number(port || 80), lookup})
+        : net.connect({
+            ...eachInTurn,
+            host,
+            port: Number(port || 80),
+            lookup,
+            onread: {buffer: READ_BUFFER, callback},
+          })
     this.#socket.once('connect', () => {
       this.#acceptedBy = this.#socket.remoteAddress
     })
-    this.#socket.on('data', chunk => this.#reader.push(chunk))
+    this.#socket.on('data', chunk => this.#reader.push(chunk)) // With TLS, and in runtimes that ignore `onread`.
     this.#socket.on('error', error => this.#reader.end(error))
     for (const event of ['end', 'close']) this.#socket.on(event, () => this.#reader.end())
   }

@@ -33,6 +33,31 @@ test('a response is read to its end however it is split, and a part of it is an 
   }
 })
 
+test('the buffer of a read may be overwritten, and later responses wait for their turn', async () => {
+  const data = Buffer.from(DELIMITED.join(''))
+  for (let size = 1; size <= data.length; size++) {
+    const [reader, shared] = [new ResponseReader(), Buffer.alloc(size)]
+    const first = reader.read()
+    for (let at = 0; at < data.length; at += size) {
+      reader.push(shared.subarray(0, data.copy(shared, 0, at)))
+      shared.fill('x')
+    }
+    reader.end()
+    for (const {body} of [await first, await reader.read(), await reader.read()]) {
+      assert.equal(body, 'hé!o\r\nworld')
+    }
+  }
+  for (let size = 1; size < DELIMITED[2].length; size++) {
+    const [reader, chunked] = [new ResponseReader(), Buffer.from(DELIMITED[2])]
+    const response = reader.read()
+    for (const part of [chunked.subarray(0, size), chunked.subarray(size)]) {
+      reader.push(part)
+      part.fill('x')
+    }
+    assert.equal((await response).body, 'hé!o\r\nworld')
+  }
+})
+
 test('a response can end its connection', async () => {
   for (const head of ['1.0 200', '1.1 200\r\nContent-Length: 2\r\nConnection: Close']) {
     const {body, keepAlive} = await readWhole(`HTTP/${head}\r\n\r\nOK`)
