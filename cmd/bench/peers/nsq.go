@@ -21,6 +21,7 @@ import (
 type nsqd struct {
 	address string
 	lookup  string // if set, workers connect to the nodes that it names
+	alone   bool   // the lookup names no other node
 	own     bool
 	tls     *tls.Config
 }

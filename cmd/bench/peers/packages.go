@@ -50,6 +50,23 @@ var pools = []library{
 	{variant("nsqmesh", "nsqmesh for Python, processes", startNsqmesh), "python-with-celery", "pool.py", "", "nsqmesh"},
 }
 
+// djangoBackends run the tasks of a Django project.
+var djangoBackends = []library{
+	{variant("redis-server", "Django with Celery", startRedis), "python-with-django", "django_worker.py", "django_publisher.py", "celery"},
+	{variant("nsqmesh", "Django with nsqmesh", startNsqmeshForResults), "python-with-django", "django_worker.py", "django_publisher.py", "nsqmesh"},
+}
+
+// startNsqmeshForResults adds the policies that Django's results need. They leave the topic of the tasks alone.
+func startNsqmeshForResults(v *server, l level) (broker, error) {
+	b, err := startNsqmesh(v, l)
+	if err != nil {
+		return nil, err
+	}
+	_, web := addressesOf(b)
+	return b, errors.Join(post(web+"/policy/set?pattern=bench-*", `{"replace":"/id"}`),
+		post(web+"/policy/set?pattern=bench-results", `{"message-ttl":"7d"}`))
+}
+
 // startLoneRedis has one Redis with fsync stand in for replicas, because Redis confirms before it replicates.
 func startLoneRedis(v *server, l level) (broker, error) {
 	if l == copies {
@@ -62,8 +79,10 @@ func startLoneRedis(v *server, l level) (broker, error) {
 type libraryLoad struct {
 	title string
 	level level
-	run   func(lib library, v *server, b broker, turn time.Duration) (programRun, error)
+	run   libraryWork
 }
+
+type libraryWork func(lib library, v *server, b broker, turn time.Duration) (programRun, error)
 
 var workerLoads = []libraryLoad{
 	{"in memory, ten handlers", memory, workingWith(10)},
@@ -77,6 +96,21 @@ var poolLoads = []libraryLoad{
 	{"ten children", memory, workingWith(10)},
 }
 
+var djangoLoads = []libraryLoad{
+	{"with fsync, enqueue", fsync, publishingWith(1, 1)},
+	{"run", fsync, workingWith(1)},
+	{"with results, enqueue", fsync, withResults(publishingWith(1, 1))},
+	{"with results, run", fsync, withResults(workingWith(1))},
+}
+
+// withResults makes a Django project keep the results of its tasks.
+func withResults(run libraryWork) libraryWork {
+	return func(lib library, v *server, b broker, turn time.Duration) (programRun, error) {
+		lib.argument += "+results"
+		return run(lib, v, b, turn)
+	}
+}
+
 func publisherLoads(l level, place string) []libraryLoad {
 	return []libraryLoad{
 		{place + ", one at a time", l, publishingWith(1, 1)},
@@ -87,7 +121,7 @@ func publisherLoads(l level, place string) []libraryLoad {
 
 // workingWith runs a worker, which publishes some thousands of jobs and then handles them. It tries
 // again with more until they last at least half a turn, because a short run is slower while code is being compiled.
-func workingWith(handlers int) func(library, *server, broker, time.Duration) (programRun, error) {
+func workingWith(handlers int) libraryWork {
 	return func(lib library, v *server, b broker, turn time.Duration) (programRun, error) {
 		for thousands := 1; ; {
 			run, err := lib.runProgram(lib.worker, v, b, patience+10*turn, handlers, thousands)
@@ -100,7 +134,7 @@ func workingWith(handlers int) func(library, *server, broker, time.Duration) (pr
 }
 
 // publishingWith runs a publisher. A backlog grows meanwhile, so it gets only half a turn.
-func publishingWith(callers, jobsInCall int) func(library, *server, broker, time.Duration) (programRun, error) {
+func publishingWith(callers, jobsInCall int) libraryWork {
 	return func(lib library, v *server, b broker, turn time.Duration) (programRun, error) {
 		return lib.runProgram(lib.publisher, v, b, patience+turn, callers, jobsInCall, turn.Seconds()/2)
 	}
@@ -142,7 +176,7 @@ func (r programRun) cellWithMemory(peer programRun) string {
 	return fmt.Sprintf("%s, %.0f MB", r.cell(peer), r.last.Memory/1e6)
 }
 
-// measurePackages prints a table for workers, two for publishers and one for pools, and returns the systems.
+// measurePackages prints a table for workers, two for publishers, one for pools and one for Django, and returns the systems.
 func measurePackages(w io.Writer, chosen *regexp.Regexp, rounds int, turn time.Duration) (measured []system) {
 	choose := func(all []library) (here []library) {
 		for _, lib := range all {
@@ -155,13 +189,14 @@ func measurePackages(w io.Writer, chosen *regexp.Regexp, rounds int, turn time.D
 	turn = cmp.Or(turn, packagesTurn)
 	fmt.Fprint(w, "\n`packages`: jobs a second, their ratio to BullMQ, and the CPU for a job in the program and in the servers. "+
 		"For replicas, BullMQ and Celery have one Redis with fsync. "+
-		"A pool has its ratio to Celery, and the CPU and the proportional set size of all its processes.\n")
+		"A pool has its ratio to Celery, and the CPU and the proportional set size of all its processes. Django has its ratio to Celery too.\n")
 	here, peer := choose(libraries), libraries[0].name
 	libraryTable{"worker", workerLoads, peer, programRun.cell}.print(w, here, rounds, turn)
 	here = slices.DeleteFunc(here, func(lib library) bool { return lib.publisher == "" })
 	libraryTable{"publisher", publisherLoads(memory, "in memory"), peer, programRun.cell}.print(w, here, rounds, turn)
 	libraryTable{"publisher", publisherLoads(copies, "three replicas"), peer, programRun.cell}.print(w, here, rounds, turn)
 	libraryTable{"pool", poolLoads, pools[0].name, programRun.cellWithMemory}.print(w, choose(pools), rounds, turn)
+	libraryTable{"project", djangoLoads, djangoBackends[0].name, programRun.cell}.print(w, choose(djangoBackends), rounds, turn)
 	return measured
 }
 

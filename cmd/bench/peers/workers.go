@@ -59,8 +59,8 @@ var workerSystems = []struct {
 	systems    []system
 }{
 	{"memory of one node", []system{
-		variant("nsqmesh", "nsqmesh", startMeshWithoutPolicy),
-		variant("nsqd", "nsqd with nsqlookupd", startNsqdWithLookup),
+		variant("nsqmesh", "nsqmesh", nodeCount(clusterNodes).startMeshWithoutPolicy),
+		variant("nsqd", "nsqd with nsqlookupd", nodeCount(clusterNodes).startNsqdWithLookup),
 		variant("nats-server", "NATS JetStream", jetStream{transient: true}.start),
 		variant("rabbitmq-server", "RabbitMQ, classic queue", startRabbitTransient),
 	}},

@@ -8,12 +8,15 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-// startMeshWithoutPolicy starts three nodes with the default settings.
-func startMeshWithoutPolicy(v *server, _ level) (broker, error) {
+// nodeCount starts systems with that number of nodes.
+type nodeCount int
+
+// startMeshWithoutPolicy starts nodes with the default settings.
+func (count nodeCount) startMeshWithoutPolicy(v *server, _ level) (broker, error) {
 	seed, _ := freeAddress()
 	var c cluster
 	var lookups []string
-	for i := range clusterNodes {
+	for i := range int(count) {
 		n, err := startMeshNode(v, i, seed)
 		if err == nil {
 			err = createChannels(n.web, v.setup)
@@ -21,18 +24,19 @@ func startMeshWithoutPolicy(v *server, _ level) (broker, error) {
 		if err != nil {
 			return nil, err
 		}
+		n.alone = count == 1
 		c.nodes, lookups = append(c.nodes, n), append(lookups, n.ownLookup)
 	}
 	for _, lookup := range lookups {
-		if err := awaitProducers(lookup); err != nil {
+		if err := count.awaitProducers(lookup); err != nil {
 			return nil, err
 		}
 	}
 	return c, nil
 }
 
-// startNsqdWithLookup starts three nsqds, to all of which each worker connects.
-func startNsqdWithLookup(v *server, _ level) (broker, error) {
+// startNsqdWithLookup starts nsqds, to all of which each worker connects.
+func (count nodeCount) startNsqdWithLookup(v *server, _ level) (broker, error) {
 	registrations, _ := freeAddress()
 	lookup, _ := freeAddress()
 	err := v.run(registrations, nil, "nsqlookupd", "--tcp-address="+registrations, "--http-address="+lookup, "--broadcast-address=127.0.0.1")
@@ -40,7 +44,7 @@ func startNsqdWithLookup(v *server, _ level) (broker, error) {
 		return nil, err
 	}
 	var c cluster
-	for i := range clusterNodes {
+	for i := range int(count) {
 		n, web, err := startNSQ(v, fmt.Sprint("n", i), "nsqd", "--lookupd-tcp-address="+registrations)
 		if err == nil {
 			err = createChannels(web, v.setup)
@@ -48,21 +52,21 @@ func startNsqdWithLookup(v *server, _ level) (broker, error) {
 		if err != nil {
 			return nil, err
 		}
-		n.lookup = lookup
+		n.lookup, n.alone = lookup, count == 1
 		c.nodes = append(c.nodes, n)
 	}
-	return c, awaitProducers(lookup)
+	return c, count.awaitProducers(lookup)
 }
 
 // awaitProducers waits until a lookup names all nodes for the first topic.
-func awaitProducers(lookup string) error {
+func (count nodeCount) awaitProducers(lookup string) error {
 	return retry(func() error {
 		var answer api.Lookup
 		if err := get("http://"+lookup+"/lookup?topic="+firstSubscription.topic, &answer); err != nil {
 			return err
 		}
-		if len(answer.Producers) != clusterNodes {
-			return fmt.Errorf("the lookup names %d of %d nodes", len(answer.Producers), clusterNodes)
+		if len(answer.Producers) != int(count) {
+			return fmt.Errorf("the lookup names %d of %d nodes", len(answer.Producers), count)
 		}
 		return nil
 	})
@@ -91,7 +95,7 @@ func (n nsqd) work(s subscription, w worker, handle func([]byte)) (stop func(), 
 	c.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error { handle(m.Body); return nil }), w.handlers)
 	if n.lookup == "" {
 		err = c.ConnectToNSQD(n.address)
-	} else if err = c.ConnectToNSQLookupd(n.lookup); err == nil && c.Stats().Connections != clusterNodes {
+	} else if err = c.ConnectToNSQLookupd(n.lookup); err == nil && !n.alone && c.Stats().Connections != clusterNodes {
 		err = fmt.Errorf("a worker has connected to %d of %d nodes", c.Stats().Connections, clusterNodes)
 	}
 	// go-nsq rounds each connection's share down, which would leave handlers idle, or nodes unserved for seconds.
