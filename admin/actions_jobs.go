@@ -21,14 +21,15 @@ var (
 	errInvalidDue       = &apiError{http.StatusBadRequest, "INVALID_DUE: the due time must not be in the past"}
 	errJobChanged       = &apiError{http.StatusConflict, "JOB_CHANGED: the job was finished, cancelled or rescheduled meanwhile"}
 	errJobRuns          = &apiError{http.StatusConflict, "JOB_CHANGED: a consumer has the job now"}
-	errNoJob            = &apiError{http.StatusConflict, "NO_REPLACE: the message has no id in a field that its topic's setting replace names"}
+	errNoJob            = &apiError{http.StatusConflict, "NO_REPLACE: the message has no id in a field that its topic's setting replace or unique names"}
+	errJobIsUnique      = &apiError{http.StatusConflict, "NO_REPLACE: a job of a topic with unique cannot be rescheduled; cancel it, and publish it again"}
 	errCannotReschedule = errors.New("its release is too old for this; publish the job again with a new delay")
 )
 
 // dueSlack is how far in the past a due time may be, since "now" is past when it arrives.
 const dueSlack = time.Minute
 
-// Job returns the unfinished message with an id, which must hold a job of a topic with replace.
+// Job returns the unfinished message with an id, which must hold a job of a topic with replace or unique.
 func (a *Admin) Job(ctx context.Context, topic, id string) (*api.FoundMessage, error) {
 	q := Params("topic", topic, "id", id, "no_jobs", "true", "max", "1")
 	q["state"] = []string{api.Waiting, api.Deferred, api.InFlight}
@@ -116,6 +117,8 @@ func (p *planner) planJob(ctx context.Context) {
 	}
 	runs := slices.ContainsFunc(job.Places, isInFlight)
 	switch {
+	case p.act.Kind == RescheduleJob && !p.rules(ctx, p.act.Topic).For(p.act.Topic).Unique.IsZero():
+		p.refused = errJobIsUnique
 	case runs && p.act.Kind == RescheduleJob:
 		p.refused = errJobRuns
 	case runs:

@@ -416,7 +416,7 @@ func (p *planner) planDropWaiting(ctx context.Context) {
 		}
 	}
 	p.labelDeadLetters(ctx)
-	if channel != "" && len(p.act.IDs) > 0 && !p.rules(ctx, topic).For(topic).Replace.IsZero() {
+	if channel != "" && len(p.act.IDs) > 0 && !p.rules(ctx, topic).For(topic).JobField().IsZero() {
 		p.plan.Notes = append(p.plan.Notes, "a dropped job stays due in the other channels; a cancel removes it from all")
 	}
 }
@@ -456,6 +456,12 @@ func (p *planner) planMove(ctx context.Context) {
 	p.plan.Notes = append(p.plan.Notes, OverflowWarnings(rules, p.act.To)...) // as a note, it makes no command ask
 	if !from.Replace.IsZero() {
 		p.plan.Notes = append(p.plan.Notes, fmt.Sprintf("a cancel or reschedule in %s no longer reaches a job that was moved", p.act.Topic))
+	}
+	if !from.Unique.IsZero() {
+		p.plan.Notes = append(p.plan.Notes, fmt.Sprintf("a job that was moved frees its id in %s, and a cancel there no longer reaches it", p.act.Topic))
+	}
+	if !to.Unique.IsZero() {
+		p.plan.Notes = append(p.plan.Notes, fmt.Sprintf("a moved message runs even if a job of %s has its id, or that was cancelled there", p.act.To))
 	}
 	if !to.Replace.IsZero() {
 		p.plan.Notes = append(p.plan.Notes, fmt.Sprintf("a moved message replaces no job of %s, and runs even if its id was cancelled there", p.act.To))
@@ -542,7 +548,7 @@ func (p *planner) planForget(ctx context.Context) {
 		p.plan.AddDrop(api.Drop{Messages: n, Text: text})
 	}
 	if homes := risk.HomeOf; len(homes) > 0 {
-		p.plan.Ends = []string{fmt.Sprintf("%s is the home of %s: order by key, dedupe and replace no longer cover what it has stored", m.Name, theTopics(homes))}
+		p.plan.Ends = []string{fmt.Sprintf("%s is the home of %s: order by key, dedupe, replace and unique no longer cover what it has stored", m.Name, theTopics(homes))}
 	}
 }
 

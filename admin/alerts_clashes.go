@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// replace and schedule fail without an error for any client, so these conditions look for what turns them off.
+// replace, unique and schedule fail without an error for any client, so these conditions look for what turns them off.
 
 // fileGroup is a group of nodes whose config files have the same policies.
 type fileGroup struct {
@@ -37,7 +37,7 @@ func (s *MeshState) fileGroups() (groups []fileGroup) {
 	return groups
 }
 
-// hasClashes returns an alert for each setting that turns replace or schedule off, and for config files that disagree on them.
+// hasClashes returns an alert for each setting that turns replace, unique or schedule off, and for config files that disagree on them.
 func hasClashes(s *MeshState) (list []Alert) {
 	groups := s.fileGroups()
 	for _, text := range describeClashes(groups, true) {
@@ -50,7 +50,7 @@ func hasClashes(s *MeshState) (list []Alert) {
 }
 
 // disagreementAlerts compares each group's config files with those of the first group that has a
-// permanent node, and returns an alert wherever they differ in replace or schedule.
+// permanent node, and returns an alert wherever they differ in replace, unique or schedule.
 func disagreementAlerts(groups []fileGroup) (list []Alert) {
 	first := slices.IndexFunc(groups, func(g fileGroup) bool { return g.permanent })
 	for i, g := range groups {
@@ -59,6 +59,17 @@ func disagreementAlerts(groups []fileGroup) (list []Alert) {
 		}
 		differ := fmt.Sprintf("the config files of %s differ from those of %s", JoinNames(g.nodes), JoinNames(groups[first].nodes))
 		onReplace, onSchedule := groups[first].rules.Disagreements(g.rules)
+		var onUnique []string
+		onReplace = slices.DeleteFunc(onReplace, func(topics string) bool {
+			differsInUnique := groups[first].rules.ForPattern(topics).Unique != g.rules.ForPattern(topics).Unique
+			if differsInUnique {
+				onUnique = append(onUnique, topics)
+			}
+			return differsInUnique
+		})
+		if len(onUnique) > 0 {
+			list = append(list, Alert{Text: differ + " in unique for " + JoinNames(onUnique) + ", so a job may be stored twice, and a cancel may miss it"})
+		}
 		if len(onReplace) > 0 {
 			list = append(list, Alert{Text: differ + " in replace for " + JoinNames(onReplace) + ", so a reschedule or cancel may miss its job"})
 		}
@@ -116,16 +127,20 @@ func (s *MeshState) missingFields(setting string) map[string]string {
 	return byTopic
 }
 
-// lacksJobIDs returns an alert for each topic with replace whose publishers send no ids. A topic that
-// stores some ids may mix jobs with and without one on purpose, so it gets only a note.
+// lacksJobIDs returns an alert for each topic with replace or unique whose publishers send no ids. A topic
+// that stores some ids may mix jobs with and without one on purpose, so it gets only a note.
 func lacksJobIDs(s *MeshState) (list []Alert) {
-	fields := s.missingFields(policy.ReplaceSetting)
-	for _, topic := range slices.Sorted(maps.Keys(fields)) {
-		if s.storesJobIDs(topic) {
-			continue
+	for _, c := range []struct{ setting, effect string }{
+		{policy.ReplaceSetting, "cannot be rescheduled or cancelled"},
+		{policy.UniqueSetting, "are never left out, and cannot be cancelled"},
+	} {
+		fields := s.missingFields(c.setting)
+		for _, topic := range slices.Sorted(maps.Keys(fields)) {
+			if !s.storesJobIDs(topic) {
+				text := fmt.Sprintf("no recent body has an id for %s=%s, so those jobs %s", c.setting, fields[topic], c.effect)
+				list = append(list, Alert{Topic: topic, Text: text})
+			}
 		}
-		text := fmt.Sprintf("no recent body has an id for replace=%s, so those jobs cannot be rescheduled or cancelled", fields[topic])
-		list = append(list, Alert{Topic: topic, Text: text})
 	}
 	return list
 }
@@ -135,17 +150,16 @@ func (s *MeshState) storesJobIDs(topic string) bool {
 	return t != nil && t.JobIDs > 0
 }
 
-// jobIDNotes returns a note for each field of replace that only the older jobs of some topics have.
-func (s *MeshState) jobIDNotes() (notes []string) {
+// jobIDNotes returns a note for each field of replace or unique that only the older jobs of some topics have.
+func (s *MeshState) jobIDNotes(setting, effect string) (notes []string) {
 	byField := map[string][]string{}
-	for topic, field := range s.missingFields(policy.ReplaceSetting) {
+	for topic, field := range s.missingFields(setting) {
 		if s.storesJobIDs(topic) {
 			byField[field] = withNames(byField[field], topic)
 		}
 	}
 	for _, field := range slices.Sorted(maps.Keys(byField)) {
-		notes = append(notes, fmt.Sprintf("no recent body in %s has an id for replace=%s, so those jobs replace no others, "+
-			"and cannot be rescheduled or cancelled", theTopics(byField[field]), field))
+		notes = append(notes, fmt.Sprintf("no recent body in %s has an id for %s=%s, so those jobs %s", theTopics(byField[field]), setting, field, effect))
 	}
 	return notes
 }
@@ -153,7 +167,9 @@ func (s *MeshState) jobIDNotes() (notes []string) {
 // fieldNotes returns notes on fields that may not work as meant. A wide pattern for key or dedupe often covers topics
 // that do not need it, so these are no alerts.
 func (s *MeshState) fieldNotes() []string {
-	notes := append(describeClashes(s.fileGroups(), false), s.jobIDNotes()...)
+	notes := slices.Concat(describeClashes(s.fileGroups(), false),
+		s.jobIDNotes(policy.ReplaceSetting, "replace no others, and cannot be rescheduled or cancelled"),
+		s.jobIDNotes(policy.UniqueSetting, "are never left out, and cannot be cancelled"))
 	for _, c := range []struct{ setting, effect string }{
 		{policy.Key, "those messages share one key"},
 		{policy.Dedupe, "repeated publishes are stored"},

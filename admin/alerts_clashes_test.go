@@ -83,3 +83,13 @@ func TestJobsWithoutIDsAreOnlyANoteWhileTheTopicStoresIDs(t *testing.T) {
 		}
 	})
 }
+
+func TestAlertOnJobsWithoutIDsNamesUnique(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		f := newFakeFleet(2, encodeTopics(api.Topic{Name: "jobs", MissingFields: map[string]string{"unique": "/id"}}))
+		alerts := laterState(t, f.admin()).Overview().Alerts
+		if len(alerts) != 1 || !strings.Contains(alerts[0].Text, "unique=/id") || strings.Contains(alerts[0].Text+alerts[0].Next, "replace") {
+			t.Errorf("got %+v, want one alert that speaks only of unique", alerts)
+		}
+	})
+}

@@ -75,7 +75,7 @@ const (
 	// keep theirs.
 	Retry Kind = "retry"
 
-	// CancelJob removes the job in the one message of IDs from all channels of a topic with replace.
+	// CancelJob removes the job in the one message of IDs from all channels of a topic with replace or unique.
 	CancelJob Kind = "cancel-job"
 
 	// RescheduleJob makes that job due at Due in all channels, unless it has changed or runs.

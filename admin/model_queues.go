@@ -145,11 +145,11 @@ type TopicRow struct {
 	// Tombstoned names the nodes that lookups of the topic leave out.
 	Tombstoned []string `json:"tombstoned"`
 
-	// Duplicates counts the publishes that dedupe has left out, since the start.
+	// Duplicates counts the publishes that dedupe or unique has left out, since the start.
 	Duplicates int64 `json:"duplicates"`
 
-	// WithoutID counts the publishes whose bodies lack the field of dedupe or replace, since the
-	// start.
+	// WithoutID counts the publishes whose bodies lack the field of dedupe, replace or unique, since
+	// the start.
 	WithoutID int64 `json:"without_id"`
 
 	// OtherBodies counts the duplicates whose bodies differ from the stored one, since the start.
@@ -159,7 +159,7 @@ type TopicRow struct {
 	// start.
 	ForgottenIDs int64 `json:"forgotten_ids"`
 
-	// JobIDs counts the ids that the setting replace has in memory now.
+	// JobIDs counts the ids that the setting replace or unique has in memory now.
 	JobIDs int64 `json:"job_ids"`
 
 	// Refusals says why publishes are refused, or were in the last minute.

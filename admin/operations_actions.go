@@ -25,7 +25,7 @@ var anyAction = openapi.OneOf{Of: Action{}, Field: "kind", Variants: []openapi.V
 	variant(Requeue, "topic channel", "ids client nodes", "Requeue messages in flight: `ids`, those of `client`, or all"),
 	variant(ReleaseMessage, "topic channel ids", "nodes", "Make deferred messages, or those in flight, wait for a consumer now"),
 	variant(Retry, "topic channel", "nodes", "End the delays of all messages that wait for a retry"),
-	variant(CancelJob, "topic ids", "", "Cancel the job in one message of a topic with `replace`, in all channels"),
+	variant(CancelJob, "topic ids", "", "Cancel the job in one message of a topic with `replace` or `unique`, in all channels"),
 	variant(RescheduleJob, "topic ids due", "", "Give the job in one message of a topic with `replace` another due time, unless it has changed"),
 	variant(Move, "topic channel to", "ids client nodes", "Move messages in flight to another topic"),
 	variant(MoveWaiting, "topic to", "channel ids timestamps nodes", "Move waiting messages to another topic: `ids`, or all"),

@@ -47,7 +47,7 @@ type Safety struct {
 	// nsqds or by their config files.
 	WeakerOn []string `json:"weaker_on"`
 
-	// Home is null unless the policy has key, dedupe, replace, schedule or home.
+	// Home is null unless the policy has key, dedupe, replace, unique, schedule or home.
 	Home *Home `json:"home"`
 
 	// Move is the progress of stored messages to another journal. It is absent unless they move.

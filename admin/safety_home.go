@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// Home is the one journal or node that stores all publishes of a topic with key, dedupe, replace or schedule.
+// Home is the one journal or node that stores all publishes of a topic with key, dedupe, replace, unique or schedule.
 type Home struct {
 	// Journal is the id of the replicated journal. It is empty if the home is a single node.
 	Journal string `json:"journal"`

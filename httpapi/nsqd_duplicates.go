@@ -11,7 +11,7 @@ import (
 // maxPositions limits the bytes of api.DuplicatePositionsHeader. Proxies refuse an answer with more than about 4 kB of headers.
 const maxPositions = 3000
 
-// publishAnswer returns the answer to a batch that was accepted. It is that of a stock nsqd unless dedupe has left something out.
+// publishAnswer returns the answer to a batch that was accepted. It is that of a stock nsqd unless dedupe or unique has left something out.
 func publishAnswer(batch []message.Message) any {
 	var count [message.OtherBody + 1]int
 	for i := range batch {

@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node"
 )
 
-// A publish or cancel may name its epoch, as EPOCH does over TCP. A topic with replace then refuses the tries that its
+// A publish or cancel may name its epoch, as EPOCH does over TCP. A topic with replace or unique then refuses the tries that its
 // client has given up, so that none of them can undo a later call.
 
 var errCancelHungUp = &apiError{http.StatusConflict,

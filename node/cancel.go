@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// Cancel removes the unfinished messages with an id from all channels of a topic with the setting replace, wherever its
+// Cancel removes the unfinished messages with an id from all channels of a topic with replace or unique, wherever its
 // home is. It waits and fails like a publish, so after an error the messages may be cancelled all the same.
 func (n *Node) Cancel(ctx context.Context, topic, id string) (message.Cancellation, error) {
 	return n.CancelInEpoch(ctx, fence.Epoch{}, topic, id)
@@ -39,10 +39,10 @@ func (n *Node) topicForForwardedCancel(b transfer.Batch) (*queue.Topic, error) {
 }
 
 // topicForCancel returns a topic once a home has been chosen for it, or queue.ErrNoReplace if it is
-// ephemeral or lacks the setting replace. It creates a missing topic like a publish, because this
+// ephemeral or lacks replace and unique. It creates a missing topic like a publish, because this
 // node may not have heard yet of the first publish at another.
 func (n *Node) topicForCancel(name string) (*queue.Topic, error) {
-	if n.policies.For(name).Replace.IsZero() || names.Ephemeral(name) {
+	if n.policies.For(name).JobField().IsZero() || names.Ephemeral(name) {
 		return nil, queue.ErrNoReplace
 	}
 	t, err := n.Topic(name)

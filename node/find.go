@@ -12,7 +12,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// FindJob returns the latest unfinished message with an id in a topic with the setting replace, wherever its home is, or
+// FindJob returns the latest unfinished message with an id in a topic with replace or unique, wherever its home is, or
 // nil. The answer includes every publish and cancel that any node had acknowledged before the call; a node that cannot
 // be sure of that fails. If the message is a dead letter, origins says where it has failed. FindJob creates no topic.
 func (n *Node) FindJob(ctx context.Context, topic, id string) (_ *message.Message, origins []queue.Letter, _ error) {
@@ -44,13 +44,13 @@ func (n *Node) finder() transfer.Finder {
 func (n *Node) findJobHere(topic, typed string) (*message.Message, error) {
 	n.broker.AwaitSync() // until then the topic may have been deleted, or its home given up
 	limits := n.policies.For(topic)
-	if limits.Replace.IsZero() || names.Ephemeral(topic) {
+	if limits.JobField().IsZero() || names.Ephemeral(topic) {
 		return nil, queue.ErrNoReplace
 	}
 	if err := queue.CheckOpen(topic, &limits); err != nil {
 		return nil, err
 	}
-	id, err := limits.Replace.ParseValue(typed)
+	id, err := limits.JobField().ParseValue(typed)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", queue.ErrNoField, err)
 	}

@@ -23,7 +23,7 @@ func (p *Pages) jobActions(v *visit, m api.FoundMessage) (all []link) {
 			all = append(all, link{Label: label, Of: "the job " + m.JobID, Path: p.actionLink(kind, "topic", m.Topic, "id", m.ID)})
 		}
 	}
-	if !hasState(m, api.InFlight) {
+	if !hasState(m, api.InFlight) && !v.mesh.HasUnique(m.Topic) {
 		add(admin.RescheduleJob, "Reschedule")
 	}
 	add(admin.CancelJob, "Cancel")

@@ -6,8 +6,11 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
-// duplicateTiles count the publishes that a topic with dedupe has left out.
+// duplicateTiles count the publishes that a topic with dedupe or unique has left out.
 func duplicateTiles(t *admin.TopicDetail) []tile {
+	if t.Sets("unique") {
+		return []tile{{Name: "Duplicates", Value: formatCount(t.Duplicates), Note: "left out by unique"}}
+	}
 	if t.Duplicates == 0 && !t.Sets("dedupe") {
 		return nil
 	}

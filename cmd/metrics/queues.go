@@ -67,14 +67,14 @@ func (s *scrape) topic(t *api.Topic) {
 	counter(s, "topic_refused_publishes_total", "Publishes rejected because the topic or one of its channels was at max-depth, or its pattern at max-bytes.",
 		t.Refused, labels...)
 	if t.Duplicates+t.WithoutID+t.RememberedIDs+t.ForgottenIDs > 0 {
-		counter(s, "topic_duplicate_messages_total", "Published messages that dedupe has left out. Absent while dedupe has nothing to count.", t.Duplicates, labels...)
-		counter(s, "topic_messages_without_id_total", "Published messages whose bodies lack the field of dedupe or replace, which then ignores them.", t.WithoutID, labels...)
+		counter(s, "topic_duplicate_messages_total", "Published messages that dedupe or unique has left out. Absent while there is nothing to count.", t.Duplicates, labels...)
+		counter(s, "topic_messages_without_id_total", "Published messages whose bodies lack the field of dedupe, replace or unique, which then ignores them.", t.WithoutID, labels...)
 		counter(s, "topic_other_body_duplicates_total", "Duplicates whose bodies differ from the stored message with their id.", t.OtherBodies, labels...)
 		gauge(s, "topic_remembered_ids", "Ids that dedupe has in memory.", t.RememberedIDs, labels...)
 		counter(s, "topic_forgotten_ids_total", "Ids that dedupe-max-ids has pushed out before the end of their window.", t.ForgottenIDs, labels...)
 	}
 	if t.JobIDs+t.ReplacedCount+t.CancelledCount > 0 {
-		gauge(s, "topic_job_ids", "Ids that replace has in memory. Absent while replace has nothing to count.", t.JobIDs, labels...)
+		gauge(s, "topic_job_ids", "Ids that replace or unique has in memory. Absent while there is nothing to count.", t.JobIDs, labels...)
 		counter(s, "topic_replaced_messages_total", "Unfinished messages that a later publish with their id has replaced.", t.ReplacedCount, labels...)
 		counter(s, "topic_cancelled_messages_total", "Unfinished messages that were cancelled by their id.", t.CancelledCount, labels...)
 	}

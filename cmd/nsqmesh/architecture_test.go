@@ -102,7 +102,7 @@ var allowedImports = map[string][]string{
 	"node/internal/attempts":      {"httpapi/api", "node/message"},
 	"node/internal/fieldcheck":    {"node/internal/dedupe", "node/message", "node/policy"},
 	"node/internal/dedupe":        {"node/message", "node/seeded"},
-	"node/internal/replace":       {"node/journal", "node/message"},
+	"node/internal/replace":       {"node/internal/optional", "node/journal", "node/message"},
 	"node/internal/durable":       {"node/internal/optional", "node/internal/dedupe", "node/internal/replace", "node/files", "httpapi/api", "node/internal/search", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/seeded", "node/backup"},
 	"admin/pages/browser":         {},
 	"admin/internal/fresh":        {},

@@ -11,8 +11,8 @@ import (
 )
 
 const cancelManual = `nsqmesh message cancel removes a job from all channels, by the id in its body.
-It needs the setting replace on the topic, and the right to publish. To
-reschedule a job, publish it again.
+It needs the setting replace or unique on the topic, and the right to publish.
+Under replace, you reschedule a job by publishing it again.
 
 usage: nsqmesh message cancel [options] TOPIC ID
 

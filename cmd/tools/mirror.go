@@ -48,8 +48,8 @@ may be duplicated and out of order. If a topic keeps its name,
 --nsqd-tcp-address reads only the messages of that node, not those that others
 would relay to it.
 
-A topic with dedupe leaves out the copies whose ids it has seen, unless they
-come from one of its mesh's dead-letter topics.
+A topic with dedupe or unique leaves out the copies whose ids it knows, unless
+they come from one of its mesh's dead-letter topics.
 
 On a topic with key or replace, run one mirror with --max-in-flight=1. Otherwise
 copies can overtake each other, and an older version of a job can replace the
@@ -114,7 +114,7 @@ func (t *mirrorTool) run(ctx context.Context, words []string, std cli.Stdio) err
 		defer pool.close()
 		pool.sourceTopic, pools[topic] = topic, pool
 		pool.onFirstDuplicate = func() {
-			t.source.console.Say("%s has dedupe: a message with an id that it has seen is finished without a copy, unless it is a dead letter",
+			t.source.console.Say("%s has dedupe or unique: a message with an id that it knows is finished without a copy, unless it is a dead letter",
 				t.destinationOf(topic))
 		}
 	}

@@ -43,11 +43,11 @@ usage: nsqmesh policy list [TOPIC]    all policies, or those of a topic
     nsqmesh policy change nightly schedule='CRON_TZ=Europe/Berlin 30 2 * * *'
         publish a message each night; the answer shows the next three times
 
-    nsqmesh policy change reports replace=/job schedule='
+    nsqmesh policy change reports unique=/job schedule='
         0 6 * * MON-FRI {"job": "sales"}
         off @every 1h {"job": "sync"}'
         two periodic jobs with bodies, of which one is switched off; a tick
-        replaces the unfinished one of its job
+        is left out while the last one of its job waits or runs
 
     nsqmesh policy info orders.eu
         most general first; for each setting, the most specific policy wins
@@ -66,7 +66,7 @@ answer shows how they were understood.
 // commonSettings are those that most users need, in the order of the help.
 var commonSettings = []string{
 	"durability", "replicas", "retry-delay", "max-attempts", "dead-letter-topic", "message-ttl", "max-depth", "retain",
-	"key", "dedupe", "replace", "schedule",
+	"key", "dedupe", "replace", "unique", "schedule",
 }
 
 // settingsHelp lists the common settings, and then the others by group.

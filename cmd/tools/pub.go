@@ -59,7 +59,7 @@ usage: nsqmesh pub [options] TOPIC [FILE...]
 All messages go to one node until it fails. --all publishes every message to
 every named node, as to_nsq does. If a node dies before it has acknowledged
 messages, they are published again elsewhere. None is lost, and the summary says
-how many may be duplicates, and how many a topic with dedupe has left out.
+how many may be duplicates, and how many dedupe or unique has left out.
 `
 
 func Pub() cli.Command {
@@ -352,7 +352,7 @@ type PubSummary struct {
 	Empty          int64            `json:"empty_skipped"`
 	NotUTF8        int64            `json:"not_utf8,omitempty"` // messages of a text that are not in UTF-8
 	MaybeDuplicate int64            `json:"maybe_twice"`
-	Duplicates     int64            `json:"duplicates,omitempty"` // that dedupe has left out; Messages includes them
+	Duplicates     int64            `json:"duplicates,omitempty"` // that dedupe or unique has left out; Messages includes them
 	OtherBodies    int64            `json:"duplicates_with_other_body,omitempty"`
 	Seconds        float64          `json:"seconds"`
 	PerSecond      float64          `json:"messages_per_second"`

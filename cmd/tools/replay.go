@@ -33,7 +33,7 @@ usage: nsqmesh channel replay [options] TOPIC --channel=CHANNEL --from=POINT
 ` + cli.PointHelp + `
 A replay also brings back messages that were dropped, replaced or cancelled.
 Publishing and consuming continue. At a terminal it asks before it creates a
-channel, skips messages, or redelivers those of a topic with replace.
+channel, skips messages, or redelivers those of a topic with replace or unique.
 `
 
 // Replay returns the command that moves a channel to another place in its topic.
@@ -101,7 +101,7 @@ func (t *replayTool) move(ctx context.Context, c *cluster.Cluster, act admin.Act
 			return r, err
 		}
 		topic, err := adm.Topic(ctx, act.Topic)
-		revivesJobs = r.Again > 0 && err == nil && topic.Sets(policy.ReplaceSetting)
+		revivesJobs = r.Again > 0 && err == nil && (topic.Sets(policy.ReplaceSetting) || topic.Sets(policy.UniqueSetting))
 	}
 	if revivesJobs {
 		warnings = append(warnings, api.ReplayRevives)

@@ -114,11 +114,14 @@ func (t topicInfo) printFacts(std cli.Stdio, p cli.Paint) {
 		add("unfinished", "%s lost, %s dead-lettered", cli.Grouped(lost), cli.Grouped(t.Lost.DeadLettered))
 	}
 	replaces := t.Sets(policy.ReplaceSetting)
-	if replaces || t.Replaced+t.Cancelled > 0 {
+	if t.Sets(policy.UniqueSetting) {
+		add("jobs", "%s in memory; %s left out by unique, %s cancelled, %s without an id",
+			cli.Plural(t.JobIDs, "id"), cli.Grouped(t.Duplicates), cli.Grouped(t.Cancelled), cli.Grouped(t.WithoutID))
+	} else if replaces || t.Replaced+t.Cancelled > 0 {
 		add("jobs", "%s in memory; %s replaced, %s cancelled, %s without an id",
 			cli.Plural(t.JobIDs, "id"), cli.Grouped(t.Replaced), cli.Grouped(t.Cancelled), cli.Grouped(t.WithoutID))
 	}
-	if t.Duplicates > 0 || (t.WithoutID > 0 && !replaces) {
+	if !t.Sets(policy.UniqueSetting) && (t.Duplicates > 0 || (t.WithoutID > 0 && !replaces)) {
 		add("duplicates", "%s left out, %s without an id", cli.Grouped(t.Duplicates), cli.Plural(t.WithoutID, "message"))
 	}
 	if t.OtherBodies > 0 {

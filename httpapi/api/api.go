@@ -116,7 +116,7 @@ type PolicyChange struct {
 	Ends []string `json:"ends,omitempty"`
 
 	// Doubts holds warnings that the change may be a mistake: a list looks mistyped, or a new field
-	// of key, dedupe or replace does not fit the stored messages.
+	// of key, dedupe, replace or unique does not fit the stored messages.
 	Doubts []string `json:"doubts,omitempty"`
 }
 

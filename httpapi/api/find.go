@@ -62,7 +62,7 @@ type FoundMessage struct {
 	Topic string `json:"topic"`
 	ID    string `json:"id"`
 
-	// JobID is the id in the body, as /cancel takes it. It is present only in a topic with replace.
+	// JobID is the id in the body, as /cancel takes it. It is present only in a topic with replace or unique.
 	JobID string `json:"job_id,omitempty"`
 
 	Timestamp time.Time `json:"timestamp"`

@@ -133,7 +133,7 @@ const NextHeader = "X-Nsqmesh-Next"
 // MissingHeader names the unreachable nodes whose messages are missing from a page of /messages.
 const MissingHeader = "X-Nsqmesh-Missing"
 
-// The answer to /pub and /mpub has these headers only if dedupe has left messages out.
+// The answer to /pub and /mpub has these headers only if dedupe or unique has left messages out.
 const (
 	// DuplicatesHeader holds the number of messages that were left out.
 	DuplicatesHeader = "X-Nsqmesh-Duplicates"

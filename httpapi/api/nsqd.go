@@ -105,10 +105,10 @@ type Topic struct {
 	// Lost counts the messages that were removed before any channel got them.
 	Lost Lost `json:"lost,omitzero"`
 
-	// Duplicates counts the published messages that dedupe has left out.
+	// Duplicates counts the published messages that dedupe or unique has left out.
 	Duplicates int64 `json:"duplicates,omitempty"`
 
-	// WithoutID counts the published messages whose bodies lack the field of dedupe or replace.
+	// WithoutID counts the published messages whose bodies lack the field of dedupe, replace or unique.
 	WithoutID int64 `json:"without_id,omitempty"`
 
 	// LessSafe counts the messages of the topic and its channels that are stored less safely than the
@@ -149,7 +149,7 @@ type Topic struct {
 	// RefusedWithoutField counts the publishes that require-fields has refused.
 	RefusedWithoutField int64 `json:"refused_without_field,omitempty"`
 
-	// MissingFields maps the setting key, dedupe or replace to the field that it names, if all bodies
+	// MissingFields maps the setting key, dedupe, replace or unique to the field that it names, if all bodies
 	// of the last ten minutes have lacked that field.
 	MissingFields map[string]string `json:"missing_fields,omitempty"`
 
@@ -159,7 +159,7 @@ type Topic struct {
 	// CancelledCount counts the unfinished messages that were cancelled.
 	CancelledCount int64 `json:"cancelled_count,omitempty"`
 
-	// JobIDs is the number of ids that replace has in memory now.
+	// JobIDs is the number of ids that replace or unique has in memory now.
 	JobIDs int64 `json:"job_ids,omitempty"`
 
 	// Restoring is set while the topic is closed to clients, until its restore from a backup is complete.
@@ -562,7 +562,7 @@ type MemoryBudget struct {
 	// Slows is set if a lack of memory has made consumers wait within the last minute.
 	Slows bool `json:"slows,omitempty"`
 
-	// Refuses is set if a lack of memory has refused deferred publishes, or new ids of replace,
+	// Refuses is set if a lack of memory has refused deferred publishes, or new ids of jobs,
 	// within the last minute.
 	Refuses bool `json:"refuses,omitempty"`
 

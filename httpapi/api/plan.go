@@ -170,7 +170,7 @@ func (c PolicyChange) Plan() Plan {
 // ReplayRevives is the note in the plan of a replay that redelivers messages.
 const ReplayRevives = "a replay also brings back messages that were dropped, replaced or cancelled"
 
-// SendBackRevives is the warning before dead letters return to a topic with replace.
+// SendBackRevives is the warning before dead letters return to a topic with replace or unique.
 const SendBackRevives = "this runs each job even if it was cancelled or rescheduled meanwhile, also after its newer version"
 
 // Plan returns the messages that a replay loses by skipping ahead. A node that does not answer is not moved, and loses

@@ -17,7 +17,7 @@ const (
 	// RefusedNoQuorum means that too few nodes are up for a replicated topic.
 	RefusedNoQuorum Reason = "no-quorum"
 
-	// RefusedNoHome means that the home of a topic with key, dedupe, replace or schedule is unavailable.
+	// RefusedNoHome means that the home of a topic with key, dedupe, replace, unique or schedule is unavailable.
 	RefusedNoHome Reason = "home"
 
 	// RefusedRestoring means that the topic is being restored from a backup.

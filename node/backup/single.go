@@ -77,6 +77,9 @@ func (p *plan) fitJobs(topic, old string, saved policy.Policy, was policy.Limits
 	if !was.Replace.IsZero() {
 		p.note("%s gets its jobs as they were, also those that were rescheduled or cancelled since the backup", topic)
 	}
+	if !was.Unique.IsZero() {
+		p.note("%s gets its jobs as they were, also those that were cancelled since the backup", topic)
+	}
 }
 
 // fitStorage adapts the saved durability, replicas and home of a topic to the mesh that it is restored into. It never

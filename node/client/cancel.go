@@ -25,7 +25,7 @@ const (
 // cancelResponse precedes the Cancellation in a node's answer.
 const cancelResponse = "CANCEL "
 
-// Cancel removes the unfinished job with an id from all channels of a topic, whose policy must have the setting replace.
+// Cancel removes the unfinished job with an id from all channels of a topic, whose policy must have replace or unique.
 // The id is the value of that field, without JSON's quotes and escapes, and has at most 4,096 bytes. Several fields
 // are written as in CSV, such as shop,7.
 //

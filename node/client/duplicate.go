@@ -1,6 +1,6 @@
 package client
 
-// Duplicate is a published message that the topic's dedupe has left out, because a message with its id is stored.
+// Duplicate is a published message that the topic's dedupe or unique has left out, because a message with its id is stored.
 type Duplicate struct {
 	Topic string
 

@@ -1,13 +1,13 @@
 package message
 
-// Repeat says whether dedupe has left a published message out as a duplicate. A successful publish
+// Repeat says whether dedupe or unique has left a published message out as a duplicate. A successful publish
 // stores it in each message of the caller's batch, so no layer needs a further result. It is sent
 // as a number, so the values must not change.
 type Repeat uint8
 
 const (
 	NoRepeat  Repeat = iota // it is stored
-	SameBody                // left out: an equal message is stored
+	SameBody                // left out: an equal message is stored, or unique has one with its id
 	OtherBody               // left out: a message with its id, but another body, is stored
 )
 

@@ -157,6 +157,9 @@ func (l Limits) replacesOtherThan(o Limits) bool {
 	return !l.Replace.IsZero() && l.Replace != o.Replace
 }
 
+// skipsOtherThan reports whether unique may leave out publishes under l that it stores under o.
+func (l Limits) skipsOtherThan(o Limits) bool { return !l.Unique.IsZero() && l.Unique != o.Unique }
+
 // DeletesSoonerThan reports whether l deletes idle channels that o does not.
 func (l Limits) DeletesSoonerThan(o Limits) bool {
 	return isTighter(l.ChannelIdleDelete, o.ChannelIdleDelete)

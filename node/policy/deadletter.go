@@ -14,6 +14,9 @@ func (f inForce) droppingLimits() (all [][]Effective) {
 	if l.replacesOtherThan(none) {
 		all = append(all, []Effective{f[ReplaceSetting]})
 	}
+	if l.skipsOtherThan(none) {
+		all = append(all, []Effective{f[UniqueSetting]})
+	}
 	if l.ExpiresSoonerThan(none) {
 		all = append(all, []Effective{f[MessageTTL]})
 	}
@@ -83,7 +86,7 @@ func (r Rules) letterNotes(c Change) (all []string) {
 		for _, limit := range own.matching(topic, channels).droppingLimits() {
 			switch e := limit[0]; {
 			case c.Set[DeadLetter] != topic && !slices.ContainsFunc(limit, isChanged): // the change does not concern it
-			case e.Setting == ReplaceSetting: // dead letters do not replace each other, wherever it is set
+			case e.Setting == ReplaceSetting, e.Setting == UniqueSetting: // neither applies to dead letters, wherever it is set
 			case own.isForSources(topic, limit):
 				all = append(all, fmt.Sprintf("%s of %s drops no dead letters; to limit those, set it for %s", e.Setting, e.Pattern, topic))
 			default:

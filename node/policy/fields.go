@@ -34,10 +34,13 @@ func setDedupeMaxIDs(l *Limits, text string) (string, error) {
 	return strconv.FormatInt(n, 10), nil
 }
 
-// MissingField returns the field of key, dedupe or replace that a body lacks, if there is one.
+// MissingField returns the field of key, dedupe, replace or unique that a body lacks, if there is one.
 func (l *Limits) MissingField(body string) (f field.Field, missing bool) {
-	for _, f := range [...]field.Field{l.Key, l.Dedupe, l.Replace} {
-		if _, presence := f.Value(body); !f.IsZero() && !presence.Given() {
+	for _, f := range [...]field.Field{l.Key, l.Dedupe, l.Replace, l.Unique} {
+		if f.IsZero() {
+			continue
+		}
+		if _, presence := f.Value(body); !presence.Given() {
 			return f, true
 		}
 	}

@@ -97,7 +97,7 @@ func (r Rules) EndsUnder(after Rules, pattern string) (all []string) {
 // guaranteeChecks has a function for each guarantee. It returns a warning if a change from now to
 // next ends that guarantee, and otherwise "".
 var guaranteeChecks = []func(now, next Limits) string{
-	endOfOrder, endOfDedupe, endOfReplace, endOfReschedules, endOfLongDelays, endOfSchedule, endOfRestore,
+	endOfOrder, endOfDedupe, endOfReplace, endOfUnique, endOfReschedules, endOfLongDelays, endOfSchedule, endOfRestore,
 }
 
 // endOfOrder returns a warning if a policy change ends the order by key, or the limit in flight for each key, or "".
@@ -129,10 +129,24 @@ func endOfDedupe(now, next Limits) string {
 
 // endOfReplace returns a warning if a policy change ends replace by a field, or "".
 func endOfReplace(now, next Limits) string {
-	if now.replacesOtherThan(next) {
-		return fmt.Sprintf("replace by %v ends, so jobs can no longer be rescheduled or cancelled by that id; the stored ones stay due", now.Replace)
+	switch {
+	case !now.replacesOtherThan(next):
+		return ""
+	case next.Unique == now.Replace:
+		return fmt.Sprintf("replace by %v ends, so jobs can no longer be rescheduled, and unique leaves out their newer versions", now.Replace)
 	}
-	return ""
+	return fmt.Sprintf("replace by %v ends, so jobs can no longer be rescheduled or cancelled by that id; the stored ones stay due", now.Replace)
+}
+
+// endOfUnique returns a warning if a policy change ends unique by a field, or "".
+func endOfUnique(now, next Limits) string {
+	switch {
+	case !now.skipsOtherThan(next):
+		return ""
+	case next.Replace == now.Unique:
+		return fmt.Sprintf("unique by %v ends, so a publish replaces the waiting job with its id, and may run beside a running one", now.Unique)
+	}
+	return fmt.Sprintf("unique by %v ends, so jobs with the same id are all stored, and can no longer be cancelled by it", now.Unique)
 }
 
 // endOfReschedules returns a warning if a policy change makes dedupe skip reschedules, or "".
@@ -147,7 +161,7 @@ func endOfReschedules(now, next Limits) string {
 const defaultReqTimeout = time.Hour
 
 // endOfLongDelays returns a warning if max-defer loses its effect because a topic is no longer durable, or "". That is
-// easy to miss if only replace or schedule has made it durable.
+// easy to miss if only replace, unique or schedule has made it durable.
 func endOfLongDelays(now, next Limits) string {
 	if now.Durable() && !next.Durable() && next.MaxDefer > defaultReqTimeout {
 		return fmt.Sprintf("a memory topic refuses delays beyond --max-req-timeout, despite max-defer=%s; durability=disk keeps them possible",

@@ -3,29 +3,53 @@ package policy
 import (
 	"fmt"
 	"slices"
+
+	"github.com/nsqmesh/nsqmesh/node/field"
 )
 
-// This file says what other settings do to replace and schedule, so that commands and pages can warn of it.
+// This file says what other settings do to replace, unique and schedule, so that commands and pages can warn of it.
 
-// Clash describes settings that work against replace or schedule.
+// JobField returns the field that holds the id by which a job is found and cancelled: that of replace or of unique. It
+// is zero without either.
+func (l Limits) JobField() field.Field {
+	if l.Unique.IsZero() {
+		return l.Replace
+	}
+	return l.Unique
+}
+
+// jobSetting returns the name of the setting that JobField comes from.
+func (l Limits) jobSetting() string {
+	if l.Unique.IsZero() {
+		return ReplaceSetting
+	}
+	return UniqueSetting
+}
+
+// setsJobField reports whether a rule sets replace or unique, if only to off.
+func (r Rule) setsJobField() bool {
+	return r.Policy[ReplaceSetting] != "" || r.Policy[UniqueSetting] != ""
+}
+
+// Clash describes settings that work against replace, unique or schedule.
 type Clash struct {
 	// Topics is the name or pattern of the affected topics.
 	Topics string
 
 	Text string
 
-	// Disables is set if replace or schedule has no effect at all. Otherwise it fails only for some
+	// Disables is set if that setting has no effect at all. Otherwise it fails only for some
 	// publishes or ticks.
 	Disables bool
 }
 
-// Clashes returns each way in which the rules keep replace or schedule from working. It leaves out the topics that a
+// Clashes returns each way in which the rules keep replace, unique or schedule from working. It leaves out the topics that a
 // more general pattern with the same clash covers.
 func (r Rules) Clashes() (all []Clash) {
 	x := NewIndex(r)
 	for _, topics := range x.jobPatterns() {
 		l := x.RulesOf(topics).withoutInherited(topics, "").asWritten()
-		found := []Clash{{topics, l.replaceIsOff(), true}, {topics, l.ticksFail(), true}, {topics, l.skipsReschedules(), false}}
+		found := []Clash{{topics, l.jobIDsAreOff(), true}, {topics, l.ticksFail(), true}, {topics, l.skipsReschedules(), false}}
 		for _, text := range l.hiddenTicks() {
 			found = append(found, Clash{topics, text, false})
 		}
@@ -39,7 +63,7 @@ func (r Rules) Clashes() (all []Clash) {
 	return all
 }
 
-// jobPatterns returns a pattern for each group of topics for which a rule sets replace or schedule.
+// jobPatterns returns a pattern for each group of topics for which a rule sets replace, unique or schedule.
 func (x *Index) jobPatterns() (all []string) {
 	for _, rule := range x.Rules() {
 		if !rule.mayConflict() {
@@ -54,12 +78,12 @@ func (x *Index) jobPatterns() (all []string) {
 	return slices.Compact(all)
 }
 
-// Disagreements returns the patterns of the topics that get another replace, and another schedule, from other rules.
+// Disagreements returns the patterns of the topics that get another replace or unique, and another schedule, from other rules.
 func (r Rules) Disagreements(other Rules) (onReplace, onSchedule []string) {
 	ours, theirs := newResolver(r), newResolver(other)
 	for _, topics := range NewIndex(slices.Concat(r, other)).jobPatterns() {
 		here, there := ours.forTopic(topics), theirs.forTopic(topics)
-		if here.Replace != there.Replace {
+		if here.Replace != there.Replace || here.Unique != there.Unique {
 			onReplace = append(onReplace, topics)
 		}
 		if here.Schedule != there.Schedule {
@@ -69,14 +93,17 @@ func (r Rules) Disagreements(other Rules) (onReplace, onSchedule []string) {
 	return onReplace, onSchedule
 }
 
-func (l Limits) replaceIsOff() string {
+func (l Limits) jobIDsAreOff() string {
+	if why := l.uniqueConflict(); why != "" {
+		return "jobs are not unique, and cannot be found or cancelled: " + why
+	}
 	if why := l.replaceConflict(); why != "" {
 		return "jobs cannot be rescheduled or cancelled: " + why
 	}
 	return ""
 }
 
-// ticksFail returns why the ticks of some entry of a schedule cannot be published, or "". A tick needs no id for dedupe or replace.
+// ticksFail returns why the ticks of some entry of a schedule cannot be published, or "". A tick needs no id for dedupe, replace or unique.
 func (l Limits) ticksFail() string {
 	onlyKey := Limits{Schedule: l.Schedule, Key: l.Key, RequireFields: l.RequireFields, homeText: l.homeText}
 	switch why := onlyKey.scheduleConflict(); {
@@ -93,7 +120,7 @@ func (l Limits) ticksFail() string {
 // bodies may carry a version.
 func (l Limits) skipsReschedules() string {
 	switch {
-	case l.Replace.IsZero() || l.Dedupe.IsZero() || l.replaceConflict() != "":
+	case l.Replace.IsZero() || l.Dedupe.IsZero() || l.jobConflict() != "":
 	case l.Replace.Encloses(l.Dedupe):
 		return fmt.Sprintf("dedupe=%v skips each reschedule within its window, because it is a part of replace=%v", l.Dedupe, l.Replace)
 	case l.Dedupe.Encloses(l.Replace) && !l.Dedupe.Includes(l.Replace): // /id,/version is meant for this
@@ -103,9 +130,9 @@ func (l Limits) skipsReschedules() string {
 	return ""
 }
 
-// HasJobsIn reports whether a dead-letter topic gets letters from a topic with replace.
+// HasJobsIn reports whether a dead-letter topic gets letters from a topic with replace or unique.
 func (r Rules) HasJobsIn(deadLetterTopic string) bool {
-	if !slices.ContainsFunc(r, func(one Rule) bool { return one.Policy[ReplaceSetting] != "" }) {
+	if !slices.ContainsFunc(r, Rule.setsJobField) {
 		return false
 	}
 	v := newResolver(r)
@@ -114,7 +141,7 @@ func (r Rules) HasJobsIn(deadLetterTopic string) bool {
 			continue
 		}
 		for _, name := range r.reachOf(rule.Pattern) {
-			if l := v.withoutInherited(SplitPattern(name)).limits(); l.DeadLetter == deadLetterTopic && !l.Replace.IsZero() {
+			if l := v.withoutInherited(SplitPattern(name)).limits(); l.DeadLetter == deadLetterTopic && !l.JobField().IsZero() {
 				return true
 			}
 		}

@@ -77,7 +77,7 @@ func noEffectNotes(own Policy, l Limits) (all []string) {
 		{l.Key.IsZero() && l.KeyRate.Count > 0, KeyRate, Key},
 		{l.Dedupe.IsZero(), dedupeWindow, Dedupe},
 		{l.Dedupe.IsZero(), dedupeMaxIDs, Dedupe},
-		{l.RequireFields && l.Key.IsZero() && l.Dedupe.IsZero() && l.Replace.IsZero(), RequireFields, "key, dedupe or replace"},
+		{l.RequireFields && l.Key.IsZero() && l.Dedupe.IsZero() && l.JobField().IsZero(), RequireFields, "key, dedupe, replace or unique"},
 		{l.DropOldest && l.MaxDepth == 0, whenFull, maxDepth},
 		{l.NewChannelFrom != "" && l.NewChannelFrom != "end" && !l.Retains(), "new-channel-from", "retain or retain-bytes"},
 	} {

@@ -157,13 +157,14 @@ func (l Limits) worseThanBoth(a, b Limits) bool {
 // harms lists the ways in which l can be worse than o.
 var harms = []func(l, o Limits) bool{
 	Limits.ExpiresSoonerThan, Limits.TrimsMoreThan, Limits.GivesUpSoonerThan, Limits.FiltersOtherThan, Limits.DeletesSoonerThan,
-	Limits.replacesOtherThan,
+	Limits.replacesOtherThan, Limits.skipsOtherThan,
 	func(l, o Limits) bool { return l.Safety() < o.Safety() },
 	func(l, o Limits) bool { return o.Retains() && (!l.Retains() || isTighter(l.Retain, o.Retain)) },
 	func(l, o Limits) bool { return o.Homed() && !l.Homed() },
 	func(l, o Limits) bool { return endOfOrder(o, l) != "" },
 	func(l, o Limits) bool { return endOfDedupe(o, l) != "" },
 	func(l, o Limits) bool { return endOfReplace(o, l) != "" },
+	func(l, o Limits) bool { return endOfUnique(o, l) != "" },
 }
 
 // touchedBy returns the names on which to test a change of a pattern's policy: one for each combination of rules that

@@ -30,7 +30,7 @@
 //	memory    what a queue charges to the node's memory budget, and how much it may take in
 //	policy    the settings for depth, age, rate, retries, keys, filters and required fields
 //	poison    messages that keep failing: their quarantine, dead letters, and where those come from
-//	replace   replacing, rescheduling and cancelling a message by its job's id
+//	replace   replacing, rescheduling and cancelling a message by its job's id, and leaving one out under unique
 //	relay     messages from other nodes (inlet) and to them (outlet), and workers that use several nodes
 //	failover  finding out what became of the deliveries of a journal's previous leader
 //	operator  what users do to messages: peek, search, requeue, move, drop and drain

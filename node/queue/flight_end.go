@@ -183,10 +183,10 @@ func (c *Channel) retryOrGiveUp(m *message.Message, e *ending, delay time.Durati
 }
 
 // longestLoadedDelay returns the delay beyond which a requeued durable message waits in its journal
-// and not in memory. It is short if the policy has replace, because a journal finds a message to
+// and not in memory. It is short if jobs have ids, because a journal finds a message to
 // replace or cancel much faster than the channel does.
 func (c *Channel) longestLoadedDelay() time.Duration {
-	if replaces(c.policy) {
+	if hasJobIDs(c.policy) {
 		return time.Duration(shortDelay)
 	}
 	return keyed.LongDelay

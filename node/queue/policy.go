@@ -63,7 +63,7 @@ func (t *Topic) Enforce() {
 		c.unlockAndDispatch()
 	}
 	t.trimIfRefusing()
-	if p != nil && !p.Replace.IsZero() && t.Away() && t.hasPublishers() {
+	if hasJobIDs(p) && t.Away() && t.hasPublishers() {
 		go t.settleAfterPublishers()
 	}
 	t.startMigration()                         // moves older messages into the journal of a durable topic
@@ -75,7 +75,7 @@ func (t *Topic) Enforce() {
 }
 
 // settleAfterPublishers sends the jobs that are still being stored under an earlier policy to the topic's home, where
-// alone replace finds them. It does without AwaitPublishers, which would hold up the publishes that this node only
+// alone their ids count. It does without AwaitPublishers, which would hold up the publishes that this node only
 // passes on for as long as its disk stalls.
 func (t *Topic) settleAfterPublishers() {
 	const pause = 50 * time.Millisecond

@@ -16,11 +16,11 @@ import (
 // ErrNoField refuses a batch in which a body lacks the key or the id that the policy requires.
 var ErrNoField = errors.New("missing field")
 
-// fieldChecks applies require-fields, dedupe and replace to the publishes of a topic's clients, and
+// fieldChecks applies require-fields, dedupe, replace and unique to the publishes of a topic's clients, and
 // counts the results. See api.Topic.
 type fieldChecks struct {
 	// refused counts the publishes that lacked a required field, duplicates the messages that dedupe
-	// left out, and withoutID those that were stored without an id.
+	// or unique left out, and withoutID those that were stored without an id.
 	refused, duplicates, withoutID atomic.Int64
 
 	// replaced and cancelled count the messages that a later publish or a cancel has revoked.
@@ -67,7 +67,7 @@ func (f *fieldChecks) publishOnce(sink Stream, batch []message.Message) ([]messa
 	return once.Stored, nil
 }
 
-// addStats fills in the topic's statistics for require-fields, dedupe and replace.
+// addStats fills in the topic's statistics for require-fields, dedupe, replace and unique.
 func (f *fieldChecks) addStats(s *api.Topic, r *route) {
 	if r.policy != nil && !r.homeIsRemote {
 		s.MissingFields = f.absences.Missing(r.policy, incidentLasts)

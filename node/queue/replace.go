@@ -9,10 +9,18 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
-// ErrNoReplace refuses a cancel in a topic whose messages have no ids.
-var ErrNoReplace = errors.New("the topic's policy lacks the setting replace, which names the id of a message")
+// ErrNoReplace refuses a find or a cancel in a topic whose messages have no ids, and a reschedule without replace.
+var ErrNoReplace = errors.New("the topic's policy lacks the setting replace or unique, which names the id of a message")
 
-// Canceller is a Stream that knows the ids of its unfinished messages, if the policy has replace.
+// uniqueError is the ErrNoReplace of a reschedule under unique, where a job keeps its place and its due time.
+type uniqueError struct{}
+
+func (uniqueError) Error() string {
+	return "a job of a topic with unique cannot be rescheduled; cancel it, and publish it again"
+}
+func (uniqueError) Unwrap() error { return ErrNoReplace }
+
+// Canceller is a Stream that knows the ids of its unfinished messages, if the policy has replace or unique.
 type Canceller interface {
 	// Cancel durably finishes the messages with an id, which has the form of field.Field.Value, and
 	// counts them.
@@ -24,6 +32,8 @@ type Canceller interface {
 
 func replaces(p *policy.Limits) bool { return p != nil && !p.Replace.IsZero() }
 
+func hasJobIDs(p *policy.Limits) bool { return p != nil && (!p.Replace.IsZero() || !p.Unique.IsZero()) }
+
 // Cancel removes the unfinished messages with an id from all channels, if this node leads the
 // topic's home. It fails like Put, except that no limit refuses it.
 func (t *Topic) Cancel(typed string) (message.Cancellation, error) {
@@ -34,10 +44,10 @@ func (t *Topic) Cancel(typed string) (message.Cancellation, error) {
 		return message.NotFound, err
 	}
 	sink, isDurable := r.sink.(Canceller)
-	if !replaces(r.policy) || !isDurable {
+	if !hasJobIDs(r.policy) || !isDurable {
 		return message.NotFound, ErrNoReplace
 	}
-	id, err := r.policy.Replace.ParseValue(typed)
+	id, err := r.policy.JobField().ParseValue(typed)
 	if err != nil {
 		return message.NotFound, fmt.Errorf("%w: %w", ErrNoField, err)
 	}
@@ -50,7 +60,7 @@ func (t *Topic) Cancel(typed string) (message.Cancellation, error) {
 	return outcome, nil
 }
 
-// ChargeIDs states to the memory budget how many bytes the ids for replace take.
+// ChargeIDs states to the memory budget how many bytes the ids of jobs take.
 func (t *Topic) ChargeIDs(bytes int64) {
 	t.queue.mu.Lock()
 	defer t.queue.mu.Unlock()
@@ -61,7 +71,7 @@ func (t *Topic) ChargeIDs(bytes int64) {
 // errNoRoomForIDs is the ErrFull of RoomForIDs.
 var errNoRoomForIDs = fmt.Errorf("%w", ErrFull)
 
-// RoomForIDs returns ErrFull unless the ids for replace may take more bytes. They may stay for a
+// RoomForIDs returns ErrFull unless the ids of jobs may take more bytes. They may stay for a
 // year, so they stop growing long before they would hold up the deliveries of other topics.
 func (t *Topic) RoomForIDs(more int64) error {
 	t.queue.mu.Lock()
@@ -71,15 +81,22 @@ func (t *Topic) RoomForIDs(more int64) error {
 	if budget.Spares(bytes) || fullOfOthers {
 		return nil
 	}
-	return fmt.Errorf("%w: topic %s has as many unfinished ids as this node's memory allows (replace)", errNoRoomForIDs, t.name)
+	setting := policy.UniqueSetting
+	if replaces(t.Policy()) {
+		setting = policy.ReplaceSetting
+	}
+	return fmt.Errorf("%w: topic %s has as many unfinished ids as this node's memory allows (%s)", errNoRoomForIDs, t.name, setting)
 }
 
 // Reschedule replaces the unfinished message old with m, which has the same body, if this node leads
 // the topic's home. It fails like Put, but dedupe does not take m for a repeat. It reports whether a
 // consumer got the old message first.
 func (t *Topic) Reschedule(old message.ID, m message.Message) (ran bool, _ error) {
-	if !replaces(t.Policy()) || !t.wantsJournal(t.Policy()) {
+	switch p := t.Policy(); {
+	case !hasJobIDs(p) || !t.wantsJournal(p):
 		return false, ErrNoReplace
+	case !replaces(p):
+		return false, uniqueError{}
 	}
 	r := &rescheduling{old: old}
 	err := t.publish([]message.Message{m}, request{from: client, reschedules: r})

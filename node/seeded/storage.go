@@ -9,6 +9,7 @@ const (
 	ReadyWhenEmpty   Fault = "ready-when-empty"   // a node that has lost its disk is ready without its replicas
 	DrainCountsNodes Fault = "drain-counts-nodes" // a drain counts on each replica whose node is up
 	ObeyAnyEnd       Fault = "obey-any-end"       // a replica ends when another has, even if it has messages
+	SkipForFinished  Fault = "skip-for-finished"  // unique leaves a publish out for a job that has ended
 )
 
-var ofStorage = []Fault{CommitUncompared, RepairAtRest, ShedHistory, AckRepeatEarly, ReadyWhenEmpty, DrainCountsNodes, ObeyAnyEnd}
+var ofStorage = []Fault{CommitUncompared, RepairAtRest, ShedHistory, AckRepeatEarly, ReadyWhenEmpty, DrainCountsNodes, ObeyAnyEnd, SkipForFinished}

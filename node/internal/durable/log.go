@@ -73,12 +73,12 @@ func (l Log) JournalName() string { return l.host.name }
 func (l Log) Movable() bool { return !l.Stage().Hidden() && !isEmpty(l.Topic) }
 
 // Misplaced reports whether the log should move, because its journal is being vacated, or is less safe than the one that
-// takes the topic's publishes. If no journal here takes them, the policy gives the safety. With replace, all
+// takes the topic's publishes. If no journal here takes them, the policy gives the safety. With job ids, all
 // messages belong in the home, which alone can find them by their ids.
 func (l Log) Misplaced() bool {
 	state := l.topic.state.Load()
 	switch sink := state.sinkJournal; {
-	case state.replaces() && l.topic.js.isAway(state.policy, l.host):
+	case state.hasJobIDs() && l.topic.js.isAway(state.policy, l.host):
 		return l.host.safety <= state.policy.HomeSafety && l.Movable()
 	case !state.durable() || sink == l.host:
 		return false

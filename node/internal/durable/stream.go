@@ -27,7 +27,7 @@ type stream struct {
 	window atomic.Pointer[dedupe.Window]
 
 	// index finds unfinished messages by their job ids. It is nil unless the stream is the home of a
-	// topic with replace.
+	// topic with replace or unique.
 	index atomic.Pointer[replace.Index]
 
 	// forOthers is set once the stream has taken publishes of nodes whose policies ask for more

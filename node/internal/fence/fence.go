@@ -1,4 +1,4 @@
-// Package fence keeps a command that a producer has given up from undoing a later one, in topics with replace.
+// Package fence keeps a command that a producer has given up from undoing a later one, in topics with replace or unique.
 //
 // A producer that gives up commands whose result is in doubt begins a new epoch. Each command carries its epoch to the
 // topic's home, which refuses the earlier epochs from then on. It also lets their writes end before it begins one of
@@ -47,7 +47,7 @@ func ParseEpoch(producer, number string) (Epoch, error) {
 
 // AppliesUnder reports whether the epoch matters in a topic with a policy, which may be nil.
 func (e Epoch) AppliesUnder(p *policy.Limits) bool {
-	return e.Producer != 0 && p != nil && !p.Replace.IsZero()
+	return e.Producer != 0 && p != nil && (!p.Replace.IsZero() || !p.Unique.IsZero())
 }
 
 // ErrGivenUp refuses a command of an earlier epoch. Nothing was stored, and no other node is worth a try.

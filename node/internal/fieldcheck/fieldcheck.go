@@ -38,10 +38,10 @@ type Sample struct {
 	// IDs has an element for each other message with an id for dedupe.
 	IDs []Use `json:"ids"`
 
-	// Irreplaceable counts the messages that have no usable value in the field of replace.
+	// Irreplaceable counts the messages that have no usable value in the field of replace or unique.
 	Irreplaceable int `json:"irreplaceable,omitempty"`
 
-	// ReplaceIDs is like Keys, for the field of replace.
+	// ReplaceIDs is like Keys, for the field of replace or unique.
 	ReplaceIDs []uint32 `json:"replace_ids,omitempty"`
 }
 
@@ -54,13 +54,14 @@ type Use struct {
 	Age int64 `json:"age"`
 }
 
-// NeedsSample reports whether a policy change should be tested on stored messages: it sets a new key, dedupe or replace field, or
+// NeedsSample reports whether a policy change should be tested on stored messages: it sets a new key, dedupe, replace or unique field, or
 // turns on require-fields.
 func NeedsSample(now, next policy.Limits) bool {
 	newKey := next.Key != now.Key && !next.Key.IsZero()
 	newDedupe := next.Dedupe != now.Dedupe && !next.Dedupe.IsZero()
 	newReplace := next.Replace != now.Replace && !next.Replace.IsZero()
-	return newKey || newDedupe || newReplace || (next.RequireFields && !now.RequireFields)
+	newUnique := next.Unique != now.Unique && !next.Unique.IsZero()
+	return newKey || newDedupe || newReplace || newUnique || (next.RequireFields && !now.RequireFields)
 }
 
 // Try applies the policy's fields to a message and counts the result. now is by the clock that set m.Timestamp.
@@ -75,9 +76,9 @@ func (s *Sample) Try(p *policy.Limits, m *message.Message, now int64) {
 	} else if !p.Key.IsZero() {
 		s.WithoutKey++
 	}
-	if id, presence := p.Replace.JobID(m.Body, p.RequireFields); presence == field.Set {
+	if id, presence := p.JobField().JobID(m.Body, p.RequireFields); presence == field.Set {
 		s.ReplaceIDs = withSums(s.ReplaceIDs, crc32.ChecksumIEEE([]byte(id)))
-	} else if !p.Replace.IsZero() {
+	} else if !p.JobField().IsZero() {
 		s.Irreplaceable++
 	}
 	switch _, presence := p.Dedupe.Value(m.Body); {
@@ -125,7 +126,7 @@ func (s *Sample) Warnings(p policy.Limits) (all []string) {
 			all = append(all, fmt.Sprintf("%d of %d stored messages that were tried %s", count, s.Tried, fmt.Sprintf(format, args...)))
 		}
 	}
-	warn(s.Refused, 1, "lack the field of key, dedupe or replace, so %s will refuse new ones like them", policy.RequireFields)
+	warn(s.Refused, 1, "lack the field of key, dedupe, replace or unique, so %s will refuse new ones like them", policy.RequireFields)
 	warn(s.WithoutKey, 1, "have no value for key=%v, so they share one key", p.Key)
 	if len(s.Keys) == 1 && p.Key.String() != "topic" {
 		warn(s.Tried-s.Refused-s.WithoutKey, suspiciousCount, "have the same value for key=%v, so they wait for each other", p.Key)
@@ -134,9 +135,13 @@ func (s *Sample) Warnings(p policy.Limits) (all []string) {
 	warn(s.ZeroID, suspiciousCount, "have 0 or false for dedupe=%v, which looks unset, so only repeats of their whole bodies are left out", p.Dedupe)
 	warn(s.countIDCollisions(int64(p.DedupeWindow)), 1,
 		"have the id of a different message, so dedupe=%v will leave out new ones like them; an id may be several fields, as in /source,/id", p.Dedupe)
-	warn(s.Irreplaceable, 1, "have no value, or 0, for replace=%v, so they cannot be rescheduled", p.Replace)
+	withoutJob, oneJob := "replace=%v, so they cannot be rescheduled", "replace=%v, so one publish will replace them all"
+	if !p.Unique.IsZero() {
+		withoutJob, oneJob = "unique=%v, so new ones like them are never left out", "unique=%v, so new ones like them will be left out"
+	}
+	warn(s.Irreplaceable, 1, "have no value, or 0, for "+withoutJob, p.JobField())
 	if len(s.ReplaceIDs) == 1 {
-		warn(s.Tried-s.Refused-s.Irreplaceable, suspiciousCount, "have the same value for replace=%v, so one publish will replace them all", p.Replace)
+		warn(s.Tried-s.Refused-s.Irreplaceable, suspiciousCount, "have the same value for "+oneJob, p.JobField())
 	}
 	return all
 }

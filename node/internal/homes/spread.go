@@ -256,10 +256,10 @@ func (h *Homes) ownerOf(home location, members peers.Members) (owner peers.Membe
 }
 
 // isCheapToMove reports whether a home may move although nobody has asked for it. An only copy would make its topic depend
-// on another node, which may just be passing. With dedupe or replace, publishes would wait while the new home reads all ids.
+// on another node, which may just be passing. With dedupe, replace or unique, publishes would wait while the new home reads all ids.
 func (h *Homes) isCheapToMove(topic string, at location) bool {
 	p := h.policyOf(topic)
-	return at.safety.Replicated() && p.Dedupe.IsZero() && p.Replace.IsZero()
+	return at.safety.Replicated() && p.Dedupe.IsZero() && p.JobField().IsZero()
 }
 
 // isMovable reports whether a home may move for balance or space: it meets its policy, which neither pins it to a place

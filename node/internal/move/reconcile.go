@@ -83,7 +83,7 @@ func (m *Mover) reconcile(ctx context.Context, topic string, s *state) {
 
 // taskOf returns which logs of a topic should move now, and where. A request of Evict comes first. Otherwise misplaced
 // logs go to the journal that takes publishes here. A node that expects none sends them to any other node (the
-// zero Location), if the topic is replicated, and so does every node but the home of a topic with replace. If the
+// zero Location), if the topic is replicated, and so does every node but the home of a topic with job ids. If the
 // topic has a home, only that takes them.
 func (m *Mover) taskOf(t *queue.Topic, s *state) (which func(durable.Log) bool, to Location) {
 	sink, _ := durable.Of(t).Sink()
@@ -91,7 +91,7 @@ func (m *Mover) taskOf(t *queue.Topic, s *state) (which func(durable.Log) bool, 
 	case m.o.Broker.Refusal() != nil: // no task, because the node drains or stops
 	case evict != nil:
 		return evict.covers, evict.To
-	case t.Away() && p != nil && !p.Replace.IsZero():
+	case t.Away() && p != nil && !p.JobField().IsZero():
 		return durable.Log.Misplaced, Location{}
 	case sink != "":
 		return durable.Log.Misplaced, Location{m.o.Journals.Mesh.Node(), sink}

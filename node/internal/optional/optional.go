@@ -16,10 +16,20 @@ type CopySyncer[Replaced any] interface {
 // Deduplicator is a Stream that can count the ids in its dedupe-window.
 type Deduplicator interface{ RememberedIDs() int64 }
 
-// Replacer is a Stream that knows how many messages of a batch would replace another. Those add no
-// job to the topic, so max-depth does not count them.
+// Replacer is a Stream that knows how many messages of a batch would replace another or, under unique,
+// be left out. Those add no job to the topic, so max-depth does not count them.
 type Replacer interface {
 	CountReplacing(batch []message.Message) int64
+}
+
+// Job is an earlier message with the id of one that is being published under unique.
+type Job interface {
+	// Awaited is journal.Topic.Awaited for this message. It does not block.
+	Awaited(channel string) (state message.Message, awaited bool)
+
+	// Read returns the message as it was published, or nil if it is finished or cannot be read. It may
+	// wait for the disk.
+	Read() *message.Message
 }
 
 // Rescheduler is a Stream that can replace one certain message.

@@ -124,6 +124,12 @@ func givenUpWarnings(down []string, rules policy.Rules) (all []string) {
 		if !l.Replace.IsZero() {
 			lost = "its stored jobs cannot be rescheduled or cancelled until they are back, and may then run beside their replacements"
 		}
+		if !l.Unique.IsZero() {
+			lost = "its stored jobs cannot be cancelled until they are back, and may then run beside new ones with their ids"
+			if !l.Key.IsZero() {
+				lost += "; new messages may overtake the stored ones of their key"
+			}
+		}
 		if l.Schedule != "" {
 			lost += "; the latest tick may come again"
 		}

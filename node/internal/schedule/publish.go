@@ -45,8 +45,8 @@ func (v *visit) publish() error {
 	return cmp.Or(err, obstacle)
 }
 
-// owed returns the ticks to publish, the oldest first, so that under replace the newer one stays. obstacle says why
-// some entry cannot have its own.
+// owed returns the ticks to publish, the oldest first, so that under replace the newer one stays, and under unique the
+// older. obstacle says why some entry cannot have its own.
 func (v *visit) owed() (ticks []tick, obstacle error) {
 	for i, e := range v.table.Entries {
 		if e.Off {

@@ -39,7 +39,7 @@ type Batch struct {
 	Diverted bool
 
 	// Epoch is the producer's epoch, by which the home rejects commands that the producer has given
-	// up. It is zero unless the topic has replace.
+	// up. It is zero unless the topic has replace or unique.
 	Epoch fence.Epoch
 
 	// HasLetters is set by the receiver if origins of dead letters came with the batch.

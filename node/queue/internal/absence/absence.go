@@ -24,10 +24,10 @@ const (
 )
 
 // fieldSettings names the results of fieldsOf.
-var fieldSettings = [...]string{policy.Key, policy.Dedupe, policy.ReplaceSetting}
+var fieldSettings = [...]string{policy.Key, policy.Dedupe, policy.ReplaceSetting, policy.UniqueSetting}
 
 func fieldsOf(p *policy.Limits) [len(fieldSettings)]*field.Field {
-	return [...]*field.Field{&p.Key, &p.Dedupe, &p.Replace}
+	return [...]*field.Field{&p.Key, &p.Dedupe, &p.Replace, &p.Unique}
 }
 
 // Tracker has an entry for each of fieldSettings. Concurrent publishers may overwrite each other's,
@@ -70,7 +70,7 @@ func (all *Tracker) Inspect(p *policy.Limits, batch []message.Message) {
 // anyHas reports whether some body has a value that the setting can use.
 func anyHas(batch []message.Message, p *policy.Limits, setting string, f field.Field) bool {
 	needed := field.Zero
-	if setting == policy.ReplaceSetting { // an id of 0 replaces nothing
+	if setting == policy.ReplaceSetting || setting == policy.UniqueSetting { // both ignore an id of 0
 		needed = field.Set
 	}
 	for i := range batch {
