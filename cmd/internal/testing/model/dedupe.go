@@ -33,7 +33,7 @@ func (msg *message) twins() []*message {
 
 // surelyStored reports whether a node has a message. Of a batch it stores all or nothing, apart from repeats.
 func (msg *message) surelyStored() bool {
-	return msg.knownStored || (msg.stored && len(msg.twins()) == 0)
+	return msg.knownStored || (msg.stored && len(msg.twins()) == 0 && !msg.mayBeSkipped())
 }
 
 // longestWindow returns the longest dedupe-window that a topic has ever had.
@@ -58,9 +58,10 @@ func (m *Model) noteOutcome(msg *message, o Outcome) {
 	twins := msg.twins()
 	if msg.refused = o == Refused; o == OK {
 		msg.okBefore, msg.decidedBy = len(m.messages), cmp.Or(msg.decidedBy, m.now())
-		msg.knownStored = msg.knownStored || !slices.ContainsFunc(twins, remembered)
+		msg.knownStored = msg.knownStored || (!slices.ContainsFunc(twins, remembered) && !msg.mayBeSkipped())
 	}
-	if msg.fields.ID == "" || window == 0 || (o == OK && msg.knownStored) {
+	mayBeLeftOut := (msg.fields.ID != "" && window > 0) || msg.mayBeSkipped()
+	if !mayBeLeftOut || (o == OK && msg.knownStored) {
 		return
 	}
 	own := *msg.batch // its fate is no longer that of the others
@@ -88,6 +89,7 @@ func (m *Model) excludes(a, b *message, until time.Duration) bool {
 func (m *Model) checkTwins(c Consumer, msg *message) {
 	msg.knownStored, msg.decidedBy = true, cmp.Or(msg.decidedBy, m.now())
 	m.checkLeftOut(msg)
+	m.checkKeptOut(msg)
 	m.unorderIfIDEvicted(msg)
 	for _, twin := range msg.twins() {
 		if m.excludes(msg, twin, m.now()) {

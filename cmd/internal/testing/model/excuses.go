@@ -79,6 +79,8 @@ var excuses = []*excuse{
 		"guarantees.md", "a publish that is repeated within `dedupe-window` is stored once"},
 	{"it was replaced or cancelled", runEnds, loss.isReplaced,
 		"scheduling.md", "A publish replaces the unfinished message with that id in every channel"},
+	{"unique left it out", runEnds, loss.isSkipped,
+		"scheduling.md", "A publish is left out only if each channel that wants it has a job with its id, which runs or is yet to run."},
 }
 
 // Excuses returns the names of all reasons for which a message may never come.
@@ -221,5 +223,7 @@ func isAllowed(deed invariants.Deed) func(loss) bool {
 }
 
 func (l loss) isRepeat() bool { return !l.msg.stored && l.m.hasTwinInItsPlace(l.msg, l.owedTo) }
+
+func (l loss) isSkipped() bool { return l.msg.hasStandIn(l.owedTo, map[*message]bool{}) }
 
 func (l loss) isReplaced() bool { return l.msg.hasRemover(l.owedTo, map[*message]bool{}) }

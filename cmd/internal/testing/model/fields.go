@@ -9,7 +9,7 @@ import (
 
 // refuses reports whether require-fields refuses a batch.
 func (p policy) refuses(b *batch) bool {
-	return p.requiresFields && ((p.window > 0 && b.lacksID) || (p.key == "/key" && b.lacksKey) || (p.replaces && b.lacksJob))
+	return p.requiresFields && ((p.window > 0 && b.lacksID) || (p.key == "/key" && b.lacksKey) || (p.hasJobIDs() && b.lacksJob))
 }
 
 // mayLackFields reports whether a batch may be refused for a missing field.
@@ -32,12 +32,15 @@ func (m *Model) checkRequired(b *batch, o Outcome) {
 func (m *Model) Told(body string, leftOut bool) {
 	msg := m.messages[body]
 	if !leftOut {
+		if msg.mayBeSkipped() && (msg.era == nil || msg.era != msg.topic.era()) { // a node without the policy does not ask
+			return
+		}
 		msg.knownStored = true // twins have other bodies, so not even a repeated forwarding hides them
 		return
 	}
 	invariants.Sometimes("check: a publisher is told what is left out")
 	msg.leftOut = true
-	if len(msg.twins()) == 0 {
+	if len(msg.twins()) == 0 && !msg.mayBeSkipped() {
 		m.Broken("duplicate", "%s is said to be left out, but no other message has its id", msg)
 	}
 	m.checkLeftOut(msg)

@@ -21,7 +21,7 @@ func (m *Model) Find(node int, topic, job string) func(o Outcome, body string) {
 		if msg.isRemovedEverywhere() {
 			removedBy[msg] = msg.removedBy
 		}
-		if msg.acknowledged && e.holdsOn(node) && e.replaces && msg.era == e {
+		if msg.acknowledged && e.holdsOn(node) && e.hasJobIDs() && msg.era == e {
 			stored = append(stored, msg)
 		}
 	}

@@ -9,7 +9,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// Fields are the parts of a body that policies name, as key=/key, dedupe=/id and replace=/job. A body may lack all, and need not be JSON.
+// Fields are the parts of a body that policies name, as key=/key, dedupe=/id, and replace=/job or unique=/job.
+// A body may lack all, and need not be JSON.
 type Fields struct {
 	Name    string `json:"name"` // unique
 	Key     string `json:"key,omitempty"`
@@ -47,11 +48,14 @@ type terms struct {
 	window time.Duration
 	maxIDs int
 
-	replaces bool
+	replaces, unique bool
 }
 
+// hasJobIDs reports whether jobs can be found and cancelled.
+func (t terms) hasJobIDs() bool { return t.replaces || t.unique }
+
 // homed reports whether one journal or node stores all publishes of the topic.
-func (t terms) homed() bool { return t.key != "" || t.window > 0 || t.replaces }
+func (t terms) homed() bool { return t.key != "" || t.window > 0 || t.hasJobIDs() }
 
 // era is a time in which the terms of a topic do not change. Promises hold between the messages of one era.
 type era struct {
@@ -246,7 +250,7 @@ func (m *Model) checkKey(c Consumer, msg *message, d *debt, attempts int) {
 		}
 		switch {
 		case limit > 1:
-		case o.isOwed() && other.surelyStored() && other.precedes(msg) && m.outOfOperatorsReach(other, o):
+		case o.isOwed() && other.surelyStored() && !other.mayBeRemoved() && other.precedes(msg) && m.outOfOperatorsReach(other, o):
 			broken("key-order", "%s has its key, came first and is not finished", other)
 		case msg.topic.channel(c.Channel).replaying > 0: // the other one may have been delivered before the channel moved
 		case o.delivery.delivered && (d.isOwed() || wasSurelyFinished) && msg.precedes(other):

@@ -177,5 +177,5 @@ func (m *Model) Owed() (all []string) {
 			}
 		}
 	}
-	return append(all, m.ticks.missing()...)
+	return append(all, m.missingTicks()...)
 }

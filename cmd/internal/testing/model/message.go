@@ -52,6 +52,7 @@ type message struct {
 	place
 	identity
 	replaceable
+	skippable
 	moved
 	body   string
 	fields Fields

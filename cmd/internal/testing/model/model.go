@@ -29,6 +29,7 @@
 //	turns.go     the rate and the weight of each key
 //	dedupe.go    publishes that are repeated
 //	replace.go   messages that are replaced or cancelled
+//	unique.go    publishes that are left out for an unfinished job
 //	ticks.go     the ticks of a schedule
 //	fields.go    required fields, the limit of ids, and what publishers are told of repeats
 //	operate.go   empty, move, replay
@@ -178,6 +179,7 @@ func New(nodes []int, msgTimeout time.Duration, now func() time.Duration) *Model
 		topics: map[string]*topic{}, messages: map[string]*message{}, byName: map[string]*message{}, rules: rules{},
 	}
 	m.ticks.seen, m.ticks.latest = map[Tick]string{}, map[string]time.Duration{}
+	m.ticks.runsUntil = map[Tick]time.Duration{}
 	for _, node := range nodes {
 		m.up[node] = true
 	}

@@ -51,7 +51,7 @@ func effective(config, mesh Settings) policy {
 		noRelay: s["relay"] == "false", requiresFields: s["require-fields"] == "true", requeues: s["requeue-on-disconnect"] == "true",
 		channelIdle: duration("channel-idle-delete"),
 	}
-	p.replaces = s["replace"] != ""
+	p.replaces, p.unique = s["replace"] != "", s["unique"] != ""
 	if s["dedupe"] != "" {
 		p.maxIDs = number("dedupe-max-ids")
 		p.window = cmp.Or(duration("dedupe-window"), 5*time.Minute)

@@ -86,6 +86,7 @@ func (m *Model) Publish(node int, topic string, bodies []string, delay time.Dura
 				d.exact = d.exact && o == OK
 			}
 			m.noteOutcome(msg, o)
+			m.noteSkip(msg, o)
 			if msg.removal != nil {
 				m.endRemoval(msg.removal, o)
 			}
@@ -282,7 +283,7 @@ func (m *Model) judgeAnswer(b *batch, o Outcome, answer string, due bool) {
 	if one && p.maxDefer > 0 && b.delay > p.maxDefer && m.isStable() {
 		invariants.Sometimes("check: max-defer")
 	}
-	mayOnlyReplace := p.replaces && !b.lacksJob
+	mayOnlyReplace := p.hasJobIDs() && !b.lacksJob
 	switch {
 	case o == OK && bounded && !mayOnlyReplace && m.leastWaiting(b) >= p.maxDepth:
 		m.Broken("limit", "node %d took a message beyond max-depth", b.node)

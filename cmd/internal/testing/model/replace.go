@@ -59,10 +59,10 @@ func (r *removal) mayStillAct(from time.Duration) bool {
 // beginRemoval records that a publish or a cancel of a job begins on a node.
 func (m *Model) beginRemoval(t *topic, node int, job string, by *message) *removal {
 	r := &removal{by: by, began: m.now()}
-	if e := t.era(); e.holdsOn(node) && e.replaces {
+	if e := t.era(); e.holdsOn(node) && (e.replaces || (e.unique && by == nil)) {
 		r.era, r.gathered = e, m.Settled() && m.faultFreeFor(2*Settle) && t.policy.age(m) >= 2*Settle
 	}
-	if !m.mayReplace(t) {
+	if !m.mayReplace(t) && (by != nil || !m.mayBeUnique(t)) {
 		return r
 	}
 	for _, msg := range t.jobs[job] {
@@ -78,11 +78,15 @@ func (m *Model) beginRemoval(t *topic, node int, job string, by *message) *remov
 
 // mayReplace reports whether a topic has replace, or its home may not have given that up yet.
 func (m *Model) mayReplace(t *topic) bool {
-	replaces := func(p policy) bool { return p.replaces }
-	if !t.everHadPolicy(replaces) {
+	return m.mayStillHave(t, func(p policy) bool { return p.replaces })
+}
+
+// mayStillHave reports whether a topic's policy has a setting, or its home may not have given that up yet.
+func (m *Model) mayStillHave(t *topic, has func(policy) bool) bool {
+	if !t.everHadPolicy(has) {
 		return false
 	}
-	return m.anyPolicy(t, replaces) || t.policy.age(m) < Recovery || !m.Settled()
+	return m.anyPolicy(t, has) || t.policy.age(m) < Recovery || !m.Settled()
 }
 
 // publishJob records a new message that names a job. Calls that are under way may come after it.
@@ -94,6 +98,7 @@ func (m *Model) publishJob(msg *message) {
 			msg.markInexact()
 		}
 	}
+	m.findStandIns(msg)
 	msg.removal = m.beginRemoval(t, msg.node, job, msg)
 	t.jobs[job] = append(t.jobs[job], msg)
 }

@@ -283,8 +283,12 @@ func (m *Model) Synced(body string, disks func(body string) int) {
 		return
 	}
 	invariants.Sometimes("check: the OK for a repeated id follows the sync of its original")
-	if !slices.ContainsFunc(msg.twins(), func(twin *message) bool { return disks(twin.body) >= m.disksFor(twin) }) {
-		m.Broken("unsafe", "node %d said OK to %s before it, or one of %v with its id, was synced", msg.node, msg, msg.twins())
+	originals := msg.twins()
+	for _, s := range msg.standIns {
+		originals = append(originals, s.message)
+	}
+	if !slices.ContainsFunc(originals, func(original *message) bool { return disks(original.body) >= m.disksFor(original) }) {
+		m.Broken("unsafe", "node %d said OK to %s before it, or one of %v with its id, was synced", msg.node, msg, originals)
 	}
 }
 

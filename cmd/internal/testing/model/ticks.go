@@ -37,6 +37,9 @@ type Storage struct {
 
 	// Replaces is set if a tick replaces the unfinished one of its job.
 	Replaces bool
+
+	// Unique is set if a tick is left out while another of its job is unfinished.
+	Unique bool
 }
 
 // Tick is a message of the schedule.
@@ -54,6 +57,9 @@ type ticks struct {
 	// seen holds the id of the message of each tick that has come, and latest the time of each job's latest.
 	seen   map[Tick]string
 	latest map[string]time.Duration
+
+	// runsUntil holds for each tick that has come by when the home has surely learnt of its FIN.
+	runsUntil map[Tick]time.Duration
 
 	// owed holds the ticks that have to come.
 	owed []Tick
@@ -171,6 +177,7 @@ func (m *Model) Ticked(tick Tick, id string, stamped time.Duration) {
 		m.Broken("limit", "%v was published at %v, when a later one was due", tick, stamped)
 	}
 	t.seen[tick], t.latest[tick.Job] = id, max(t.latest[tick.Job], tick.At)
+	t.runsUntil[tick] = m.now() + transit
 }
 
 // endedBefore reports whether all nodes had replaced a version of the schedule before a tick.
@@ -180,14 +187,30 @@ func (m *Model) endedBefore(index int, tick time.Duration) bool {
 	})
 }
 
-// missing returns the ticks that have yet to come, in words. Under replace, only a later tick of its job stands for one.
-func (t *ticks) missing() (all []string) {
+// missingTicks returns the ticks that have yet to come, in words. Under replace, only a later tick of its job stands for one.
+// Under unique, only an earlier one does that may have been unfinished at its time.
+func (m *Model) missingTicks() (all []string) {
+	t := &m.ticks
+	unique := slices.ContainsFunc(t.schedule, func(v version[Schedule]) bool { return v.value.Unique && !v.refused })
 	replaces := slices.ContainsFunc(t.schedule, func(v version[Schedule]) bool { return v.value.Replaces && !v.refused })
 	for _, tick := range t.owed {
 		replaced := replaces && tick.Job != "" && t.latest[tick.Job] > tick.At
-		if t.seen[tick] == "" && !replaced {
+		if t.seen[tick] == "" && !replaced && !(unique && m.mayBeKeptOut(tick)) {
 			all = append(all, tick.String())
 		}
 	}
 	return all
+}
+
+// mayBeKeptOut reports whether an earlier tick of a job may have been unfinished when a tick was due.
+func (m *Model) mayBeKeptOut(tick Tick) bool {
+	for other, until := range m.ticks.runsUntil {
+		if m.lastDisruption > 0 { // a fault may hold its FIN up until its timeout, or a takeover
+			until += m.timeout + Settle
+		}
+		if tick.Job != "" && other.Job == tick.Job && other.At < tick.At && until >= tick.At-m.skew {
+			return true
+		}
+	}
+	return false
 }

@@ -43,6 +43,7 @@ var lossesByExcuse = map[string]string{
 	"drop-oldest dropped it":                 "mesh; policy max-depth=1 when-full=drop-oldest; create; publish count=3",
 	"dedupe left it out":                     "mesh keys=2; policy dedupe=/id; create; wait for=6s; publish; repeat",
 	"it was replaced or cancelled":           "mesh keys=2 jobs=1; policy replace=/job; create; wait for=6s; publish count=5",
+	"unique left it out":                     "mesh keys=2 jobs=1; policy unique=/job; create; wait for=6s; publish count=5",
 }
 
 // An excuse that no loss needs can only hide faults.

@@ -32,7 +32,7 @@ func Plan(seed uint64) Script {
 		p.moves = append(p.moves, f.moves...)
 	}
 	p.otherSettings = pick(p, slices.Concat(features, lossyFeatures)...).settings
-	p.setUp(seed%3 == 0, seed%9 == 1, seed%12 <= 1)
+	p.setUp(seed%3 == 0, jobSettings[seed%18], seed%12 <= 1)
 	if p.nonVoters > 0 { // five nodes are slow, and only the ways of a delete tell these from others
 		p.resetBesideABadDisk()
 		p.reuseAndRestart()
@@ -301,8 +301,8 @@ func (p *planner) members() (all []int) {
 func (p *planner) node() int { return pick(p, p.members()...) }
 func (p *planner) wait()     { p.add("wait for={1ms,30ms,30ms,300ms,300ms,1s,1s,2s,6s}") }
 
-func (p *planner) setUp(keys, replace, channelPolicies bool) {
-	homed := keys || replace
+func (p *planner) setUp(keys bool, jobs string, channelPolicies bool) {
+	homed := keys || jobs != ""
 	group := ""
 	upgraded := !homed && pastOf(p.nodes) != nil && p.IntN(10) == 0
 	if p.nodes >= 3 && !upgraded {
@@ -314,8 +314,8 @@ func (p *planner) setUp(keys, replace, channelPolicies bool) {
 	verbs := []string{"configure", "policy", "policy", "policy", "policy"}
 	if keys {
 		group += " " + p.addKeys()
-	} else if replace {
-		group += " " + p.addReplace()
+	} else if jobs != "" {
+		group += " " + p.addJobs(jobs)
 	}
 	p.add("mesh nodes=%d {,,mem-queue-size=0,mem-queue-size=3} {,disk-scale=16384} {,,,delay=5ms,delay=20ms} {,,,lag=2ms,lag=30ms} "+
 		"{,sync=2ms,sync=20ms} {,batch=1,batch=2,batch=7} {,,,,,users=yes} {,finish=relayed} {,,,,memory-limit=30000,memory-limit=150000} "+
@@ -331,7 +331,7 @@ func (p *planner) setUp(keys, replace, channelPolicies bool) {
 	}
 	for _, topic := range p.topics {
 		verb, settings := pick(p, verbs...), p.choose(fmt.Sprintln("topic="+topic, p.storage, p.keying, p.settings))
-		if verb == "configure" && homed { // order and replace need the policy on every node
+		if verb == "configure" && homed { // order and job ids need the policy on every node
 			p.add("configure node=0 %s", settings)
 		} else if verb == "configure" && p.IntN(6) > 0 {
 			onEveryNode("configure node=%d " + settings)(p)

@@ -55,16 +55,23 @@ func (w *world) sendCancel(s Step, job string) answer {
 
 var cancelling = one("cancel node=NODE TOPIC count={1,3,8} by={http,tcp}")
 
-// addReplace is addKeys for a topic with replace.
-func (p *planner) addReplace() string {
-	p.keying = p.choose("replace=/job {,,,dedupe=/id} {,,,,,,,,,,,require-fields=true}")
-	p.moves = append(append(p.moves, keyed.moves...), deferring, failing, cancelling, (*planner).cancelAndCrash, (*planner).toggleReplace,
+// jobSettings holds the settings that give jobs their ids, by a plan's seed modulo 18.
+var jobSettings = map[uint64]string{
+	1:  "replace=/job {,,,dedupe=/id}",
+	10: "replace=/job {,,,dedupe=/id}",
+	13: "unique=/job {,,key=/key,key=/key key-in-flight=3}",
+}
+
+// addJobs is addKeys for a topic with replace or unique.
+func (p *planner) addJobs(settings string) string {
+	p.keying = p.choose(settings + " {,,,,,,,,,,,require-fields=true}")
+	p.moves = append(append(p.moves, keyed.moves...), deferring, failing, cancelling, (*planner).cancelAndCrash, (*planner).toggleJobs,
 		finding, one("find node=NODE TOPIC count=40 every={100ms,1s}"), (*planner).findDuringFault)
 	return "keys=2 jobs={4,16,61} {,retries=2}"
 }
 
-// toggleReplace unsets replace and sets it again, while publishes go on.
-func (p *planner) toggleReplace() {
+// toggleJobs unsets replace or unique and sets it again, while publishes go on.
+func (p *planner) toggleJobs() {
 	topic := "topic=" + pick(p, p.topics...)
 	storage := cmp.Or(p.storage, "durability=disk")
 	p.add("traffic node=NODE %s count=30 every={30ms,300ms}", topic)

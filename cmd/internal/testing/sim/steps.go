@@ -331,7 +331,7 @@ func (w *world) setPolicy(s Step) {
 	settings := model.Settings{"durability": "memory", "replicas": "1", "retain": "0", "retain-bytes": "0"}
 	if cmp.Or(named["replicas"], "1") != "1" {
 		settings["durability"] = "fsync"
-	} else if named["retain"]+named["retain-bytes"]+named["key"]+named["dedupe"]+named["replace"] != "" {
+	} else if named["retain"]+named["retain-bytes"]+named["key"]+named["dedupe"]+named["replace"]+named["unique"] != "" {
 		settings["durability"] = "disk"
 	}
 	maps.Copy(settings, named)

@@ -17,7 +17,7 @@ import (
 // tickTopic is the topic with a schedule. The model knows only its ticks.
 const tickTopic = "ticks"
 
-const scheduleArgs = "node=N schedule=D entries=S replace=yes replicas=N home=S " + crashArgs
+const scheduleArgs = "node=N schedule=D entries=S replace=yes unique=yes replicas=N home=S " + crashArgs
 
 // entriesOf returns the schedule of a step as a user writes it, and the entries that are on. The argument schedule is
 // the interval of an entry without a body. entries lists others, as in a:2s+b:5s:off, where a and b are jobs.
@@ -47,10 +47,12 @@ func entriesOf(s Step) (value string, on []model.Entry) {
 func (w *world) setSchedule(s Step) {
 	value, entries := entriesOf(s)
 	replicas := s.text("replicas", "1")
-	storage := model.Storage{Replicated: replicas != "1", Home: s.text("home", ""), Replaces: s.text("replace", "") != ""}
+	storage := model.Storage{
+		Replicated: replicas != "1", Home: s.text("home", ""), Replaces: s.text("replace", "") != "", Unique: s.text("unique", "") != "",
+	}
 	c := policy.Change{
 		Set:   policy.Policy{"durability": "fsync", "replicas": replicas},
-		Unset: []string{policy.ScheduleSetting, policy.HomeSetting, policy.ReplaceSetting},
+		Unset: []string{policy.ScheduleSetting, policy.HomeSetting, policy.ReplaceSetting, policy.UniqueSetting},
 	}
 	if value != "" {
 		c.Set[policy.ScheduleSetting] = value
@@ -60,6 +62,9 @@ func (w *world) setSchedule(s Step) {
 	}
 	if storage.Replaces {
 		c.Set[policy.ReplaceSetting] = "/job"
+	}
+	if storage.Unique {
+		c.Set[policy.UniqueSetting] = "/job"
 	}
 	schedule := model.Schedule{Entries: entries, Storage: storage}
 	w.ticking.Do(func() {
@@ -152,10 +157,10 @@ func (p *planner) addSchedule() {
 // addEntryMoves adds moves in which two entries stay, in any order, while others come, go, change, repeat them and share
 // their jobs. It returns the arguments of a first schedule with those two.
 func (p *planner) addEntryMoves(storage string) (first string) {
-	a, b, replace := p.choose("a:{1s,3s,10s,1m}"), p.choose("b:{2s,20s,30s}"), p.choose("{,replace=yes}")
+	a, b, ids := p.choose("a:{1s,3s,10s,1m}"), p.choose("b:{2s,20s,30s}"), p.choose("{,replace=yes,unique=yes}")
 	others := "{c:1s,c:2s,c:2s:off,c:20s,a:4s,a:4s:off,b:5s+c:5s," + a + "}"
 	for _, entries := range [][]string{{a, b, others + " {,schedule=2s}"}, {others, b, a}, {a, b + "{,:off}"}} {
-		p.moves = append(p.moves, one(fmt.Sprintf("schedule node=NODE entries=%s %s %s", strings.Join(entries, "+"), replace, storage)))
+		p.moves = append(p.moves, one(fmt.Sprintf("schedule node=NODE entries=%s %s %s", strings.Join(entries, "+"), ids, storage)))
 	}
-	return p.choose(fmt.Sprintf("entries=%s+%s+c:2s{,:off} %s", a, b, replace))
+	return p.choose(fmt.Sprintf("entries=%s+%s+c:2s{,:off} %s", a, b, ids))
 }
