@@ -158,7 +158,7 @@ func hasBody(req *http.Request) bool {
 		return req.ContentLength > 0
 	}
 	_, err := io.ReadFull(req.Body, make([]byte, 1)) // some clients send no body in chunks
-	return err != io.EOF                             //nolint:errorlint // ReadFull returns it bare
+	return err != io.EOF
 }
 
 // census counts the queue, and waits up to patience for an election or a move.

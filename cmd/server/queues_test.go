@@ -1,0 +1,244 @@
+package server
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+)
+
+// queueCall calls a route below /api/v1/queue. It returns the answer or, after an error, its status and code.
+func (n virtualNode) queueCall(verb, args string) string {
+	n.t.Helper()
+	method := "POST"
+	if verb == "counts" || verb == "jobs" {
+		method = "GET"
+	}
+	status, text := n.call(method, "/api/v1/queue/"+verb+"?"+args, "")
+	if status == http.StatusOK {
+		return text
+	}
+	var refusal struct{ Message string }
+	noError(n.t, json.Unmarshal([]byte(text), &refusal))
+	code, _, _ := strings.Cut(refusal.Message, ":")
+	return fmt.Sprint(status, " ", code)
+}
+
+func (n virtualNode) wantQueueCall(verb, args, want string) {
+	n.t.Helper()
+	if got := n.queueCall(verb, args); got != want {
+		n.t.Errorf("%s?%s on %s: got %s, want %s", verb, args, n.opts.NodeName, got, want)
+	}
+}
+
+// jobsOf lists the sorted bodies of a queue's jobs, in pages of two.
+func (n virtualNode) jobsOf(args string) (bodies []string) {
+	n.t.Helper()
+	for next := ""; ; {
+		var page admin.QueueJobs
+		n.decode("GET", "/api/v1/queue/jobs?max=2&"+args+"&next="+next, "", &page)
+		for _, job := range page.Jobs {
+			bodies = append(bodies, *job.Body)
+		}
+		if next = page.Next; next == "" {
+			slices.Sort(bodies)
+			return bodies
+		}
+	}
+}
+
+func (n virtualNode) receiveOne(queue string) api.ReceivedMessage {
+	n.t.Helper()
+	var got struct{ Messages []api.ReceivedMessage }
+	n.decode("POST", "/receive?max=1&wait=5s&timeout=10m&"+queue, "", &got)
+	if len(got.Messages) != 1 {
+		n.t.Fatalf("received %v", got)
+	}
+	return got.Messages[0]
+}
+
+func counted(waiting, delayed, running int, paused bool) string {
+	return fmt.Sprintf(`{"waiting":%d,"delayed":%d,"running":%d,"paused":%t}`, waiting, delayed, running, paused)
+}
+
+func changed(count int) string { return fmt.Sprintf(`{"count":%d}`, count) }
+
+const (
+	ordersQueue = "topic=orders&channel=c"
+	plainQueue  = "topic=plain&channel=c"
+
+	nothingChanged = "503 INCOMPLETE"
+)
+
+func TestQueueRoutesCoverAllNodes(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		first, second, asked := m.start(1), m.start(2), m.start(3, func(o *Options) { o.AdminHTTPAddress = "192.0.2.3:4171" })
+		first.mustPost("/policy/set?pattern=plain", `{"max-attempts":"1","dead-letter-topic":"dead"}`)
+		first.mustPost("/pub?topic=plain", "fails")
+		first.mustPost("/fail?"+plainQueue+"&receipt="+first.receiveOne(plainQueue).Receipt, "")
+		first.mustPost("/pub?topic=plain", "runs")
+		second.receiveOne(plainQueue)
+		first.mustPost("/mpub?topic=plain", "a\nb\nc")
+		second.mustPost("/mpub?topic=plain", "d\ne")
+		second.mustPost("/pub?topic=plain&defer=900000", "later")
+		time.Sleep(time.Second)
+
+		asked.wantQueueCall("pause", plainQueue, changed(0))
+		asked.wantQueueCall("counts", plainQueue, counted(5, 1, 1, true))
+		for args, want := range map[string]string{
+			plainQueue: "[a b c d e]", plainQueue + "&state=delayed": "[later]", plainQueue + "&state=running": "[runs]", "topic=dead": "[fails]",
+		} {
+			if got := fmt.Sprint(asked.jobsOf(args)); got != want {
+				t.Errorf("the jobs of %s are %s, want %s", args, got, want)
+			}
+		}
+		asked.wantQueueCall("drop-waiting", plainQueue, changed(5))
+		asked.wantQueueCall("send-back", "topic=dead", changed(1))
+		asked.wantQueueCall("counts", plainQueue, counted(1, 1, 1, true))
+		asked.wantQueueCall("resume", plainQueue, changed(0))
+		if job := second.receiveOne(plainQueue); *job.Body != "fails" {
+			t.Errorf("received %s", *job.Body)
+		}
+		_, audit := asked.call("GET", "/api/v1/audit", "")
+		for _, kind := range []admin.Kind{admin.PauseChannel, admin.DropWaiting, admin.SendBack, admin.UnpauseChannel} {
+			if !strings.Contains(audit, `"kind":"`+string(kind)) {
+				t.Errorf("the audit log lacks %s: %s", kind, audit)
+			}
+		}
+	})
+}
+
+func TestQueueRoutesRefuseWhatCannotWork(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		n := m.start(1)
+		n.mustPost("/policy/set?pattern=plain", `{"max-attempts":"1","dead-letter-topic":"dead"}`)
+		n.mustPost("/topic/create?topic=plain", "")
+		n.mustPost("/channel/create?"+plainQueue, "")
+		n.mustPost("/topic/pause?topic=plain", "")
+		for _, topic := range []string{"plain", "early", "dead"} {
+			n.mustPost("/pub?defer=900000&topic="+topic, "later")
+		}
+		const noChannel = "404 CHANNEL_NOT_FOUND"
+		for _, c := range [][3]string{
+			{"counts", "topic=plain", noChannel},
+			{"counts", "topic=plain&channel=typo", noChannel},
+			{"counts", "topic=unused&channel=c", counted(0, 0, 0, false)},
+			{"jobs", "topic=unused", `{"jobs":[]}`},
+			{"jobs", plainQueue + "&state=dead", "400 INVALID_STATE"},
+			{"jobs", plainQueue + "&next=x", "400 INVALID_NEXT"},
+			{"pause", "topic=unused&channel=c", noChannel},
+			{"resume", plainQueue, "409 TOPIC_PAUSED"},
+			{"drop-waiting", plainQueue, "409 TOPIC_PAUSED"},
+			{"drop-waiting", plainQueue + "&id=0123456789abcdef", "400 INVALID_REQUEST"},
+			{"drop-waiting", plainQueue + "&id=1;2", "400 INVALID_REQUEST"},
+			{"drop-waiting", "topic=dead&channel=", "400 INVALID_CHANNEL"},
+			{"drop-waiting", "topic=early", noChannel},
+			{"drop-waiting", "topic=early&channel=c", noChannel},
+			{"drop-waiting", "topic=dead", noChannel},
+			{"send-back", plainQueue, "400 INVALID_TOPIC"},
+			{"send-back", "topic=dead", "502 INCOMPLETE"}, // its message has no origin
+			{"counts", plainQueue, counted(1, 0, 0, true)},
+			{"counts", "topic=early&channel=c", counted(1, 0, 0, false)},
+			{"counts", "topic=dead", counted(1, 0, 0, false)},
+		} {
+			n.wantQueueCall(c[0], c[1], c[2])
+		}
+		if got := fmt.Sprint(n.jobsOf(plainQueue), n.jobsOf(plainQueue+"&state=delayed")); got != "[later] []" {
+			t.Errorf("behind a paused topic, the waiting and the delayed jobs are %s", got)
+		}
+	})
+}
+
+func TestQueueRoutesInAPartition(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		nodes := m.startReplicated()
+		alone, asked := nodes[0], nodes[1]
+		asked.mustPost("/policy/set?pattern=new", `{"replicas":"3"}`)
+		alone.mustPost("/pub?topic=plain", "x")
+		var first admin.QueueJobs
+		asked.decode("GET", "/api/v1/queue/jobs?max=2&"+ordersQueue, "", &first)
+		time.Sleep(time.Second)
+
+		m.net.Split([]*simnet.Host{alone.host}, []*simnet.Host{nodes[1].host, nodes[2].host})
+		asked.mustPost("/pub?topic=new", "x") // the replicas of the lone node never get this topic
+		for range 2 {                         // before and after the nodes count as dead
+			alone.wantQueueCall("counts", "topic=new", nothingChanged)
+			for _, verb := range []string{"counts", "jobs", "drop-waiting"} {
+				alone.wantQueueCall(verb, ordersQueue, nothingChanged)
+				asked.wantQueueCall(verb, plainQueue, nothingChanged)
+			}
+			time.Sleep(time.Minute)
+		}
+		asked.wantQueueCall("jobs", ordersQueue+"&next="+first.Next, nothingChanged)
+		asked.wantQueueCall("counts", "topic=new", counted(1, 0, 0, false))
+		asked.wantQueueCall("pause", plainQueue, "502 INCOMPLETE")
+		asked.wantQueueCall("drop-waiting", ordersQueue, changed(12))
+
+		m.net.Heal()
+		time.Sleep(2 * time.Minute)
+		alone.wantQueueCall("counts", ordersQueue, counted(0, 0, 0, false))
+		alone.wantQueueCall("counts", plainQueue, counted(1, 0, 0, true))
+	})
+}
+
+// wantExactCounts begins a count every few milliseconds, for a while. Each must be exact or an error, and the last exact.
+func wantExactCounts(n virtualNode, during time.Duration, queue string, waiting int) {
+	n.t.Helper()
+	var counts sync.WaitGroup
+	for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(17 * time.Millisecond) {
+		counts.Go(func() {
+			if got := n.queueCall("counts", queue); got != counted(waiting, 0, 0, false) && got != nothingChanged {
+				n.t.Errorf("%s has %d jobs, and the answer is %s", queue, waiting, got)
+			}
+		})
+	}
+	counts.Wait()
+	time.Sleep(20 * time.Second)
+	n.wantQueueCall("counts", queue, counted(waiting, 0, 0, false))
+}
+
+func TestCountsAreExactWhileJobsMove(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		asked, other, draining := m.start(1), m.start(2), m.start(3)
+		asked.mustPost("/topic/create?topic=plain", "")
+		asked.mustPost("/channel/create?"+plainQueue, "")
+		for _, n := range []virtualNode{other, draining} {
+			n.mustPost("/mpub?topic=plain", strings.Repeat(`{"id":1}`+"\n", 100))
+		}
+		m.net.SetLatency(20 * time.Millisecond) // so that a move can happen between the answers of two nodes
+		draining.mustPost("/drain?stay=true&wait=1ms", "")
+		wantExactCounts(asked, 2*time.Second, plainQueue, 200)
+		for _, home := range []string{"n2", "n1"} {
+			asked.mustPost("/policy/set?pattern=plain", `{"durability":"disk","replace":"/other","home":"`+home+`"}`)
+			wantExactCounts(asked, 2*time.Second, plainQueue, 200)
+		}
+		if s := asked.broker.FindTopic("plain").Share("c"); s.Waiting != 200 {
+			t.Errorf("the last home has only %+v", s)
+		}
+	})
+}
+
+func TestCountsAreExactAfterARestartOfAllNodes(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		nodes := m.startReplicated()
+		m.restartTogether(nodes)
+		wantExactCounts(nodes[0], 200*time.Millisecond, ordersQueue, 12)
+		nodes[0].mustPost("/policy/delete?pattern=orders", "") // the jobs stay in their replicated journals
+		time.Sleep(time.Second)
+		m.restartTogether(nodes)
+		wantExactCounts(nodes[0], 200*time.Millisecond, ordersQueue, 12)
+	})
+}
