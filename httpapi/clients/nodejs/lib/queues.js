@@ -2,15 +2,17 @@
 'use strict'
 
 const {inspect} = require('node:util')
+const {RequestError} = require('./errors.js')
 const {checkString} = require('./values.js')
 
-/** @import {Request} from './request.js' */
+/** @import {Request, Response} from './request.js' */
 
 // The time that a node may need beyond the client's timeout, because it asks all the others.
 const READ_WAIT_MS = 10_000
 const CHANGE_WAIT_MS = 30_000
 
 const LARGEST_PAGE = 1000
+const MAX_RESTARTS = 3
 
 /**
  * @param {string} topic
@@ -21,13 +23,33 @@ function countsRequest(topic, channel) {
 }
 
 /**
+ * Collects the pages that make up one list, and begins again if jobs have moved between two of them.
+ * @param {(request: Request) => Promise<Response>} send
  * @param {string} topic
  * @param {string | null | undefined} channel
- * @param {{state: string, wanted: number, next: string}} page The first page has an empty `next`.
+ * @param {string} state
+ * @param {number} limit
  */
-function jobsRequest(topic, channel, {state, wanted, next}) {
-  const page = {state: checkString('state', state), max: `${Math.min(wanted, LARGEST_PAGE)}`}
-  return readRequest('jobs', {...names(topic, channel), ...page, ...(next && {next})}, 'jobs')
+async function listJobs(send, topic, channel, state, limit) {
+  if (!(Number.isInteger(limit) || limit === Infinity) || limit < 0) {
+    throw new RangeError(`limit must be a whole number that is not negative, not ${inspect(limit)}`)
+  }
+  const query = {...names(topic, channel), state: checkString('state', state)}
+  let found = []
+  for (let next = '', restarts = 0; next !== undefined && found.length < limit; ) {
+    const max = `${Math.min(limit - found.length, LARGEST_PAGE)}`
+    try {
+      const {document} = await send(readRequest('jobs', {...query, max, ...(next && {next})}, 'jobs'))
+      found.push(...document.jobs)
+      next = document.next || undefined
+    } catch (error) {
+      const haveMoved = next && error instanceof RequestError && error.code === 'INCOMPLETE'
+      if (!haveMoved || ++restarts > MAX_RESTARTS) throw error
+      found = []
+      next = ''
+    }
+  }
+  return found.slice(0, limit)
 }
 
 /**
@@ -97,4 +119,4 @@ function readRequest(verb, query, resultField) {
   return {method: 'GET', route, query, resultField, waitMs: READ_WAIT_MS, idempotent: true}
 }
 
-module.exports = {changeRequest, countsRequest, jobsRequest, policyRequest, policyWarnings}
+module.exports = {changeRequest, countsRequest, listJobs, policyRequest, policyWarnings}
