@@ -2,15 +2,13 @@ package durable
 
 import (
 	"errors"
-	"fmt"
 	"slices"
 	"strings"
-	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -85,10 +83,6 @@ func TestJobThatWillNotRunTakesNoID(t *testing.T) {
 			requeueAs(t, s, wantNow(t, s, "a1")[0], queue.Requeued, time.Minute)
 			b.setPolicy(limitsOf(t, uniqueByLetter+"max-attempts=1"))
 		}},
-		"its dead-letter topic is full": {"max-depth=1 dead-letter-topic=dead", func(t *testing.T, b *testBroker, _ *queue.Topic, s *queue.Subscription) {
-			putBodies(t, topicOf(t, b, "dead"), "x")
-			requeueAs(t, s, wantNow(t, s, "a1")[0], queue.Rejected, 0)
-		}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withKeys(t, uniqueByLetter+tc.settings, func(t *testing.T, b *testBroker, tp *queue.Topic, c *queue.Channel) {
@@ -129,23 +123,37 @@ func TestMaxDepthCountsAllButTheSkippedPublishes(t *testing.T) {
 	})
 }
 
-func TestOneOfManyPublishersStoresEachID(t *testing.T) {
-	withKeys(t, uniqueByLetter, func(t *testing.T, _ *testBroker, tp *queue.Topic, _ *queue.Channel) {
-		var stored atomic.Int64
-		var publishers sync.WaitGroup
-		for i := range 50 {
-			publishers.Go(func() {
-				got, err := putUnique(tp, fmt.Sprintf("%c", 'a'+i%5), fmt.Sprintf("%c", 'e'-i%5))
-				if stored.Add(int64(len(got))); err != nil {
-					t.Error(err)
-				}
-			})
+func TestDeadLetterThatWaitsForRoomTakesNoID(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := durableBroker(t, t.TempDir(), limitsOf(t, uniqueByLetter+"dead-letter-topic=dead"), func(o *queue.Options) {
+			o.Republish = func(queue.Again) error { return queue.ErrFull }
+		})
+		tp, c := durableChannel(t, b, "orders", "billing")
+		wantStored(t, tp, "a1", "a1")
+		s := subscribe(t, c, 1)
+		requeueAs(t, s, wantNow(t, s, "a1")[0], queue.Rejected, 0)
+		synctest.Wait()
+		if m, err := Of(tp).FindJob("a"); m == nil {
+			t.Fatalf("the letter has left its channel (%v)", err)
 		}
-		publishers.Wait()
-		if stored.Load() != 5 {
-			t.Errorf("%d jobs are stored, want 5", stored.Load())
-		}
+		wantStored(t, tp, "a2 a3", "a2")
 	})
+}
+
+func TestPublishWaitsForTheWriteOfItsID(t *testing.T) {
+	for want, result := range map[string]error{"": nil, "a2": errors.New("the write has failed")} {
+		withKeys(t, uniqueByLetter, func(t *testing.T, _ *testBroker, tp *queue.Topic, _ *queue.Channel) {
+			s := Of(tp).streams()[0]
+			slowWrite := func(batch []message.Message, r journal.Revoker) error {
+				if time.Sleep(time.Second); result != nil {
+					return result
+				}
+				return s.stored.Replace(batch, r)
+			}
+			go func() { _ = s.publishJobs([]message.Message{{ID: 1, Body: "a1"}}, slowWrite, 0, &queue.Once{}) }()
+			wantStored(t, tp, "a2", want)
+		})
+	}
 }
 
 func TestOnlyAConfirmedLeaderLeavesAPublishOut(t *testing.T) {
