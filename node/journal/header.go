@@ -124,10 +124,7 @@ func (h *header) oldestKept(unread uint64) uint64 {
 func (h *header) undropped(from, to uint64) iter.Seq2[uint64, uint64] {
 	return func(yield func(from, to uint64) bool) {
 		for from < to {
-			s := span{noNumber, noNumber}
-			if len(h.dropped) > 0 {
-				s, _ = h.dropped.next(from)
-			}
+			s, _ := h.dropped.next(from)
 			if (from < s.from && !yield(from, min(s.from, to))) || s.to >= to {
 				return
 			}
@@ -206,7 +203,7 @@ func (h *header) appendNumbering(b []byte) []byte {
 
 func (h *header) readNumbering(r *reader) {
 	h.last, h.released, h.open = r.Uint(), r.Uint(), r.bool()
-	h.dropped = spanSet(nil).extended(r.spans())
+	h.dropped = newSpanSet(r.spans())
 }
 
 func appendSpans(b []byte, spans []span) []byte {

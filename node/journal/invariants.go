@@ -33,7 +33,7 @@ func (s *state) String() string {
 	for _, name := range s.names() {
 		t := s.topics[name]
 		h := t.header
-		h.dropped = nil // its chunks differ between replicas
+		h.dropped = spanSet{} // the shape of its tree differs between replicas
 		fmt.Fprintf(&text, "%s %+v dropped %v; ", name, h, t.dropped.all())
 		for _, channel := range slices.Sorted(maps.Keys(t.cursors)) {
 			c := t.cursors[channel]

@@ -59,7 +59,7 @@ func (t *Topic) Rewinds() uint64 { return t.rewinds.Load() }
 // Has reports whether a message was unfinished.
 func (o *Outstanding) Has(number uint64) bool {
 	if number >= o.unread {
-		return o.count(number, number+1) > 0
+		return !o.dropped.has(number)
 	}
 	return o.earlier[number/wordBits]&(1<<(number%wordBits)) != 0
 }

@@ -106,6 +106,9 @@ func (s *runTable) forgetDeferred(clock *message.Clock, n *neededSet) {
 	s.deferred.count = countIn(s.deferred.blocks)
 }
 
+// manySpans is the number of dropped spans beyond which countDeferred visits the deferred messages instead of the spans.
+const manySpans = 512
+
 // countDeferred counts the messages with sequence numbers in [from, to) that were published with a delay and are not
 // due yet. The longer s.deferred is, the less often due messages are pruned from it, so they may count a moment longer.
 func (s *runTable) countDeferred(clock *message.Clock, h *header, from, to uint64) (n int64) {
@@ -118,7 +121,7 @@ func (s *runTable) countDeferred(clock *message.Clock, h *header, from, to uint6
 		_, s.earliest = s.deferred.takeDue(clock.At(now))
 		s.nextPrune = now.Add(pauseAfterScan(&s.deferred))
 	}
-	if len(h.dropped) > 1 { // counting each of that many ranges would decode the blocks again and again
+	if h.dropped.len > manySpans { // counting each of that many ranges would decode the blocks again and again
 		for range s.deferred.undropped(h, from, to) {
 			n++
 		}

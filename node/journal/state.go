@@ -348,7 +348,7 @@ func (n *neededSet) filter(begin, end uint64) func(number uint64) bool {
 	delivered := slices.Collect(n.delivered.between(begin, min(end, n.from)))
 	return func(number uint64) bool {
 		if number >= n.from {
-			return n.count(number, number+1) > 0
+			return !n.dropped.has(number)
 		}
 		_, found := slices.BinarySearchFunc(delivered, number, byNumber)
 		return found

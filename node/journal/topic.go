@@ -490,7 +490,7 @@ func (t *Topic) remove() {
 	}
 	clear(t.cursors)
 	t.released, t.removed, t.retains = t.last, true, false
-	t.dropped = nil
+	t.dropped = spanSet{}
 }
 
 func (t *Topic) clock() *message.Clock { return t.journal.o.Clock }
