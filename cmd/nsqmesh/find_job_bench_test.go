@@ -82,12 +82,14 @@ func (m *resultsMesh) post(node int, path, body string) string {
 // resultBody returns a body of 100 bytes.
 func resultBody(id int) string { return fmt.Sprintf(`{"id":%7d,"result":"%074d"}`, id, id) }
 
+// store gives each id a state, and replaces that by its result, as a worker does. Every other message is thus dropped,
+// which takes the most memory.
 func (m *resultsMesh) store(topic string, ids int) {
 	const batch = 1000
 	for first := 1; first <= ids; first += batch {
 		var lines strings.Builder
 		for id := first; id < first+batch; id++ {
-			lines.WriteString(resultBody(id) + "\n")
+			fmt.Fprintf(&lines, "{\"id\":%d,\"state\":\"running\"}\n%s\n", id, resultBody(id))
 		}
 		m.post(0, "/mpub?topic="+topic, lines.String())
 	}
