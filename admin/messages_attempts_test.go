@@ -52,14 +52,14 @@ func TestRecordsNameOnlyAFewOfManyMissingNodes(t *testing.T) {
 }
 
 func TestManualExplainsEachFailedAttempt(t *testing.T) {
-	manual, err := os.ReadFile("../docs/job-history.md")
+	manual, err := os.ReadFile("../docs/appendix/failures.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	for outcome, words := range attemptOutcomes {
 		isExplained := strings.Contains(string(manual), "| "+words+" |") || strings.Contains(string(manual), `"`+words+`"`)
 		if outcome != api.AttemptFinished && !isExplained {
-			t.Errorf("the code prints %q, which docs/job-history.md does not explain. Either the code is wrong "+
+			t.Errorf("the code prints %q, which docs/appendix/failures.md does not explain. Either the code is wrong "+
 				"(see attemptOutcomes), or the manual is out of date", words)
 		}
 	}

@@ -28,7 +28,7 @@ var manualRows = map[cause]string{
 }
 
 func TestManualSaysWhatEachCauseDoes(t *testing.T) {
-	manual, err := os.ReadFile("../../docs/job-history.md")
+	manual, err := os.ReadFile("../../docs/appendix/failures.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -44,7 +44,7 @@ func TestManualSaysWhatEachCauseDoes(t *testing.T) {
 			counter, cost, listed := effectsOf(t, by)
 			row := fmt.Sprintf("| %s | %s | %s | %s |", name, counter, cost, listed)
 			if !strings.Contains(string(manual), row) {
-				t.Errorf("the code behaves as in the row %s, which docs/job-history.md lacks. Either the code is wrong "+
+				t.Errorf("the code behaves as in the row %s, which docs/appendix/failures.md lacks. Either the code is wrong "+
 					"(see endings in flight_end.go), or the manual is out of date", row)
 			}
 		})

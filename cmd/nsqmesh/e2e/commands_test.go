@@ -34,6 +34,9 @@ func TestCommandsInDocsWork(t *testing.T) {
 	}
 	root, _ := filepath.Abs("../../..")
 	pages, _ := filepath.Glob(filepath.Join(root, "docs", "*.md"))
+	for _, name := range []string{"failures.md", "http-libraries.md", "scheduling.md"} { // other appendixes need a situation of their own
+		pages = append(pages, filepath.Join(root, "docs", "appendix", name))
+	}
 	ran, mesh := 0, newPageMesh(t)
 	for _, page := range append(pages, filepath.Join(root, "README.md")) {
 		text, err := os.ReadFile(page)

@@ -38,7 +38,8 @@ var recoveries = map[string]func(*recoveryDrill){
 
 // recoveryPages returns the pages with procedures for a recovery. Each such procedure has numbered steps.
 func recoveryPages(t *testing.T) string {
-	return readManual(t, "recovery.md") + readManual(t, "sidecars.md") + readManual(t, "appendix/raft.md")
+	return readManual(t, "recovery.md") + readManual(t, "appendix/recovery.md") +
+		readManual(t, "appendix/sidecars.md") + readManual(t, "appendix/raft.md")
 }
 
 // recoveryHeadings returns the headings of the procedures that have commands.

@@ -138,7 +138,7 @@ func TestJavaScriptClientLogsIn(t *testing.T) {
 func TestJavaScriptInDocsWorks(t *testing.T) {
 	long(t)
 	folder, node := installNSQJS(t), startNode(t, t.TempDir())
-	page, err := os.ReadFile("../../../docs/clients.md")
+	page, err := os.ReadFile("../../../docs/appendix/clients.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -20,7 +20,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// The limits, which docs/limits.md states.
+// The limits, which docs/appendix/limits.md states.
 const (
 	// maxBytes limits the traces of a node, and memoryDivisor to a fraction of its memory as well.
 	maxBytes      = 4 << 20

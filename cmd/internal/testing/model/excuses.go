@@ -42,11 +42,11 @@ var excuses = []*excuse{
 		"guarantees.md", "| `durability=fsync` | all survive | all survive | all survive | all are lost |"},
 
 	{"memory exceeded a quarter of the disk at a stop", stopped, loss.exceededQuarter,
-		"full-disks.md", "the messages in memory need more than a quarter of the disk"},
+		"appendix/stops.md", "the messages in memory need more than a quarter of the disk"},
 	{"memory grew after the refusals began", stopped, loss.grewAfterRefusals,
-		"full-disks.md", "memory has grown after the node began to refuse publishes"},
+		"appendix/stops.md", "memory has grown after the node began to refuse publishes"},
 	{"others took the room for a stop", stopped, loss.lostRoomToOthers,
-		"full-disks.md", "another program or a sidecar's drain has taken the room"},
+		"appendix/stops.md", "another program or a sidecar's drain has taken the room"},
 
 	{"its queue was deleted", deleted, loss.isInQueue,
 		"appendix/mesh.md", "A delete returns when every node has deleted the topic or channel"},
@@ -65,7 +65,7 @@ var excuses = []*excuse{
 	{"a replay skipped it", replayed, loss.isOlderThanReplay,
 		"replay.md", "waiting messages that are older than `--from` are not delivered"},
 	{"it was removed from the topic that it had moved to", removedElsewhere, loss.hasMovedAndIsGone,
-		"dead-letters.md", "collects later dead letters, so deleting it drops them"},
+		"appendix/failures.md", "collects later dead letters, so deleting it drops them"},
 
 	{"message-ttl dropped it", reported, isAllowed(invariants.Expired),
 		"guarantees.md", "With `message-ttl`, expired messages are dropped"},

@@ -7,7 +7,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// The operator of this file ends sidecars by the recipe in docs/sidecars.md. She destroys the disk at
+// The operator of this file ends sidecars by the recipe in docs/appendix/sidecars.md. She destroys the disk at
 // the deadline, whatever has become of the drain, and that excuses no loss.
 
 const podArgs = "node=N topic=S count=N killed=node|sidecar hung=node|sidecar timeout=D"
