@@ -8,10 +8,12 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"maps"
 	"os"
 	"path/filepath"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -112,5 +114,32 @@ func TestOpenAPIHasExactlyTheRoutes(t *testing.T) {
 		}
 	} else if !bytes.Equal(admin.OpenAPIDocument, want) {
 		t.Error("openapi.json does not match the routes and types; run go test ./admin -run OpenAPI -update")
+	}
+}
+
+func TestTheReferenceOffersNothingThatARouteLacks(t *testing.T) {
+	var document struct {
+		Paths      map[string]struct{ Post json.RawMessage }
+		Components struct {
+			Schemas map[string]struct{ Properties map[string]any }
+		}
+	}
+	if err := json.Unmarshal(admin.OpenAPIDocument, &document); err != nil {
+		t.Fatal(err)
+	}
+	for path, want := range map[string]bool{"/topic/empty": false, "/channel/empty": false, "/channel/pause": true} {
+		if got := bytes.Contains(document.Paths[path].Post, []byte(`"mesh"`)); got != want {
+			t.Errorf("%s offers scope=mesh: %t", path, got)
+		}
+	}
+	answerOf := func(path string) []string {
+		name := regexp.MustCompile(`schemas/(\w+)`).FindSubmatch(document.Paths[path].Post)[1]
+		return slices.Sorted(maps.Keys(document.Components.Schemas[string(name)].Properties))
+	}
+	want := slices.DeleteFunc(answerOf("/finish"), func(field string) bool { return field == "messages" || field == "max_attempts" })
+	for _, path := range []string{"/touch", "/fail", "/reject", "/postpone"} {
+		if got := answerOf(path); !slices.Equal(got, want) || !slices.Contains(answerOf("/finish"), "messages") {
+			t.Errorf("%s answers with %q, and /finish with %q", path, got, answerOf("/finish"))
+		}
 	}
 }

@@ -2,8 +2,6 @@ package httpapi
 
 import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"slices"
-
 	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
 )
 
@@ -16,6 +14,9 @@ var (
 	jobIDArg   = openapi.Text("id", "value of the field that replace names, without JSON's quotes and escapes; several as in CSV; at most 4,096 bytes").Required()
 	epochArg   = openapi.Text("producer_epoch", "HEX.NUMBER: a random id of up to 16 hex digits, and how many of its tries were given up; "+
 		"a topic with replace then refuses its lower numbers; not in NSQ")
+
+	// emptyScopeArg does not offer mesh. An empty accepts that word, but reaches no further with it.
+	emptyScopeArg = openapi.Text("scope", "local is this node alone, without the topic's home; not in NSQ", "local")
 
 	opPublish = openapi.Operation{
 		ID: "publish", Route: "POST /pub", Tag: openapi.Publishing, Stock: true,
@@ -116,8 +117,13 @@ var (
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND", 503: "NO_QUORUM"},
 	}
 	opUnpauseTopic = opPauseTopic.Like("unpauseTopic", "POST /topic/unpause", "Resume a topic on all nodes")
-	opEmptyTopic   = withReport(opPauseTopic).Like("emptyTopic", "POST /topic/empty",
-		"Drop the messages that no channel has yet, on this node and at the topic's home")
+	opEmptyTopic   = openapi.Operation{
+		ID: "emptyTopic", Route: "POST /topic/empty", Tag: openapi.Queues, Stock: true,
+		Summary: "Drop the messages that no channel has yet, on this node and at the topic's home",
+		Details: "Other nodes keep their messages. To empty it on all nodes, send the action `empty-topic` to `POST /api/v1/actions`.",
+		Args:    []openapi.Arg{topicArg, emptyScopeArg, reportArg},
+		Errors:  opPauseTopic.Errors,
+	}
 	opCreateChannel = openapi.Operation{
 		ID: "createChannel", Route: "POST /channel/create", Tag: openapi.Queues, Stock: true,
 		Summary: "Create a channel",
@@ -145,12 +151,11 @@ var (
 		Errors: opPauseChannel.Errors,
 	}
 	opUnpauseChannel = opPauseChannel.Like("unpauseChannel", "POST /channel/unpause", "Resume a channel on all nodes")
-	opEmptyChannel   = withReport(opPauseChannel).Like("emptyChannel", "POST /channel/empty",
-		"Drop the messages of a channel, on this node and at the topic's home")
+	opEmptyChannel   = openapi.Operation{
+		ID: "emptyChannel", Route: "POST /channel/empty", Tag: openapi.Queues, Stock: true,
+		Summary: "Drop the messages of a channel, on this node and at the topic's home",
+		Details: "Other nodes keep their messages. To empty it on all nodes, send the action `empty-channel` to `POST /api/v1/actions`.",
+		Args:    []openapi.Arg{topicArg, channelArg, emptyScopeArg, reportArg},
+		Errors:  opPauseChannel.Errors,
+	}
 )
-
-// withReport adds the argument by which a delete or an empty is asked to report what it has dropped.
-func withReport(op openapi.Operation) openapi.Operation {
-	op.Args = append(slices.Clip(op.Args), reportArg)
-	return op
-}

@@ -47,7 +47,7 @@ var (
 			"If only some receipts are stale, the status is 200, and the answer lists them.",
 		Args:   []openapi.Arg{receiptArg},
 		Body:   openapi.PlainText,
-		Answer: api.Receipts{},
+		Answer: acceptedReceipts{},
 		Errors: openapi.Errors{
 			400: "INVALID_RECEIPT",
 			410: "STALE_RECEIPT, if the deliveries of all receipts have ended; `stale` has the causes, and nothing was changed",
@@ -55,7 +55,7 @@ var (
 			503: "NODE_UNREACHABLE, if the node of a receipt does not answer, or AUTH_UNAVAILABLE; it is safe to ask again",
 		},
 	}
-	opFinish = likeFinish("finish", "Finish messages, and optionally receive the next ones",
+	opFinish = withMessages(likeFinish("finish", "Finish messages, and optionally receive the next ones",
 		openapi.Number("next", "receive up to this many messages too, like `max` of /receive. If no receipt is accepted, or the node "+
 			"would refuse that poll, the answer lacks `messages` and lists `next` in `ignored_arguments`"),
 		openapi.Text("topic", "with `next`: the topic of all receipts"),
@@ -63,7 +63,7 @@ var (
 		openapi.Text("wait", "with `next`: how long the answer waits for a message, such as 100ms. It is cut to 1s, and 0 by default"),
 		openapi.Text("timeout", "with `next`: as for /receive"),
 		openapi.Text("client_id", "with `next`: as for /receive"),
-	)
+	))
 	opFail = likeFinish("fail", "Fail messages, so that they are retried", errorArg, bodyArg, openapi.Text("delay",
 		"until the retry, at least the policy's retry-delay. Without either it is 90s for each attempt so far, and at most 15m"))
 	opReject   = likeFinish("reject", "Give messages up without a retry, as dead letters if the policy has a topic for those", errorArg, bodyArg)
@@ -77,4 +77,24 @@ func likeFinish(verb, summary string, more ...openapi.Arg) openapi.Operation {
 	op := finishAlone.Like(verb, "POST /"+verb, summary)
 	op.Args = append([]openapi.Arg{receiptArg}, more...)
 	return op
+}
+
+// withMessages returns the route as one whose answer may have the next messages.
+func withMessages(op openapi.Operation) openapi.Operation {
+	op.Answer = api.Receipts{}
+	return op
+}
+
+// acceptedReceipts describes an api.Receipts without the fields that only /finish fills.
+type acceptedReceipts struct {
+	// Message is the error. It is absent with status 200.
+	Message string `json:"message,omitempty"`
+
+	// Accepted counts the receipts for which the request has had its effect.
+	Accepted int `json:"accepted"`
+
+	Stale []api.StaleReceipt `json:"stale"`
+
+	// IgnoredArguments names the request's arguments that have had no effect.
+	IgnoredArguments []string `json:"ignored_arguments,omitempty"`
 }
