@@ -60,8 +60,11 @@ func (a *Answer) ReadTrace(r io.Reader) (err error) {
 
 // clean brings the worker's texts within their limits. An error that this changes is its own trace.
 func (a *Answer) clean() {
+	if a.Trace = traces.Clean(a.Trace); a.Trace != "" { // the trace keeps all frames
+		a.Error = traces.WithoutPlumbing(a.Error) // or one bug would have several rows of errors
+	}
 	whole := a.Error
-	a.Error, a.Trace = queue.Failure{Error: whole}.Cleaned().Error, traces.Clean(a.Trace)
+	a.Error = queue.Failure{Error: whole}.Cleaned().Error
 	if a.Trace == "" && a.Error != whole {
 		a.Trace = traces.Clean(whole)
 	}

@@ -206,3 +206,18 @@ func TestAnswersKeepTheirFormat(t *testing.T) {
 		t.Error("an unknown verb is taken")
 	}
 }
+
+func TestOneBugIsOneErrorWhicheverOfOurFramesItHas(t *testing.T) {
+	inBubble(t, nil, func(t *testing.T, n *testNode) {
+		const bug = "Error: boom\n    at bill (bill.js:3:9)"
+		n.publish("a b")
+		for i, m := range n.want(pollOf("mailer", 2, 0), "a b") {
+			text := bug + "\n    at " + []string{"async #handle", "#keepPolling"}[i] + " (/app/node_modules/nsqmesh/lib/consumer.js:1:2)"
+			n.wantCause(Accepted, Answer{Verb: Fail, Error: text, Trace: text}, m)
+		}
+		errs, traces := n.channel.Errors(), n.channel.Traces()
+		if len(errs) != 1 || !strings.HasSuffix(errs[0].Error, "(bill.js:3:9)") || len(traces) != 1 || !strings.Contains(traces[0].Text, "#keepPolling") {
+			t.Errorf("the errors are %+v, and the traces %+v", errs, traces)
+		}
+	})
+}

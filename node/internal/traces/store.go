@@ -3,6 +3,7 @@
 // depends on them, and they never travel with a message.
 //
 //	trace.go   cleans a text, and says which traces are the same
+//	frames.go  which of their frames do not count for that
 //	store.go   the bounds, and which channel gives way
 //	sketch.go  which of its traces gives way
 //	flood.go   which new traces need not be saved at once

@@ -88,7 +88,7 @@ func NewExample(t api.Trace) *Example {
 		whole = whole.with(d)
 		words++
 	}
-	for line := range strings.Lines(t.Text) {
+	for line := range strings.Lines(WithoutPlumbing(t.Text)) {
 		position := positionIn(line)
 		if position != "" {
 			d := digestOf(position)
