@@ -155,6 +155,20 @@ func describeChange(kind Kind, r api.PolicyChange) string {
 // SettingNote returns what users must know as long as a setting has a value, or "".
 func SettingNote(setting, value string) string { return policy.ClientLimitNote(setting, value) }
 
+// SettingLines returns a setting's value as a form shows it. A schedule has one entry on each line.
+func SettingLines(setting, value string) string {
+	if setting == policy.ScheduleSetting {
+		return policy.ScheduleLines(value)
+	}
+	return value
+}
+
+// KeepsResults reports whether the topic's policy says that its messages wait for no consumer, and are found by their ids.
+func (t *TopicDetail) KeepsResults() bool {
+	waitsForNobody := func(s HeldSetting) bool { return s.Setting == policy.AlertDepth && s.Value == "0" }
+	return t.Sets(policy.ReplaceSetting) && slices.ContainsFunc(t.Policy, waitsForNobody)
+}
+
 // Sets reports whether the topic's effective policy has a setting, and does not turn it off.
 func (t *TopicDetail) Sets(setting string) bool {
 	return slices.ContainsFunc(t.Policy, func(s HeldSetting) bool { return s.Setting == setting && s.Value != "off" })

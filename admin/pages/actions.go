@@ -319,6 +319,31 @@ type outcome struct {
 	Text string
 }
 
+// doneParam returns the value of ?done= by which the next page shows a result. A result does not say that it was a
+// switch, so that follows its key.
+func doneParam(r *admin.Result, s *entrySwitch) string {
+	if s == nil {
+		return r.Key
+	}
+	return r.Key + ":" + s.To
+}
+
+// lastOutcome returns the outcome that a request's ?done= names, or nil.
+func (p *Pages) lastOutcome(req *http.Request) *outcome {
+	key, switchedTo, _ := strings.Cut(req.URL.Query().Get("done"), ":")
+	if key == "" {
+		return nil
+	}
+	switch r := p.Admin.RecentResultFor(req.Context(), key); {
+	case r == nil:
+		return nil
+	case r.OK && (switchedTo == "off" || switchedTo == "on"): // its summary would quote the whole schedule several times
+		return &outcome{r, "The entry is switched " + switchedTo + "."}
+	default:
+		return &outcome{r, kindLabel(r.Action.Kind) + " " + subject(r.Action) + ": " + r.Summary + "."}
+	}
+}
+
 // succeeded reports whether an action has done all that was asked.
 func succeeded(r *admin.Result) bool { return r.OK || r.Complete }
 
@@ -356,7 +381,7 @@ func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 	if err != nil {
 		back = &url.URL{Path: p.BasePath + "/"}
 	}
-	http.Redirect(w, req, withParams(back, "done", result.Key), http.StatusSeeOther)
+	http.Redirect(w, req, withParams(back, "done", doneParam(result, switchOf(req, a))), http.StatusSeeOther)
 }
 
 // pageAfter returns the page to redirect to: back, unless the action created something or may have removed the subject

@@ -25,7 +25,7 @@
 //	nodes      nodes and their drains
 //	clients    consumers
 //	audit      events
-//	message*   listing and searching messages, and the links that act on them
+//	message*   listing and searching messages, their attempts and errors, and the links that act on them
 //	letters*   dead letters by error, and the actions on each group
 //	actions    confirming and performing an action; job_actions, policy_form and replay add forms
 //

@@ -50,8 +50,7 @@ type foundMessage struct {
 
 	Where []location
 
-	// History has a line for each recent attempt, and one for unknown outcomes.
-	History []string
+	Story story
 
 	// JobActions act on the job in all channels, whereas those of Where act in one queue.
 	JobActions []link

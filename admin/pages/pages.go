@@ -261,11 +261,7 @@ func (p *Pages) visit(req *http.Request) *visit {
 		v.Back = p.BasePath + "/"
 	}
 	v.NextTheme = map[string]string{"": "dark", "dark": "light", "light": "auto"}[v.Theme]
-	if key := req.URL.Query().Get("done"); key != "" {
-		if r := p.Admin.RecentResultFor(req.Context(), key); r != nil {
-			v.Done = &outcome{r, kindLabel(r.Action.Kind) + " " + subject(r.Action) + ": " + r.Summary + "."}
-		}
-	}
+	v.Done = p.lastOutcome(req)
 	return v
 }
 

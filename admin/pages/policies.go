@@ -69,7 +69,7 @@ func parsePolicy(req *http.Request) (set map[string]string, unset []string) {
 	for _, field := range slices.Sorted(maps.Keys(req.Form)) {
 		name, isSetting := strings.CutPrefix(field, "set.")
 		switch value := strings.TrimSpace(req.Form.Get(field)); {
-		case !isSetting || value == req.Form.Get("was."+name):
+		case !isSetting || admin.SettingLines(name, value) == admin.SettingLines(name, req.Form.Get("was."+name)):
 		case value == "":
 			unset = append(unset, name)
 		default:
@@ -95,7 +95,9 @@ func (p *Pages) preparePolicy(v *visit, form *confirmation) error {
 		form.Kind = admin.ChangePolicy
 	}
 	form.Values = map[string]string{}
-	maps.Copy(form.Values, form.Rule.Policy)
+	for name, value := range form.Rule.Policy {
+		form.Values[name] = admin.SettingLines(name, value)
+	}
 	maps.Copy(form.Values, form.Policy)
 	for _, name := range form.Unset {
 		delete(form.Values, name)

@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"maps"
 	"slices"
 	"strings"
 
@@ -22,6 +23,9 @@ type policyField struct {
 	Value string
 }
 
+// Rows returns the height of a text area that shows all lines of the value, and room for another.
+func (f policyField) Rows() int { return min(max(strings.Count(f.Value, "\n")+2, 4), 25) }
+
 // settingGroup is a part of the form that opens on demand.
 type settingGroup struct {
 	Title  string
@@ -33,6 +37,17 @@ var (
 	commonForTopics   = []string{"durability", "replicas", "max-attempts", "dead-letter-topic", "retain", "max-depth"}
 	commonForChannels = []string{"max-attempts", "dead-letter-topic", "retry-delay", "max-rate"}
 )
+
+// SettingsNow returns the policy before the change. A schedule comes last, with each entry on its own line.
+func (q confirmation) SettingsNow() string {
+	others := maps.Clone(q.Rule.Policy)
+	schedule := admin.SettingLines("schedule", others["schedule"])
+	if !strings.Contains(schedule, "\n") {
+		return others.String()
+	}
+	delete(others, "schedule")
+	return strings.TrimSpace(others.String() + " schedule=\n" + schedule)
+}
 
 // PolicyForm returns a field for each setting.
 func (q confirmation) PolicyForm() policyForm {

@@ -146,6 +146,9 @@ type tile struct {
 
 	// Bad gives a minor figure the colour of errors.
 	Bad bool
+
+	// Link makes a minor figure a link. Its Label is for screen readers.
+	Link *link
 }
 
 func (p *Pages) topicRow(t *admin.TopicRow) row {
@@ -294,18 +297,23 @@ func (t traffic) ofQueue(q *admin.Queue) []tile {
 }
 
 // minorTiles returns the numbers that the page of a topic or channel shows in small print.
-func minorTiles(v *visit, c admin.Counts) []tile {
+func (p *Pages) minorTiles(v *visit, of admin.Of, c admin.Counts) []tile {
 	consumers := countTile("Consumers", c.Clients)
 	var lost []tile
 	if v.HasNode { // a stock nsqd reports neither
 		consumers.Note = "ready for " + formatCount(c.Ready)
-		lost = lostTiles(c, v.mesh.CrashNote(v.req.PathValue("topic"), v.req.PathValue("channel")))
+		var letters *link
+		if v.MayConsume(of.Topic, of.Channel) {
+			letters = new(p.letterErrorsLink(of.Topic, of.Channel))
+		}
+		lost = lostTiles(c, v.mesh.CrashNote(of.Topic, of.Channel), letters)
 	}
 	return append([]tile{countTile("In flight", c.InFlight), consumers, countTile("Messages", c.Messages)}, lost...)
 }
 
 // lostTiles say how many messages left without being finished, and why. Dead letters and filtered messages get tiles of their own.
-func lostTiles(c admin.Counts, crashNote string) []tile {
+// letters leads to the dead letters, and is nil if the user may not read them.
+func lostTiles(c admin.Counts, crashNote string, letters *link) []tile {
 	l := c.Lost
 	var why []string
 	for _, one := range []struct {
@@ -319,7 +327,7 @@ func lostTiles(c admin.Counts, crashNote string) []tile {
 	note := strings.Trim(joinNames(why)+"; "+crashNote, "; ")
 	tiles := []tile{{Name: "Lost", Value: formatCount(c.LostForGood()), Note: note, Bad: c.LostForGood() > 0}}
 	if l.DeadLettered > 0 {
-		tiles = append(tiles, countTile("Dead-lettered", l.DeadLettered))
+		tiles = append(tiles, tile{Name: "Dead-lettered", Value: formatCount(l.DeadLettered), Link: letters})
 	}
 	if l.Filtered > 0 {
 		tiles = append(tiles, countTile("Filtered out", l.Filtered))

@@ -129,7 +129,7 @@ func (p *Pages) topic(v *visit) error {
 	if v.mesh.IsDeadLetterTopic(name) {
 		tiles.depth.Note = "dead letters"
 	}
-	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(minorTiles(v, t.Counts), duplicateTiles(t)...)}, p.entryRows(v, t)}
+	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(p.minorTiles(v, of, t.Counts), duplicateTiles(t)...)}, p.entryRows(v, t)}
 	body.Tiles = append(body.Tiles, tickTiles(v, t.Schedule)...)
 	body.Tags = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...)
 	body.Channels = p.channelsOf(v, t)
@@ -159,6 +159,8 @@ func (p *Pages) channelsOf(v *visit, t *admin.TopicDetail) table {
 	empty := "No channels yet: messages wait in the topic until a consumer subscribes."
 	if v.mesh.IsDeadLetterTopic(t.Name) {
 		empty = "No channels: the topic itself keeps the dead letters."
+	} else if t.KeepsResults() {
+		empty = "No channels: the topic itself keeps the results, for find to read. A consumer would erase them."
 	}
 	return table{list: l, Caption: "Channels of " + t.Name, Noun: "channel", Rows: p.addSparklines(v, rows), Empty: empty}
 }
@@ -208,7 +210,7 @@ func (p *Pages) channel(v *visit) error {
 		tiles.depth.Note = strings.TrimPrefix(tiles.depth.Note+", clears in about "+formatMs(c.ClearsInMs), ", ")
 	}
 	body := channel{c, detail{Graphs: g, Tiles: tiles.ofQueue(&c.Queue)}, p.keyRows(v, c), p.errorRows(v, c)}
-	body.Minor = append(minorTiles(v, c.Counts), countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts))
+	body.Minor = append(p.minorTiles(v, of, c.Counts), countTile("Requeued", c.Requeues), countTile("Timed out", c.Timeouts))
 	if c.OldestJobMs > 0 {
 		body.Minor = append(body.Minor, tile{Name: "Oldest job", Value: formatMs(c.OldestJobMs), Note: "in flight"})
 	}

@@ -46,7 +46,7 @@ func TestOwnerSeesAndSteersTheEntriesOfASchedule(t *testing.T) {
 	if page := o.serves(confirmation, "Switch off"); strings.Contains(page, "Note: <") {
 		t.Errorf("the confirmation has an empty note:\n%s", page)
 	}
-	o.switchesEntry(often, "off", "changed for the whole mesh")
+	o.switchesEntry(often, "off", "The entry is switched off")
 	o.await(0, `@every 1s +off +20\S+Z +\{"job":"a;b"\}\n0 0 29 2 \* +20`, "topic", "info", "t")
 	o.shows("/topics/t", ">Switch on<")
 	o.shows("/actions/change-policy?pattern=t&switch=off&entry=@daily", "no longer has this entry")

@@ -150,3 +150,32 @@ func TestRowsOfErrorsOpenTheTracesOfPythonNodeAndGo(t *testing.T) {
 	}
 	page.checkNoErrors()
 }
+
+func TestTheCountOfDeadLettersLeadsToOneJobAndItsTrace(t *testing.T) {
+	t.Parallel()
+	b, node := startBrowser(t), startNode(t)
+	post(t, node.nsqd("/policy/change?pattern=jobs"), `{"max-attempts": 1, "dead-letter-topic": "dead"}`)
+	traces := failWith(t, node, "python3", "worker.py", pythonWorker)
+	page := b.open("http://"+node.addr.AdminHTTP, 1280, 900)
+	for _, width := range []int64{360, 1280} {
+		page.resize(width, 900)
+		page.says("/topics/jobs/workers", "Dead-lettered 2")
+		page.checkAccessibility()
+		for _, link := range []string{".minor a", ".errors .act a", ".why a"} {
+			page.visit(page.value(fmt.Sprintf(`document.querySelector(%q).getAttribute("href")`, link)))
+		}
+		if shown := page.value(`document.querySelector("main").innerText`); strings.Count(shown, "<b>locale</b>") != 1 {
+			t.Errorf("the error must stand once in %s", shown)
+		}
+		page.value(`document.querySelector(".why summary").click() ?? ""`)
+		shown := page.value(`document.querySelector(".why").innerText`)
+		if strings.Contains(shown, strings.TrimSpace(traces[0])) == strings.Contains(shown, strings.TrimSpace(traces[1])) {
+			t.Errorf("the job must have one of the two traces: %s", shown)
+		}
+		if page.value(`document.documentElement.scrollWidth > innerWidth`) != "false" {
+			t.Errorf("the page is wider than %d", width)
+		}
+		page.checkAccessibility()
+	}
+	page.checkNoErrors()
+}
