@@ -11,9 +11,9 @@ var (
 	channelArg = openapi.Text("channel", "name of the channel").Required()
 	scopeArg   = openapi.Text("scope", "local is this node alone; not in NSQ", "local", "mesh")
 	reportArg  = openapi.Switch("report", "answer with the counters that the queue had on each node; not in NSQ")
-	jobIDArg   = openapi.Text("id", "value of the field that replace names, without JSON's quotes and escapes; several as in CSV; at most 4,096 bytes").Required()
+	jobIDArg   = openapi.Text("id", "value of the field that replace or unique names, without JSON's quotes and escapes; several as in CSV; at most 4,096 bytes").Required()
 	epochArg   = openapi.Text("producer_epoch", "HEX.NUMBER: a random id of up to 16 hex digits, and how many of its tries were given up; "+
-		"a topic with replace then refuses its lower numbers; not in NSQ")
+		"a topic with replace or unique then refuses its lower numbers; not in NSQ")
 
 	// emptyScopeArg does not offer mesh. An empty accepts that word, but reaches no further with it.
 	emptyScopeArg = openapi.Text("scope", "local is this node alone, without the topic's home; not in NSQ", "local")
@@ -30,7 +30,7 @@ var (
 		Body:   openapi.Bytes,
 		Answer: openapi.PlainText,
 		Headers: []openapi.Arg{
-			openapi.Header("X-Nsqmesh-Duplicates", "how many messages dedupe has left out"),
+			openapi.Header("X-Nsqmesh-Duplicates", "how many messages dedupe or unique has left out"),
 			openapi.Header("X-Nsqmesh-Duplicate-Positions", "which, as in 0,3-5: from 0, without empty lines. Absent beyond 3,000 bytes"),
 			openapi.Header("X-Nsqmesh-Other-Bodies", "how many of them differ from the stored message with their id"),
 		},
@@ -68,28 +68,28 @@ var (
 	opCancelJob = openapi.Operation{
 		ID: "cancelJob", Route: "POST /cancel", Tag: openapi.Publishing,
 		Summary: "Remove the unfinished job with an id from all channels",
-		Details: "The topic's policy must have replace. Any node takes the request. A job in flight runs on, and is not retried.",
+		Details: "The topic's policy must have replace or unique. Any node takes the request. A job in flight runs on, and is not retried.",
 		Args:    []openapi.Arg{topicArg, jobIDArg, epochArg},
 		Answer:  api.Cancellation{},
 		Errors: openapi.Errors{
-			400: "INVALID_TOPIC, INVALID_ID, INVALID_PRODUCER_EPOCH; MISSING_FIELD, if the id has another number of parts than replace",
+			400: "INVALID_TOPIC, INVALID_ID, INVALID_PRODUCER_EPOCH; MISSING_FIELD, if the id has another number of parts than the setting",
 			404: "TOPIC_NOT_FOUND, by auto-create=false",
-			409: "NO_REPLACE, if the topic lacks that setting; GIVEN_UP, after a later producer_epoch, or if a client that sends one has hung up",
+			409: "NO_REPLACE, if the topic has neither setting; GIVEN_UP, after a later producer_epoch, or if a client that sends one has hung up",
 			503: "DRAINING, RESTORING, NO_QUORUM, EXITING; the job may be cancelled, even after your next publish of its id",
 		},
 	}
 	opFindJob = openapi.Operation{
 		ID: "findJob", Route: "POST /find", Tag: openapi.Publishing,
 		Summary: "Return the latest unfinished job with an id",
-		Details: "The topic's policy must have replace. Any node takes the request, and its answer includes every acknowledged " +
+		Details: "The topic's policy must have replace or unique. Any node takes the request, and its answer includes every acknowledged " +
 			"publish and cancel. The job may be waiting, deferred or in flight, and stays so. No topic is created.",
 		Args:   []openapi.Arg{topicArg, jobIDArg},
 		Answer: api.FoundJob{},
 		Errors: openapi.Errors{
-			400: "INVALID_TOPIC, INVALID_ID; MISSING_FIELD, if the id has another number of parts than replace",
+			400: "INVALID_TOPIC, INVALID_ID; MISSING_FIELD, if the id has another number of parts than the setting",
 			403: "FORBIDDEN, also for a dead letter from a channel that you may not consume",
 			404: opCancelJob.Errors[404],
-			409: "NO_REPLACE, if the topic lacks that setting",
+			409: "NO_REPLACE, if the topic has neither setting",
 			503: "RESTORING, NO_QUORUM, EXITING",
 		},
 	}
