@@ -200,8 +200,6 @@ var controls = map[string][]control{
 			"mesh keys=2; policy durability=fsync dedupe=/id; create; wait for=6s; publish; disk fault=stall; race"},
 		{"replace", ignoring("POST /policy/set"), "replaced", "mesh keys=2 jobs=1; create; policy replace=/job; wait for=6s; publish count=2; consume"},
 		{"unique", ignoring("POST /policy/set"), "duplicate", "mesh keys=2 jobs=1; create; policy unique=/job; wait for=6s; publish; wait for=1s; publish; consume"},
-		{"a skip loses no work", seeded.SkipForFinished, "lost",
-			"mesh keys=2 jobs=1; policy unique=/job; create; create channel=audit; wait for=6s; consume; publish; wait for=3s; publish; wait for=1s"},
 		{"ticks under unique", ignoring("POST /policy/change"), "lost", "mesh; schedule entries=a:3s+b:2s:off unique=yes; wait"},
 		{"schedule", ignoring("POST /policy/change"), "lost", "mesh; schedule schedule=3s; wait"},
 		{"entries", ignoring("POST /policy/change"), "lost", "mesh; schedule entries=a:3s+b:2s:off replace=yes; wait"},
@@ -212,6 +210,8 @@ var controls = map[string][]control{
 	"Keys and duplicates": {
 		{"an acknowledged reschedule or cancel", ignoring("POST /cancel"), "replaced",
 			"mesh keys=2 jobs=1; policy durability=disk replace=/job; create; wait for=6s; publish; wait; cancel; stop how=kill; start; consume"},
+		{"is left out only if", seeded.SkipForFinished, "lost",
+			"mesh keys=2 jobs=1; policy unique=/job; create; create channel=audit; wait for=6s; consume; publish; wait for=3s; publish; wait for=1s"},
 		{"changes of storage", seeded.ReplaceHome, "key-.*",
 			"mesh nodes=2; policy key=topic home=node1; create; wait for=7s; publish count=5; policy key=topic home=node2; wait; publish; consume node=2 work=1s"},
 		{"across all consumers and nodes", seeded.StoreLocally, "key-.*", "keys-keep-their-order-through-takeovers"},

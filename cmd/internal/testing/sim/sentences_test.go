@@ -22,7 +22,7 @@ var promises = map[string][]string{
 // withoutControl has words of the other sentences of the guarantees, by the reason why they have no control.
 var withoutControl = map[string][]string{
 	"it leads to other sentences": {"What survives a node failure", "A new leader asks", "The price is",
-		"The exceptions to"},
+		"The exceptions to", "For replicated topics, see"},
 	"it says what is not promised": {"may or may not be stored", "has a different id", "There is no order between", "may restore a deleted topic",
 		"is also redelivered if", "only when that journal has a leader",
 		"At most 64 MB", "a key has no order", "An id is forgotten early",
@@ -30,6 +30,8 @@ var withoutControl = map[string][]string{
 	"the model allows any time; deliveries_test.go and the tests of packages set these cases up": {"While a node does not answer", "the node is silent",
 		"until its last known timeout", "this was its last attempt"},
 	"plans do not restart a node that buffers before its first join; newcomers_test.go does": {"gets all channels that the mesh has"},
+	"the model misses these losses; doomed_test.go counts the messages":                      {"only a second for a node whose disk stalls", "Until that node has applied the delete"},
+	"the model allows either way; cmd/server/leaders_test.go checks it":                      {"also names the nodes that drain"},
 	"plans pause no ephemeral queue; creates_test.go does":                                   {"The pause of an ephemeral"},
 	"the model does not know where homes are; spread_test.go checks it":                      {"their homes on different nodes"},
 	"the model allows either way; node/relay/return_test.go checks it":                       {"fetched for a consumer and never sent"},

@@ -1,4 +1,4 @@
-// Keeps a try that was given up from undoing a later call, in topics with `replace`.
+// Keeps a try that was given up from undoing a later call, in topics with `replace` or `unique`.
 'use strict'
 
 const {randomUUID} = require('node:crypto')

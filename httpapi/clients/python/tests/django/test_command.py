@@ -81,6 +81,20 @@ def test_results_need_replace_by_the_id(project, suffix):
     assert project.start_worker("default") == ""
 
 
+def test_results_must_not_be_unique(project):
+    project.set_policy("-results", "replace=off unique=/id")
+    warnings = project.start_worker("default")
+    assert "-results, each task keeps its first state" in warnings
+    project.stop_worker()
+    follow_advice(project, warnings)
+    assert project.start_worker("default") == ""
+
+
+def test_unique_makes_a_queue_durable(bare):
+    bare.set_policy(".default", "unique=/task")
+    assert "in memory" not in bare.start_worker("default")
+
+
 def test_results_need_replace_on_the_dead_letters_too(project):
     project.set_policy("-dead", "replace=off")
     with pytest.raises(CommandError, match=f"replace on {project.prefix}-dead"):
