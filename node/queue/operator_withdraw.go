@@ -63,6 +63,9 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, w Withdrawal) (n int, err error)
 	} else if c != nil {
 		c.moved.Add(uint64(n))
 	}
+	if n > 0 { // a crash or a failover right after the answer would bring the last ones back
+		flushRemovals(q.backlogs(sel))
+	}
 	return n, err
 }
 

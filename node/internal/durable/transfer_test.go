@@ -43,6 +43,32 @@ func TestCrashInATransferRepeatsOnlyOneBatch(t *testing.T) {
 	}
 }
 
+func TestCrashAfterADropOrAMoveBringsNothingBack(t *testing.T) {
+	onDisk := func(o *queue.Options) { o.MemQueueSize = 0 }
+	for name, limits := range map[string]policy.Limits{"disk queue": {}, "journal": synced} {
+		t.Run(name, func(t *testing.T) {
+			for _, w := range []queue.Withdrawal{{}, {To: "other"}} {
+				synctest.Test(t, func(t *testing.T) { // so that no timer writes for it
+					b := durableBroker(t, t.TempDir(), limits, onDisk)
+					tp, c := durableChannel(t, b, "orders", "billing")
+					putBodies(t, tp, numbers(0, 10)...)
+					synctest.Wait()
+					if n, err := b.Withdraw(tp, c, w); n != 10 || err != nil {
+						t.Fatalf("took %d messages: %v", n, err)
+					}
+					synctest.Wait()
+					copied := t.TempDir()
+					must(t, os.CopyFS(copied, os.DirFS(b.js.dir)))
+					_, after := durableChannel(t, durableBroker(t, copied, limits, onDisk), "orders", "billing")
+					if after.Depth() != 0 {
+						t.Errorf("a crash brings back %d messages that went to %q", after.Depth(), w.To)
+					}
+				})
+			}
+		})
+	}
+}
+
 func TestMessagesOfAJournalThatIsHandedOverAreNotFinished(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	tp, c := durableChannel(t, b, "orders", "billing")
