@@ -98,6 +98,12 @@ test('a policy keeps its other settings, and one that costs jobs is logged', asy
   await rig.awaitLog('the policy for t has changed: ')
 })
 
+test('a missing policy is not taken for a wrong port', async t => {
+  const rig = await Rig.withNode(t)
+  const refusal = {code: 'POLICY_NOT_FOUND', unconfirmed: false, message: /no such policy/}
+  await assert.rejects(rig.client().changePolicy('none', {unique: null}), refusal)
+})
+
 test('a change is sent again only if it has not begun', async t => {
   const rig = await Rig.withNode(t)
   const proxy = await rig.proxy()

@@ -118,6 +118,12 @@ def test_a_policy_keeps_its_other_settings(mesh, queue):
     assert policy_of(queue) == {"max-attempts": "5", "max-depth": "900"}
 
 
+def test_a_missing_policy_is_not_taken_for_a_wrong_port(mesh, queue):
+    with pytest.raises(RequestError, match="no such policy") as raised:
+        mesh.change_policy(f"{queue.topic}.none", {"unique": None})
+    assert (raised.value.code, raised.value.unconfirmed) == ("POLICY_NOT_FOUND", False)
+
+
 def test_a_policy_that_costs_jobs_is_logged(mesh, queue, caplog):
     queue.put(*"abc")
     mesh.change_policy(queue.topic, {"max-depth": 1, "when-full": "drop-oldest"})
