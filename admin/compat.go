@@ -98,3 +98,8 @@ func DescribeLiteral(f *api.Found) string {
 //
 // Deprecated: use RecentResultFor.
 func (a *Admin) RecentResult(key string) *Result { return a.RecentResultFor(context.Background(), key) }
+
+// Gaps returns the uncounted stores, without those whose journals are about to get a leader.
+//
+// Deprecated: such a journal may have messages too, so use Uncounted.
+func (c Coverage) Gaps() api.UncountedStores { return c.Uncounted.Except(api.StoreInElection) }

@@ -16,7 +16,7 @@ var (
 		"a topic with replace or unique then refuses its lower numbers; not in NSQ")
 
 	// emptyScopeArg does not offer mesh. An empty accepts that word, but reaches no further with it.
-	emptyScopeArg = openapi.Text("scope", "local is this node alone, without the topic's home; not in NSQ", "local")
+	emptyScopeArg = openapi.Text("scope", "local is this node alone, without the topic's home; not in NSQ", "local").Retired("mesh")
 
 	opPublish = openapi.Operation{
 		ID: "publish", Route: "POST /pub", Tag: openapi.Publishing, Stock: true,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 )
@@ -99,7 +100,10 @@ func setUnlessZero[T comparable](o object, key string, value T) {
 func (a Arg) parameter() object {
 	schema := object{"type": a.jsonType}
 	if a.enum != nil {
-		schema["enum"] = a.enum
+		schema["enum"] = slices.Concat(a.enum, a.retired)
+	}
+	if a.retired != nil {
+		schema["x-retired"] = a.retired
 	}
 	if a.repeated {
 		schema = object{"type": "array", "items": schema}
