@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
@@ -143,6 +144,33 @@ func TestPreviewOfAPolicyListsADrainingNode(t *testing.T) {
 		asked.decode("POST", "/policy/preview?pattern=plain", `{"message-ttl":"1s"}`, &report)
 		if fmt.Sprint(report.Uncounted) != "[n2]" {
 			t.Errorf("got the report %+v", report)
+		}
+	})
+}
+
+func TestSearchOnTheSmallerSideOfAPartitionNamesTheOthers(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		nodes := m.startReplicated()
+		alone, asked := nodes[0], nodes[1]
+		asked.mustPost("/policy/set?pattern=new", `{"replicas":"3"}`)
+		time.Sleep(time.Second)
+
+		m.net.Split([]*simnet.Host{alone.host}, []*simnet.Host{nodes[1].host, nodes[2].host})
+		asked.mustPost("/pub?topic=new", "x") // the replicas of the lone node never get this topic
+		alone.mustPost("/topic/create?topic=new", "")
+		for range 2 { // before and after the nodes count as dead
+			var found api.Found
+			alone.decode("GET", "/messages/find?topic=new", "", &found)
+			if len(found.Missing) < 2 {
+				t.Errorf("the lone node has found %+v", found)
+			}
+			time.Sleep(time.Minute)
+		}
+		var found api.Found
+		asked.decode("GET", "/messages/find?topic=new", "", &found)
+		if len(found.Messages) != 1 || len(found.Missing) > 0 {
+			t.Errorf("the larger side has found %+v", found)
 		}
 	})
 }

@@ -38,6 +38,9 @@ type Coverage struct {
 
 	// copies holds the replicas that each member has named in its latest answer, by member id.
 	copies map[string][]Copy
+
+	// heard holds the ids of the members that have answered, and can have replicas.
+	heard map[string]bool
 }
 
 // takeoverPause is the time between two rounds of Cover.
@@ -47,7 +50,7 @@ const takeoverPause = 50 * time.Millisecond
 // messages, or a journal that has a quorum is unanswered, it calls round again, until the deadline or until round
 // returns false.
 func Cover(ctx context.Context, deadline time.Time, round func(*Coverage) (mayWait bool)) *Coverage {
-	c := &Coverage{copies: map[string][]Copy{}}
+	c := &Coverage{copies: map[string][]Copy{}, heard: map[string]bool{}}
 	for {
 		mayWait := round(c)
 		worthRepeating := c.Handover || slices.ContainsFunc(c.unansweredJournals(), func(j Copy) bool { return j.Led })
@@ -63,6 +66,9 @@ func (c *Coverage) Add(from Member, journals []string, copies []Copy) {
 		c.Claims.Add(from.ID, id, true)
 	}
 	c.copies[from.ID] = copies
+	if !from.NoReplicas {
+		c.heard[from.ID] = true
+	}
 }
 
 func (c *Coverage) allReplicas() []Copy {
@@ -90,7 +96,8 @@ func (c *Coverage) hasReplicaOf(m Member) bool {
 
 // CanIgnore reports whether a query about a replicated topic can ignore m, which gave no answer. It can if m holds no
 // replicas, or if a node with a replica of m's journal has answered. The latter is certain while fewer members are
-// missing than the topic has replicas. Unanswered then tells whether messages are left out.
+// missing than the topic has replicas. Unanswered then tells whether messages are left out. But on the smaller side of a
+// partition the replicas are outdated, and need not know that their journals have got the topic.
 func (c *Coverage) CanIgnore(m Absence, replicas int) bool {
 	missing := 0
 	for _, other := range c.Missing {
@@ -98,5 +105,6 @@ func (c *Coverage) CanIgnore(m Absence, replicas int) bool {
 			missing++
 		}
 	}
-	return replicas > 1 && (m.NoReplicas || missing < replicas || c.hasReplicaOf(m.Member))
+	mayBeCutOff := missing > replicas/2 && missing >= len(c.heard)
+	return replicas > 1 && (m.NoReplicas || (missing < replicas && !mayBeCutOff) || c.hasReplicaOf(m.Member))
 }
