@@ -29,6 +29,9 @@ type cause struct {
 	// IsOfOtherJob is set if no node has the message's own trace, so that Traces has examples of the same error.
 	IsOfOtherJob bool
 
+	// varies is set if some of the attempts had other ids or numbers in the error.
+	varies bool
+
 	// attempts holds the numbers of those attempts, the latest first.
 	attempts []int
 
@@ -46,7 +49,11 @@ func (c *cause) Heading() string {
 	} else if last-first+1 == len(numbers) {
 		which = "Attempts " + strconv.Itoa(first) + " to " + strconv.Itoa(last)
 	}
-	return which + " in " + queueName(c.Origin.Topic, c.Origin.Channel) + " failed with:"
+	which += " in " + queueName(c.Origin.Topic, c.Origin.Channel)
+	if c.varies {
+		return which + " failed with errors like:"
+	}
+	return which + " failed with:"
 }
 
 // storyOf tells the story of a message on a page. If m is nil, it is about the id that was sought and not found.
@@ -75,8 +82,9 @@ func storyOf(v *visit, page *api.Found, m *api.FoundMessage, isNarrowed bool) (s
 	return s
 }
 
-// takeErrors moves the workers' errors to the causes, and returns the attempts without them. An attempt keeps the first
-// line of its error if that has other ids than its cause. It also keeps a node's explanation, such as that of a timeout.
+// takeErrors moves the workers' errors to the causes, and returns the attempts without them. An attempt keeps the
+// lines of its error that differ from its cause, because what looks like an id may be a status or a line number. It also keeps
+// a node's explanation, such as that of a timeout.
 func (s *story) takeErrors(v *visit, all []api.Attempt, id string) []api.Attempt {
 	all = slices.Clone(all)
 	for i, a := range slices.Backward(all) {
@@ -87,16 +95,17 @@ func (s *story) takeErrors(v *visit, all []api.Attempt, id string) []api.Attempt
 		}
 		c := s.causeFor(v, origin, a.Error, id)
 		c.attempts = append(c.attempts, a.Number)
-		if all[i].Error = firstLine(a.Error); all[i].Error == firstLine(c.Error) {
-			all[i].Error = ""
-		}
+		c.varies = c.varies || a.Error != c.Error
+		all[i].Error = linesNotIn(c.Error, a.Error)
 	}
 	return all
 }
 
-func firstLine(shortError string) string {
-	line, _, _ := strings.Cut(errorLines(shortError), "\n")
-	return line
+// linesNotIn returns, as one line, those of a short error that another lacks.
+func linesNotIn(other, shortError string) string {
+	known := strings.Split(errorLines(other), "\n")
+	own := slices.DeleteFunc(strings.Split(errorLines(shortError), "\n"), func(line string) bool { return slices.Contains(known, line) })
+	return strings.Join(mapSlice(own, strings.TrimSpace), " … ")
 }
 
 // find returns the cause whose error differs from a text only in ids, or nil.

@@ -82,9 +82,19 @@ func TestAJobsPageHidesNoDifferenceBetweenItsErrors(t *testing.T) {
 	attempts[1].Outcome = api.AttemptTimedOut
 	text, _ := read(t, site(t, withTraces(foundLetter(attempts), api.Traces{}), admin.AdminRole), "/messages?id="+letterID)
 	for _, want := range []string{
-		"Attempts 1 and 5 in orders/billing failed with: slow 52ms", ": slow 31ms", "at pay", ": no answer in time",
+		"Attempts 1 and 5 in orders/billing failed with errors like: slow 52ms", ": slow 31ms", "at pay", ": no answer in time",
 		"Attempt 3 in orders/billing failed", "declined", "expired",
 	} {
+		if n := strings.Count(text, want); n != 1 {
+			t.Errorf("%q stands %d times in: %s", want, n, text)
+		}
+	}
+}
+
+func TestAJobsPageShowsTheNumbersInWhichItsErrorsDiffer(t *testing.T) {
+	attempts := failedAttempts(`charge failed\nupstream returned 503\n  at pay (pay.js:10:3)`, `charge failed\nupstream returned 402\n  at pay (pay.js:55:3)`)
+	text, _ := read(t, site(t, withTraces(foundLetter(attempts), api.Traces{}), admin.AdminRole), "/messages?id="+letterID)
+	for _, want := range []string{"charge failed", "returned 503", "pay.js:10", "returned 402", "pay.js:55"} {
 		if n := strings.Count(text, want); n != 1 {
 			t.Errorf("%q stands %d times in: %s", want, n, text)
 		}
