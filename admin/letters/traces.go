@@ -27,9 +27,18 @@ func NewTraces(all []api.Trace) *Traces {
 
 // Of returns the traces that have a group's error, in their order. It is never nil.
 func (t *Traces) Of(g *Group) []api.Trace {
-	found, wanted := []api.Trace{}, stemOf(g.Error)
+	wanted := stemOf(g.Error)
+	found := t.where(func(s stem) bool { return s.equals(wanted) || s.continues(wanted) || wanted.continues(s) })
+	if len(found) == 0 && wanted.thrownAt != "" { // a node keeps one trace for stacks that differ only in how the handler was called
+		return t.where(func(s stem) bool { return s.thrownAt == wanted.thrownAt })
+	}
+	return found
+}
+
+func (t *Traces) where(matches func(stem) bool) []api.Trace {
+	found := []api.Trace{}
 	for i, s := range t.stems {
-		if s == wanted || s.continues(wanted) || wanted.continues(s) {
+		if matches(s) {
 			found = append(found, t.all[i])
 		}
 	}
@@ -40,18 +49,30 @@ func (t *Traces) Of(g *Group) []api.Trace {
 type stem struct {
 	words string
 	isCut bool
+
+	// thrownAt is set for a stack of Node.js. It is the text before the frames, and the innermost of those.
+	thrownAt string
 }
 
 func stemOf(text string) stem {
-	s := stem{withoutIDs(text), plaintext.IsCutError(text)}
+	s := stem{words: withoutIDs(text), isCut: plaintext.IsCutError(text)}
+	if message, frames, isStack := strings.Cut(text, beforeFrame); isStack {
+		innermost, _, _ := strings.Cut(frames, beforeFrame)
+		s.thrownAt = withoutIDs(message) + beforeFrame + innermost
+	}
 	if end := strings.LastIndexByte(s.words, ' '); s.isCut && len(s.words)-end < longestFragment {
 		s.words = s.words[:end+1] // the last word may be an id that has lost its digits
 	}
 	return s
 }
 
+// beforeFrame begins a frame of Node.js in a short error, whose line breaks are escaped.
+const beforeFrame = `\n    at `
+
 // longestFragment exceeds the letters with which an id begins.
 const longestFragment = 32
+
+func (s stem) equals(other stem) bool { return s.words == other.words && s.isCut == other.isCut }
 
 // continues reports whether two errors may be the same one, which longer ids have cut sooner.
 func (s stem) continues(shorter stem) bool {

@@ -25,3 +25,21 @@ func TestAGroupFindsItsTracesWhereverItsErrorWasCut(t *testing.T) {
 		}
 	}
 }
+
+func TestAGroupFindsTheTraceOfItsBugHoweverItsHandlerWasCalled(t *testing.T) {
+	stack := func(message string, frames ...string) string {
+		return plaintext.BriefError(message + "\n    at " + strings.Join(frames, "\n    at "))
+	}
+	const bill, afterPoll, afterTimer = "bill (/app/bill.js:3:9)", "async #handle (consumer.js:9:1)", "runNextTicks (node:internal:60:5)"
+	traces := NewTraces([]api.Trace{{Error: stack("no order 17", bill, afterPoll)}})
+	for text, want := range map[string]int{
+		stack("no order 18", bill, afterTimer):                       1,
+		stack("no customer 18", bill, afterTimer):                    0,
+		stack("no order 18", "bill (/app/bill.js:55:9)", afterTimer): 0,
+		"no order 18": 0,
+	} {
+		if got := traces.Of(&Group{Error: text}); len(got) != want {
+			t.Errorf("got %+v for %q", got, text)
+		}
+	}
+}
