@@ -99,7 +99,7 @@ func (s *jsStack) isPlumbing(indent int, line string) bool {
 // isInRuntime reports whether a frame, without its closing bracket, is in Node.js itself or in a built-in function.
 func isInRuntime(frame string) bool {
 	return strings.HasPrefix(frame, "node:") || strings.Contains(frame, " (node:") ||
-		strings.HasSuffix(frame, " (<anonymous>") || strings.Contains(frame, " (index ")
+		strings.HasSuffix(frame, " (<anonymous>") || (strings.HasPrefix(frame, "Promise.") && strings.Contains(frame, " (index "))
 }
 
 // splitPath splits a path of any system at its last separator.

@@ -91,6 +91,7 @@ func TestTwoBugsAreTwoTracesAmongOurFrames(t *testing.T) {
 		stack("% (node:net:1611:16)", jsCaller),
 		stack("% (/home/ann/nsqmesh/lib/bill.js:3:9)"),
 		stack(jsHandler, "<anonymous> (/app/%.ts:3:9)"),
+		"invalid order:\n  at items (index 0): name is empty\n  at items (index 3): % is missing",
 	} {
 		if countTraces(strings.ReplaceAll(pattern, "%", "charge"), strings.ReplaceAll(pattern, "%", "refund")) != 2 {
 			t.Errorf("two bugs share the trace\n%s", pattern)
