@@ -20,10 +20,11 @@ type queueScene struct {
 	before, after standing.Census
 	hasHungUp     bool
 	body          string
+	query         string
 }
 
 func newQueueScene() *queueScene {
-	s := &queueScene{fakeFleet: newFakeFleet(3, fakeStats(1))}
+	s := &queueScene{fakeFleet: newFakeFleet(3, fakeStats(1)), query: "topic=t&channel=c"}
 	s.answers = map[string]any{"/channel/waiting/drop": api.Affected{Messages: 2}, "/messages/find": api.Found{}}
 	s.nodes[2].hangs = true
 	for _, c := range []*standing.Census{&s.before, &s.after} {
@@ -46,7 +47,7 @@ func (s *queueScene) call(t *testing.T, verb string) string {
 	for _, r := range a.queueRoutes() {
 		if strings.HasSuffix(r.Path(), verb) {
 			ctx := WithUser(t.Context(), User{Principal: access.Principal{Role: AdminRole}})
-			req := httptest.NewRequestWithContext(ctx, r.Method(), r.Path()+"?topic=t&channel=c", strings.NewReader(s.body))
+			req := httptest.NewRequestWithContext(ctx, r.Method(), r.Path()+"?"+s.query, strings.NewReader(s.body))
 			w := httptest.NewRecorder()
 			a.routeHandler(r).ServeHTTP(w, req)
 			t.Log(w.Body)
@@ -58,6 +59,7 @@ func (s *queueScene) call(t *testing.T, verb string) string {
 
 func TestQueueCallSucceedsOnlyWithTheWholeTruth(t *testing.T) {
 	const drop = "drop-waiting"
+	gap := api.Found{Missing: []api.Unsearched{{Node: "n2", Reason: "is down"}}}
 	for _, c := range []struct {
 		name, verb string
 		change     func(*queueScene)
@@ -79,12 +81,21 @@ func TestQueueCallSucceedsOnlyWithTheWholeTruth(t *testing.T) {
 		{"a new leader", drop, func(s *queueScene) { s.after.LedSince = time.Now().Add(time.Hour) }, "502 1 1 0"},
 		{"a move that leaves nothing", drop, func(s *queueScene) { s.after.Shares = nil }, "200 1 1 0"},
 		{"foreign letters", drop, func(s *queueScene) { s.before.HasLetters, s.before.Shares[0].Waiting = true, 3 }, "502 1 1 0"},
+		{"letters whose delays are unknown", drop, func(s *queueScene) {
+			s.query, s.answers["/messages/find"] = "topic=t", gap
+			s.before.HasLetters, s.before.Shares[0].InTopic = true, 1
+		}, "503 0 0 0"},
+		{"a channel that only a missing node may have", "counts", func(s *queueScene) {
+			s.before = standing.Census{HasChannels: true, Gap: "x"}
+		}, "503 0 0 0"},
 		{"a resume during a move", "resume", func(s *queueScene) { s.before.Unsettled, s.after.Unsettled = "x", "x" }, "200 1 0 0"},
 		{"a resume with a gap", "resume", func(s *queueScene) { s.before.Gap, s.after.Gap = "x", "x" }, "502 1 0 0"},
 		{"a resume that fails", "resume", func(s *queueScene) { s.nodes[0].fails = map[string]int{"/channel/unpause": 503} }, "502 1 0 0"},
 		{"a node that is not paused", "pause", func(s *queueScene) { s.after.Shares[0].Paused = true }, "502 1 0 0"},
 		{"a count during a move", "counts", func(s *queueScene) { s.before.Unsettled = "x" }, "503 0 0 0"},
 		{"a list", "jobs", func(*queueScene) {}, "200 0 0 0"},
+		{"a list that lacks a node", "jobs", func(s *queueScene) { s.answers["/messages/find"] = gap }, "503 0 0 0"},
+		{"a list without some letters", "jobs", func(s *queueScene) { s.answers["/messages/find"] = api.Found{Withheld: true} }, "403 0 0 0"},
 		{"a list during a move", "jobs", func(s *queueScene) { s.after.Shares[1].Mark = "n" }, "503 0 0 0"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -1,9 +1,12 @@
 package server
 
 import (
+	"encoding/binary"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -240,5 +243,37 @@ func TestCountsAreExactAfterARestartOfAllNodes(t *testing.T) {
 		time.Sleep(time.Second)
 		m.restartTogether(nodes)
 		wantExactCounts(nodes[0], 200*time.Millisecond, ordersQueue, 12)
+	})
+}
+
+func TestNoCountLeavesOutAStockNsqd(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		const lookupPort = "192.0.2.1:4160"
+		n := m.start(1, func(o *Options) { o.LookupTCPAddress = lookupPort })
+		session, err := m.net.Host("192.0.2.9").Dial(t.Context(), lookupPort)
+		noError(t, err)
+		defer session.Close()
+		const hello = `{"broadcast_address":"192.0.2.9","tcp_port":4150,"http_port":4151,"version":"1.3.0"}`
+		_, err = fmt.Fprintf(session, "  V1IDENTIFY\n%s%sREGISTER plain c\n", binary.BigEndian.AppendUint32(nil, uint32(len(hello))), hello)
+		noError(t, err)
+		time.Sleep(time.Second)
+		n.wantQueueCall("counts", plainQueue, nothingChanged)
+		n.wantQueueCall("counts", "topic=other", counted(0, 0, 0, false))
+	})
+}
+
+func TestNoCountLeavesOutAnUnreadableQueue(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		n := m.start(1)
+		n.mustPost("/topic/create?topic=plain", "")
+		n.mustPost("/channel/create?"+plainQueue, "")
+		n.mustPost("/pub?topic=plain", "x")
+		n.stop()
+		metadata := filepath.Join(n.opts.DataPath, "plain:c.diskqueue.meta.dat")
+		noError(t, os.Remove(metadata))
+		noError(t, os.Mkdir(metadata, 0o700)) // so that reading it fails
+		m.start(1).wantQueueCall("counts", plainQueue, nothingChanged)
 	})
 }
