@@ -65,7 +65,7 @@ func (m *Model) noteOutcome(msg *message, o Outcome) {
 		return
 	}
 	own := *msg.batch // its fate is no longer that of the others
-	own.acknowledged, own.stored, msg.batch = false, msg.knownStored, &own
+	own.acknowledged, own.stored, msg.batch = false, msg.stored && msg.knownStored, &own
 	for _, d := range msg.debts {
 		d.exact = false
 	}
