@@ -1,11 +1,16 @@
 package inspect
 
 import (
+	"context"
+	"errors"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/standing"
 	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
@@ -62,5 +67,55 @@ func TestCensusNeedsOneLeaderThroughoutItsRound(t *testing.T) {
 			}
 			return false
 		})
+	}
+}
+
+// fadingMesh has one other member, which answers only so many calls.
+type fadingMesh struct {
+	peers.Mesh
+	registry.Membership
+
+	other   gossip.Member
+	answers int
+}
+
+func (m *fadingMesh) Members() []gossip.Member           { return []gossip.Member{m.other} }
+func (m *fadingMesh) Names() map[string]string           { return map[string]string{m.other.ID: m.other.Name} }
+func (m *fadingMesh) Alive(string) bool                  { return true }
+func (m *fadingMesh) Forgotten(string) bool              { return false }
+func (m *fadingMesh) SilentSince(string, time.Time) bool { return false }
+func (m *fadingMesh) Broadcast([]byte)                   {}
+
+func (m *fadingMesh) Handle(string, func(context.Context, string, []byte) ([]byte, error)) {}
+
+func (m *fadingMesh) Call(context.Context, string, string, []byte) ([]byte, error) {
+	if m.answers == 0 {
+		return nil, errors.New("connection reset")
+	}
+	m.answers--
+	return []byte("{}"), nil
+}
+
+// The others list the replicas that may be outdated only if they are told in time that a member is missing.
+func TestCensusIsUnsettledIfANodeFallsSilentAfterItsFirstRound(t *testing.T) {
+	for answers, want := range []string{"", "other has stopped answering", "other has stopped answering", ""} {
+		mesh := &fadingMesh{other: gossip.Member{ID: strings.Repeat("1", 32), Name: "other", Status: gossip.Alive, Linked: true}, answers: answers}
+		r := registry.New(registry.Options{ID: strings.Repeat("0", 32), Generation: 1}, nil)
+		r.Connect(mesh)
+		in := &Inspector{o: Options{Peers: peers.New(mesh, r)}}
+		var lackedMembers []bool
+		CensusCall.Handle(in.o.Peers, func(_ context.Context, q censusQuestion) (censusAnswer, error) {
+			lackedMembers = append(lackedMembers, q.LacksMembers)
+			return censusAnswer{}, nil
+		})
+		peers.Cover(t.Context(), time.Time{}, func(covered *peers.Coverage) bool {
+			if c, _ := in.count(t.Context(), censusQuestion{}, covered); c.Unsettled != want {
+				t.Errorf("after %d answers, the census is unsettled by %q, want %q", answers, c.Unsettled, want)
+			}
+			return false
+		})
+		if got := lackedMembers[1]; got != (answers == 0) {
+			t.Errorf("after %d answers, LacksMembers of the counted round is %t", answers, got)
+		}
 	}
 }
