@@ -84,7 +84,7 @@ def test_members_of_other_classes():
 
 
 def test_names_for_django():
-    pytest.importorskip("django", reason="needs Django")
+    pytest.importorskip("django.conf", reason="needs Django")
     from nsqmesh.django import Backend, _topics
     from nsqmesh.django.management.commands.nsqmesh_worker import Command
 
@@ -119,7 +119,7 @@ def test_names_for_django():
 
 
 def test_the_message_of_a_task():
-    pytest.importorskip("django", reason="needs Django")
+    pytest.importorskip("django.conf", reason="needs Django")
     from nsqmesh.django._message import message_of, record_of
 
     message = {"task": "shop.tasks.greet", "args": ["Ann"], "kwargs": {"loud": True}, "id": "a" * 32}

@@ -5,7 +5,8 @@ import time
 
 import pytest
 
-pytest.importorskip("django", reason="needs Django")
+# Where Django is missing, "django" is still importable, as the namespace package of this folder.
+pytest.importorskip("django.conf", reason="needs Django")
 
 import django
 from django.conf import settings
