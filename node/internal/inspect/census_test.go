@@ -70,7 +70,7 @@ func TestCensusNeedsOneLeaderThroughoutItsRound(t *testing.T) {
 	}
 }
 
-// fadingMesh has one other member, which answers only so many calls.
+// fadingMesh has one other member. Its calls succeed as many times as answers says, and then fail.
 type fadingMesh struct {
 	peers.Mesh
 	registry.Membership
@@ -96,7 +96,8 @@ func (m *fadingMesh) Call(context.Context, string, string, []byte) ([]byte, erro
 	return []byte("{}"), nil
 }
 
-// The others list the replicas that may be outdated only if they are told in time that a member is missing.
+// Nodes list their possibly outdated replicas only if the question says that a member is missing. The counted round
+// says so only for a member that was silent in the first round, so a later silence must repeat the census.
 func TestCensusIsUnsettledIfANodeFallsSilentAfterItsFirstRound(t *testing.T) {
 	for answers, want := range []string{"", "other has stopped answering", "other has stopped answering", ""} {
 		mesh := &fadingMesh{other: gossip.Member{ID: strings.Repeat("1", 32), Name: "other", Status: gossip.Alive, Linked: true}, answers: answers}
