@@ -56,7 +56,7 @@ func NewQueues(o queue.Options, room func() bool) *Queues {
 	o.Policy, o.Channels, o.Republish = q.hooks.policy, q.hooks.channels, q.hooks.republish
 	o.ChannelPolicy, o.Limits, o.Paused, o.Creating = q.hooks.channelPolicy, q.hooks.limits, q.hooks.paused, q.hooks.creating
 	o.Claims, o.Relayed, o.AvoidsLeading = q.hooks.claims, q.hooks.relayed, q.hooks.avoidsLeading
-	o.UncountedJournals, o.Overflowing = q.hooks.uncountedJournals, q.hooks.overflowing
+	o.UncountedJournals, o.Overflowing, o.ChannelCache = q.hooks.uncountedJournals, q.hooks.overflowing, channelCache{&q.hooks}
 	q.Broker, q.Journals = durable.NewBroker(o, durable.Options{Mesh: &q.hooks, Room: room})
 	return q
 }
@@ -179,3 +179,23 @@ func (h *queueHooks) Deleted(topic, channel string, created uint64) bool {
 // PolicyVersion returns a number that rises with each change of a mesh policy for a topic. Journals
 // record it with the topic's retention.
 func (h *queueHooks) PolicyVersion(topic string) uint64 { return h.node.Load().policies.Version(topic) }
+
+// channelCache gives the queues the registry's cache of channels. It is empty while they are being loaded.
+type channelCache struct{ hooks *queueHooks }
+
+func (c channelCache) Use(topic string) []string {
+	if n := c.hooks.node.Load(); n != nil {
+		return n.intents.Channels.UseCached(topic)
+	}
+	return nil
+}
+
+func (c channelCache) IsProvisional(topic, channel string) bool {
+	n := c.hooks.node.Load()
+	return n != nil && n.registry.IsProvisional(topic, channel)
+}
+
+func (c channelCache) Adopt(topic, channel string) bool {
+	n := c.hooks.node.Load()
+	return n != nil && n.registry.AdoptChannel(topic, channel)
+}

@@ -11,14 +11,13 @@ import (
 // write. Until it has that channel it refuses messages and keeps those that wait, because the
 // channel would miss them.
 
-// AddChannels creates those channels that are missing, as far as it can. A topic without channels
-// pauses meanwhile, or the first new channel would take most of its backlog alone. Calls for one
-// topic must not overlap.
+// AddChannels creates those channels that are missing, as far as it can.
 func (t *Topic) AddChannels(names []string) (failed error) {
-	if len(names) > 1 && len(t.route.Load().consuming) == 0 {
-		t.updateRoute(func(r *route) { r.pausedBy.set(growing, true) })
-		defer t.updateRoute(func(r *route) { r.pausedBy.set(growing, false) })
-	}
+	defer t.beginGrowth(len(names))()
+	return t.addEach(names)
+}
+
+func (t *Topic) addEach(names []string) (failed error) {
 	for _, name := range names {
 		limit := t.options.MaxTopicChannels
 		if t.route.Load().missing[name] != nil { // it has been admitted already

@@ -149,9 +149,16 @@ func (r *Registry) RenewCreate(topic, channel string) {
 // Growth signals that topics may have gained channels, and Grown says which. Signals may coalesce.
 func (r *Registry) Growth() <-chan struct{} { return r.growth }
 
-// Grown returns the topics that may have gained channels in the mesh since the last call.
+// Grown returns the topics that may have gained channels in the mesh since the last call, or whose cached
+// channels can be settled.
 func (r *Registry) Grown() []string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
+	if r.cache.mustCheckAll {
+		for topic := range r.cache.unconfirmed {
+			r.index.grown.Add(topic, "")
+		}
+		r.cache.mustCheckAll = false
+	}
 	return slices.Collect(maps.Keys(r.index.grown.Take()))
 }

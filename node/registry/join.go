@@ -55,6 +55,7 @@ func (r *Registry) JoinMesh(counter uint64, founder bool) error {
 	}
 	r.dropAllAhead(r.ahead.entries)
 	clear(r.copying)
+	r.cache.isOfOtherMesh = true
 	for _, k := range r.own.liveKeys() {
 		r.rewriteForJoin(k, joined, founder)
 	}

@@ -120,6 +120,9 @@ func (r *Registry) checkKeptIntents() {
 			delete(r.kept.byKey, k)
 			r.store.changed[k] = struct{}{}
 		}
+		if intent.kind == kindCreate && !intent.isTopicCreate() {
+			r.checkCachedCreate(intent)
+		}
 	}
 	r.kept.unchecked = map[subject]struct{}{}
 }

@@ -45,6 +45,7 @@ func (r *Registry) MembersChanged() {
 // markMembersStale wakes Run to ask gossip again which nodes are alive. r.mu is held.
 func (r *Registry) markMembersStale() {
 	r.membersStale = true
+	r.recheckUnconfirmed()
 	r.clock.schedule(r.clock.now())
 }
 

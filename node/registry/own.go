@@ -98,7 +98,7 @@ func (r *Registry) SetChannels(topic string, present []Channel, gone []string) {
 }
 
 func (r *Registry) setChannel(topic string, c Channel) {
-	if names.ValidChannel(c.Name) {
+	if names.ValidChannel(c.Name) && !r.isProvisional(topic, c.Name) {
 		r.register(key(kindChannel, topic, c.Name), stamped{flag: c.Paused, shared: c.Shared && r.own.node.Relays})
 	}
 }

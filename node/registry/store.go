@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -202,6 +203,8 @@ func (r *Registry) restore(s savedState) {
 		switch value := v.encode(r.own.owner); {
 		case e.Stamp.IsZero(): // records a removal
 			delete(r.unpublished, k)
+		case strings.HasPrefix(k, string(kindCached)):
+			r.cache.restore(e)
 		case !persistent(k, entry{value: value}): // it does not belong on disk, so it is ignored
 		case isRegistration(k[0]):
 			r.unpublished[k] = v
@@ -217,6 +220,9 @@ func (r *Registry) entryToSave(k string) savedEntry {
 	if i, kept := r.kept.byKey[k]; kept {
 		return i.toSave(k, r.clock.now())
 	}
+	if c, cached := r.cache.byKey[k]; cached {
+		return c.toSave(k)
+	}
 	v, _ := r.registered(k)
 	s := savedEntry{Key: k, Stamp: v.stamp, Policy: v.text, Shared: v.shared, Paused: v.flag && !isRegistration(k[0])}
 	if expires := r.own.entries[k].expires; expires != 0 {
@@ -226,13 +232,16 @@ func (r *Registry) entryToSave(k string) savedEntry {
 }
 
 // stateToSave returns the whole content of the state file: this node's persistent entries, the loaded
-// registrations that it has not published yet, and the intents that it keeps for others. r.mu is held.
+// registrations that it has not published yet, and the intents of others that it keeps or caches. r.mu is held.
 func (r *Registry) stateToSave() savedState {
 	s := savedState{Format: stateFormat, Owner: r.opts.ID, Counter: r.counter, Created: map[string]Stamp{}}
 	for k := range r.unpublished {
 		s.add(r.entryToSave(k))
 	}
 	for k := range r.kept.byKey {
+		s.add(r.entryToSave(k))
+	}
+	for k := range r.cache.byKey {
 		s.add(r.entryToSave(k))
 	}
 	for k, e := range r.own.entries {

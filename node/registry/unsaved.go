@@ -13,7 +13,7 @@ import (
 //
 // They cannot do so if they have restarted too. So a node whose saves fail says that in a note, and its successors
 // keep the creates that it has not saved on their own disks (kept.go). They keep no others, because a node that misses
-// a delete for too long brings back all that it has kept.
+// a delete for too long brings back all that it has kept. What it has only cached (cache.go) does not come back.
 
 // announceFailedSave publishes which version of this node's document is on its disk. The next successful
 // save removes that note. r.mu is held.

@@ -28,7 +28,7 @@ const channelsRetry = time.Second
 var errChannelDeleted = errors.New("the channel was deleted")
 
 // ChannelKeeper gives each topic of this node the non-ephemeral channels that the mesh wants it to have (see missing). It compares states, so a
-// node that was busy, hung or away catches up as soon as its registry does. It deletes nothing and creates no topic.
+// node that was busy, hung or away catches up as soon as its registry does. It creates no topic, and deletes only provisional channels.
 type ChannelKeeper struct {
 	broker     *queue.Broker
 	registry   *registry.Registry
@@ -152,11 +152,13 @@ func (k *ChannelKeeper) match(topic string) (matched bool) {
 	switch {
 	case t == nil:
 		k.createdOffline.Delete(topic)
+		k.registry.SettleCachedChannels(topic)
 		return true
 	case t.Joining() && !k.joined.Load(): // it must first get the policies and deletes that it missed
 		k.retryLater(&k.failed, topic)
 		return false
 	}
+	defer k.settleProvisional(t)()
 	err := k.addMissing(t)
 	if err != nil {
 		k.retryLater(&k.failed, topic)

@@ -6,6 +6,7 @@
 //	doomed.go                         holds new messages back until a delete is applied
 //	start.go                          gets back the changes that this node had not saved
 //	channels.go, missing.go           create the queues that other nodes have
+//	provisional.go                    settles the channels that a restarted node has made from its cache
 //	replicated.go                     takes a new channel to the nodes with its replicas
 //	transfers.go                      orders deletes and the messages that travel between nodes
 //	local_deletes.go                  deletes a channel on this node alone, and creates it again

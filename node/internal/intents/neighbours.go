@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"strings"
 	"time"
 
@@ -67,7 +68,10 @@ func decodeNotification(b []byte) (notification, error) {
 // refreshed, and announce a change. A change is applied only once this node has the registry data behind it.
 func (in *Intents) answerNeighbours() {
 	channelsCall.Handle(in.peers, func(_ context.Context, topic string) (string, error) {
-		return strings.Join(in.o.KnownChannels(topic), "\n"), nil
+		mustNotSpread := func(channel string) bool {
+			return in.registry.IsProvisional(topic, channel) && !in.registry.Known(topic, channel)
+		}
+		return strings.Join(slices.DeleteFunc(in.o.KnownChannels(topic), mustNotSpread), "\n"), nil
 	})
 	registerCall.Handle(in.peers, func(_ context.Context, topic string) (peers.None, error) {
 		in.Local.Refresh(topic)

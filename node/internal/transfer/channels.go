@@ -21,6 +21,7 @@ import (
 func (s *Sender) hasFixedRoute(sh *shipment) bool { return !sh.home.IsZero() || s.usesUplink(sh.Batch) }
 
 // neededChannels returns the channels that a batch would reach on this node, without ephemeral ones.
+// It also leaves out provisional ones, which must not spread. The other node has a cache of its own.
 func (s *Sender) neededChannels(b Batch) []string {
 	t := s.o.Broker.FindTopic(b.Topic)
 	switch {
@@ -31,7 +32,7 @@ func (s *Sender) neededChannels(b Batch) []string {
 	}
 	channels := t.Owed() // a full disk may have kept the topic from creating them
 	for _, c := range t.Channels() {
-		if !c.Ephemeral() {
+		if !c.Ephemeral() && !c.IsProvisional() {
 			channels = append(channels, c.Name())
 		}
 	}
