@@ -176,14 +176,14 @@ func TestProvisionalChannelsKeepNoMessageFromANewerChannel(t *testing.T) {
 	})
 }
 
-func TestConfirmedChannelsGetTheMessagesThatWaitedForThem(t *testing.T) {
-	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
-		n := afterOutage(t, m, `{"durability":"memory"}`, func(virtualNode) {})
-		n.subscribe("brief#ephemeral").Close()
-		time.Sleep(time.Second)
+func TestConfirmedAndNewerChannelsGetTheMessagesThatWaitedForThem(t *testing.T) {
+	forEachStorage(t, func(t *testing.T, m virtualMesh, policy string) {
+		n := afterOutage(t, m, policy, func(author virtualNode) { author.createForMesh("newer") })
+		n.subscribe("brief").Close()
+		n.mustPost("/channel/delete?topic=orders&channel=brief&scope=local", "")
 		n.mustPost("/pub?topic=orders", "x")
 		m.start(1)
-		n.wantDepths(map[string]int64{"audit": 1, "billing": 1})
+		n.wantDepths(map[string]int64{"audit": 1, "billing": 1, "newer": 1})
 	})
 }
 
@@ -336,5 +336,38 @@ func TestProvisionalChannelIsDeletedInAJournalThatWasTakenOver(t *testing.T) {
 		if m.start(leader + 2); author.registry.Known("orders", "billing") {
 			t.Error("lookups list the channel")
 		}
+	})
+}
+
+func TestStockLookupdLearnsOfAProvisionalChannelOnceItIsConfirmed(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		n := afterOutage(t, m, `{"durability":"memory"}`, func(virtualNode) {})
+		n.subscribe("audit").Close()
+		time.Sleep(time.Second)
+		wantRegistered := func(want ...string) {
+			t.Helper()
+			if got, _ := (brokerNames{n.broker.Broker}).Channels("orders"); !slices.Equal(got, want) {
+				t.Errorf("the node registers %q, want %q", got, want)
+			}
+		}
+		wantRegistered("audit")
+		changes := n.broker.Watch()
+		defer changes.Close()
+		m.start(1)
+		if _, isChanged := changes.Take()["orders"]; !isChanged {
+			t.Error("nothing makes the node register the topic again")
+		}
+		wantRegistered("audit", "billing")
+	})
+}
+
+func TestChannelThatANeighbourNamesBringsTheOtherCachedOnes(t *testing.T) {
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		n := afterOutage(t, m, `{"durability":"memory"}`, func(virtualNode) {})
+		n.mustPost("/pub?topic=orders", "x")
+		noError(t, n.broker.FindTopic("orders").AddChannels([]string{"audit"})) // before gossip has brought the name
+		n.registry.AdoptChannel("orders", "audit")
+		n.broker.FindTopic("orders").NoteOrdinary("audit")
+		n.wantDepths(map[string]int64{"audit": 1, "billing": 1})
 	})
 }

@@ -35,7 +35,7 @@ func (t *Topic) beginGrowth(count int) (end func()) {
 	resume := t.AwaitFirstChannels()
 	return func() {
 		defer resume()
-		if t.route.Load().hasOrdinaryChannel { // otherwise the messages still wait for all channels
+		if len(t.route.Load().consuming) > 0 { // even a provisional one, which the mesh may be about to confirm
 			_ = t.addEach(cached) // after a failure, the topic refuses messages until it has the channel
 		}
 	}
@@ -57,6 +57,14 @@ func (r *route) countGrowths(change int) {
 
 // Growing reports whether the topic is getting its first channels.
 func (t *Topic) Growing() bool { return t.route.Load().growths > 0 }
+
+// NoteOrdinary tells a topic and the broker's watchers that a channel is no longer provisional.
+func (t *Topic) NoteOrdinary(channel string) {
+	if !t.route.Load().hasOrdinaryChannel {
+		t.updateRoute(func(*route) {}) // derives that again
+	}
+	t.changed(channel, false)
+}
 
 // IsProvisional reports whether the channel exists only because Options.ChannelCache has named it.
 func (c *Channel) IsProvisional() bool { return c.options.ChannelCache.IsProvisional(c.topic, c.name) }

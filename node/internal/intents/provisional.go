@@ -2,6 +2,7 @@ package intents
 
 import (
 	"errors"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -31,9 +32,17 @@ func (k *ChannelKeeper) settleProvisional(t *queue.Topic) (end func()) {
 	}
 	end = t.AwaitFirstChannels()
 	defer k.beginCopy(t.Name())() // the node that confirms a channel may have missed its delete too
+	provisional := slices.DeleteFunc(t.Channels(), isOrdinary)
 	k.local.settleProvisional(t)
+	for _, c := range provisional {
+		if isOrdinary(c) {
+			t.NoteOrdinary(c.Name())
+		}
+	}
 	return end
 }
+
+func isOrdinary(c *queue.Channel) bool { return !c.IsProvisional() }
 
 // settleProvisional deletes a refuted channel also in the journals that this node has taken over. It was provisional on
 // their last leader too, or that node would have confirmed it.
