@@ -245,14 +245,20 @@ func twoMissADelete(m virtualMesh, policy string, thirdHasCache bool) (second, t
 	author.createForMesh("audit")
 	author.createForMesh("billing")
 	time.Sleep(time.Second)
-	second.stop()
-	third.stop()
-	author.mustPost("/channel/delete?topic=orders&channel=billing&scope=mesh", "")
-	author.stop()
+	deleteWhileDown(author, second, third)
 	second = m.start(2)
 	third = m.start(3, func(o *Options) { o.GossipSeeds = []string{second.opts.GossipAddress} })
 	second.passMissedStamps()
 	return second, third
+}
+
+// deleteWhileDown stops the others, deletes billing at author, and stops that too.
+func deleteWhileDown(author virtualNode, others ...virtualNode) {
+	for _, n := range others {
+		n.stop()
+	}
+	author.mustPost("/channel/delete?topic=orders&channel=billing&scope=mesh", "")
+	author.stop()
 }
 
 // passMissedStamps makes the stamps of the node's next queues newer than a delete that it has missed.
@@ -269,10 +275,7 @@ func TestProvisionalChannelGoesWithTheOriginalThatHasConfirmedIt(t *testing.T) {
 		author.createForMesh("billing")
 		holder.mustPost("/pub?topic=orders", "x")
 		time.Sleep(time.Second)
-		holder.stop()
-		lacking.stop()
-		author.mustPost("/channel/delete?topic=orders&channel=billing&scope=mesh", "")
-		author.stop()
+		deleteWhileDown(author, holder, lacking)
 		lacking = m.start(3)
 		lacking.passMissedStamps()
 		lacking.subscribe("audit").Close()
@@ -295,7 +298,7 @@ func TestCachedChannelsAreSettledOnceNoneIsBeingCreated(t *testing.T) {
 				endGrowth = n.broker.FindTopic("orders").AwaitFirstChannels()
 			}
 			if m.start(1); n.registry.HasUnconfirmedChannels("orders") != hasTopic {
-				t.Errorf("the topic is getting channels: %t; they are settled: %t", hasTopic, hasTopic)
+				t.Errorf("the topic is getting channels: %t; the cached ones are unconfirmed: %t", hasTopic, !hasTopic)
 			}
 			endGrowth()
 			if time.Sleep(5 * time.Second); n.registry.HasUnconfirmedChannels("orders") {
@@ -312,11 +315,7 @@ func TestProvisionalChannelIsDeletedInAJournalThatWasTakenOver(t *testing.T) {
 		author.createForMesh("billing")
 		author.mustPost("/policy/set?pattern=orders", `{"replicas":3}`)
 		time.Sleep(10 * time.Second)
-		for _, n := range others {
-			n.stop()
-		}
-		author.mustPost("/channel/delete?topic=orders&channel=billing&scope=mesh", "")
-		author.stop()
+		deleteWhileDown(author, others...)
 		for i := range others {
 			others[i] = m.start(i+2, func(o *Options) { o.GossipSeeds = []string{"192.0.2.2:4155"} })
 		}
