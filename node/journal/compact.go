@@ -125,7 +125,7 @@ func (k *maintainer) rewriteRuns(ctx context.Context, files *wal.Reader, pick fu
 		k.mu.Lock()
 		t = t.clone()
 		k.mu.Unlock()
-		c, n := &compaction{maintainer: k, runTable: t.runTable, next: &next, gone: map[*run]bool{}}, t.need()
+		c, n := &compaction{maintainer: k, runTable: t.runTable, next: &next, gone: map[*run]bool{}}, t.needOnDisk()
 		for _, group := range groups {
 			if err := c.copyGroup(ctx, files, group, n); err != nil {
 				return wrap("copy messages", err)

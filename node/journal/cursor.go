@@ -128,6 +128,10 @@ type Cursor struct {
 
 	parking
 
+	// running has the revoked messages that a consumer may be running, and that the channel has yet to
+	// get from Lend. They are finished, so nothing else reads them.
+	running pendingSet
+
 	// justReturned counts the messages that Return has put at the start of front since the last read.
 	// A channel returns its messages in order but in several calls, so the next ones follow these.
 	justReturned int
@@ -187,7 +191,7 @@ func (t *Topic) newCursor(channel string, next uint64) *Cursor {
 
 // resume loads the committed state of the cursor. Messages that were in flight are redelivered.
 func (c *Cursor) resume(committed *cursorState) {
-	c.created, c.parked = committed.created, committed.unfinished.clone()
+	c.created, c.parked, c.running = committed.created, committed.unfinished.clone(), committed.running.clone()
 	c.redeliver = c.takeDue()
 }
 
@@ -314,7 +318,8 @@ func (c *Cursor) recordChange(one change) uint64 {
 // held.
 func (c *Cursor) recordLoan(l *loan, latest change) {
 	switch {
-	case l.revoked: // the log has it as finished, and a change would bring it back
+	case l.revoked: // the log has it as finished, and the change itself would bring it back
+		c.recordRevokedLoan(l, latest.gone)
 	case l.lastChange < c.changesProposed:
 		l.lastChange, l.unlogged = c.recordChange(latest), false
 	case latest.gone && l.unlogged:
@@ -424,6 +429,9 @@ func (c *Cursor) endLoan(m *message.Message) (_ pending, wasLent bool) {
 	l.takeFrom(m)
 	p, revoked := l.pending, l.revoked
 	c.recordLoan(l, change{pending: l.pending})
+	if l.running { // the channel gives the journal up, as in a handover
+		c.running.add([]pending{p})
+	}
 	c.lent.remove(l)
 	return p, !revoked
 }
@@ -441,7 +449,7 @@ func (c *Cursor) DropAll() (int64, error) {
 	unlock := c.topic.lockToPropose()
 	n := c.depth() + int64(c.aside.count+c.parked.count)
 	c.next, c.front, c.redeliver, c.requeued, c.parked = c.topic.released+1, nil, pendingSet{}, requeued{}, pendingSet{}
-	c.lent, c.aside = loans{}, pendingSet{}
+	c.lent, c.aside, c.running = loans{}, pendingSet{}, pendingSet{}
 	c.takeChanges()
 	c.propose(cursorRecord{whole: true, next: c.next, created: c.created})
 	unlock()
@@ -486,12 +494,14 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 			c.finishLoan(l)
 		}
 	}
-	returned := c.returned()
+	notLent := c.returned()
+	notLent.addAll(c.running)
 	var gone []change
-	for p := range returned.between(to, noNumber) {
+	for p := range notLent.between(to, noNumber) {
 		gone = append(gone, removal(p))
 	}
 	c.dropReturned(gone)
+	c.running.update(gone)
 	c.keepDeferred(to)
 	c.next, c.proposedNext = to, min(c.proposedNext, to)
 	c.proposeChanges()

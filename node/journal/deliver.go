@@ -311,8 +311,10 @@ func (r *reading) drop(p pending, where origin) {
 // lend adds a message to the batch for the channel, and tracks it as a loan until it is finished or returned. A batch
 // for deliver is also counted as under way, so that Depth includes it until the channel has it.
 func (r *reading) lend(m message.Message, l loan) {
-	l.lastChange = r.recordChange(change{pending: l.pending})
-	r.lent.add(l)
+	l.lastChange = r.recordChange(change{pending: l.pending, gone: l.running, running: l.running})
+	if r.lent.add(l); l.running {
+		r.revokeLoan(r.lent.get(l.id), &RevokedCopy{Channel: r.channel, why: message.ByCancel})
+	}
 	if r.batch == nil {
 		r.batch = make([]message.Message, 0, min(r.depth()+1, max(r.demand.Load(), 1), readMessages))
 	}

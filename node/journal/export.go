@@ -51,7 +51,11 @@ type copiedSpan struct {
 func (t *Topic) Export() *Export {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return &Export{topic: t, next: 1, needed: neededSet{header: t.header, from: t.oldest(), delivered: t.delivered()}}
+	needed := neededSet{header: t.header, from: t.oldest(), delivered: t.delivered()}
+	for _, c := range t.cursors {
+		needed.delivered.addAll(c.allRunning())
+	}
+	return &Export{topic: t, next: 1, needed: needed}
 }
 
 // Remaining returns about how many messages have yet to be read.
@@ -139,6 +143,10 @@ type CursorOutline struct {
 
 	// Unfinished lists the unfinished messages before Next, by sequence number.
 	Unfinished []UnfinishedAt
+
+	// Running lists the cancelled messages that a consumer may be running, in the same way. They are
+	// finished, and Due is when their deliveries time out.
+	Running []UnfinishedAt
 }
 
 // UnfinishedAt is a message before a cursor's position that its channel has yet to finish.
@@ -175,14 +183,21 @@ func (e *Export) Outline() (Outline, error) {
 
 // outlineOf returns a cursor's position and unfinished messages, in the sequence numbers of the copy. Topic.mu is held.
 func (e *Export) outlineOf(c *Cursor) CursorOutline {
+	o := CursorOutline{Channel: c.channel, Created: c.created, Next: e.renumber(c.next)}
 	unfinished := c.delivered()
-	o := CursorOutline{Channel: c.channel, Created: c.created, Next: e.renumber(c.next), Unfinished: make([]UnfinishedAt, 0, unfinished.count)}
-	for p := range unfinished.all() {
+	o.Unfinished = e.appendRenumbered(make([]UnfinishedAt, 0, unfinished.count), unfinished)
+	o.Running = e.appendRenumbered(nil, c.allRunning())
+	return o
+}
+
+// appendRenumbered appends the messages of a set, with the sequence numbers of the copy.
+func (e *Export) appendRenumbered(list []UnfinishedAt, set pendingSet) []UnfinishedAt {
+	for p := range set.all() {
 		if at := e.renumber(p.number); at < e.renumber(p.number+1) { // otherwise it was damaged, and the copy lacks it
-			o.Unfinished = append(o.Unfinished, UnfinishedAt{at, p.due, p.attempts})
+			list = append(list, UnfinishedAt{at, p.due, p.attempts})
 		}
 	}
-	return o
+	return list
 }
 
 // fits reports whether all sequence numbers in the outline are in order, for a topic whose newest message is last.
@@ -194,10 +209,12 @@ func (o *Outline) fits(last uint64) bool {
 	}
 	for _, c := range o.Cursors {
 		fits = fits && c.Next >= 1 && c.Next <= last+1
-		previous = 0
-		for _, u := range c.Unfinished {
-			fits = fits && previous < u.Number && u.Number < c.Next
-			previous = u.Number
+		for _, list := range [][]UnfinishedAt{c.Unfinished, c.Running} {
+			previous = 0
+			for _, u := range list {
+				fits = fits && previous < u.Number && u.Number < c.Next
+				previous = u.Number
+			}
 		}
 	}
 	return fits
@@ -246,8 +263,13 @@ func (t *Topic) importCursor(o CursorOutline) {
 	for _, u := range o.Unfinished {
 		c.changes = append(c.changes, change{pending: pending{u.Number, u.Due, u.Attempts}})
 	}
+	for _, u := range o.Running {
+		c.changes = append(c.changes, stillRunning(pending{u.Number, u.Due, u.Attempts}))
+	}
+	c.changes = lastOfEach(c.changes)
 	state := &cursorState{created: o.Created}
 	state.unfinished.update(c.changes)
+	state.updateRunning(c.changes)
 	c.proposeChanges()
 	c.resume(state)
 }

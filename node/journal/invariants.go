@@ -38,6 +38,9 @@ func (s *state) String() string {
 		for _, channel := range slices.Sorted(maps.Keys(t.cursors)) {
 			c := t.cursors[channel]
 			fmt.Fprintf(&text, "%s/%s created %d next %d unfinished %v; ", name, channel, c.created, c.next, slices.Collect(c.unfinished.all()))
+			if c.running.count > 0 {
+				fmt.Fprintf(&text, "running %v; ", slices.Collect(c.running.all()))
+			}
 		}
 	}
 	return text.String()

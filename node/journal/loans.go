@@ -27,6 +27,9 @@ type loan struct {
 	// holds it.
 	revoked bool
 
+	// running is set if the log lists the revoked message as one that a consumer may be running.
+	running bool
+
 	// next is the next slot in the same hash chain or in the free list, or 0.
 	next uint32
 }

@@ -282,7 +282,7 @@ func (k *maintainer) sweep() fileUsage {
 // sweep forgets the runs (stored batches) in which no message is needed any more, so that their files can be freed, and
 // counts the needed messages of the others. t is a clone, so it needs no lock.
 func (t *topicState) sweep(clock *message.Clock) {
-	n, gone := t.need(), map[*run]bool{}
+	n, gone := t.needOnDisk(), map[*run]bool{}
 	for _, r := range t.runTable.all() {
 		if r.needed = int(min(n.neededIn(r.first, r.end), int64(r.count))); r.needed == 0 {
 			gone[r] = true

@@ -50,7 +50,7 @@ func (k *maintainer) measure() (found bool) {
 	files, budget := k.files.NewReader(), 2*k.o.fileBytes
 	defer files.Close()
 	for name, t := range k.topicsWithBatches() {
-		n := t.need()
+		n := t.needOnDisk()
 		n.from = n.unread // leave out retained messages, to learn what dropping them would free on a full disk
 		for _, r := range t.runTable.all() {
 			if budget <= 0 || !r.needsMeasuring(n.neededIn(r.first, r.end)) {

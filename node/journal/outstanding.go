@@ -9,7 +9,7 @@ import (
 )
 
 // Outstanding says which messages of a log were unfinished at one moment, in any channel or in the topic. That includes
-// later ones, and revoked ones that a channel still has.
+// later ones, and revoked ones that a channel still has or a consumer may be running.
 type Outstanding struct {
 	header
 	log *Topic
@@ -36,6 +36,7 @@ func (t *Topic) Outstanding(from, to uint64) *Outstanding {
 		for l := range c.lent.all() {
 			q.front = append(q.front, l.pending)
 		}
+		q.front = slices.AppendSeq(q.front, c.running.all())
 		queues = append(queues, q)
 	}
 	t.mu.Unlock()

@@ -54,6 +54,9 @@ type change struct {
 
 	// gone takes the message out. Otherwise it is inserted, or its state is overwritten.
 	gone bool
+
+	// running goes with gone, for a revoked message that a consumer may be running; see revoke_running.go.
+	running bool
 }
 
 func removal(p pending) change { return change{pending: p, gone: true} }

@@ -99,59 +99,89 @@ type cursorRecord struct {
 	created uint64
 }
 
-// append encodes the record: channel, position, the finished messages, the unfinished ones and, if it is set, the
-// channel's creation stamp.
+// append encodes the record: channel, position, the finished messages, the unfinished ones and, as far as there are
+// any, the channel's creation stamp and those of the finished messages that are running.
 func (c *cursorRecord) append(b []byte) []byte {
 	b = binary.AppendUvarint(appendBool(message.AppendText(b, c.channel), c.whole), c.next)
-	removals := 0
-	for _, one := range c.changes {
-		if one.gone {
-			removals++
-		}
-	}
-	const gone = true
-	b = c.appendList(b, gone, removals)
-	b = c.appendList(b, !gone, len(c.changes)-removals)
-	if c.created != 0 {
-		b = binary.AppendUvarint(b, c.created)
+	b = appendList(appendList(b, c.changes, finishedList), c.changes, unfinishedList)
+	switch {
+	case slices.ContainsFunc(c.changes, isRunning):
+		return appendList(binary.AppendUvarint(b, c.created), c.changes, runningList)
+	case c.created != 0:
+		return binary.AppendUvarint(b, c.created)
 	}
 	return b
 }
 
-// appendList appends the removals if gone is set, and otherwise the insertions. n is their number.
-func (c *cursorRecord) appendList(b []byte, gone bool, n int) []byte {
-	b = binary.AppendUvarint(b, uint64(n))
+// changeList names a list of messages in a cursorRecord. All but finishedList have attempts and due times.
+type changeList int
+
+const (
+	finishedList changeList = iota
+	unfinishedList
+	runningList
+)
+
+func (list changeList) has(one *change) bool {
+	if list == runningList {
+		return one.running
+	}
+	return one.gone == (list == finishedList)
+}
+
+// appendList appends those of the changes that belong to a list.
+func appendList(b []byte, changes []change, list changeList) []byte {
+	n := uint64(0)
+	for i := range changes {
+		if list.has(&changes[i]) {
+			n++
+		}
+	}
+	b = binary.AppendUvarint(b, n)
 	last := uint64(0)
-	for _, one := range c.changes {
-		if one.gone != gone {
+	for _, one := range changes {
+		if !list.has(&one) {
 			continue
 		}
 		b = binary.AppendVarint(b, int64(one.number-last))
 		last = one.number
-		if !gone {
+		if list != finishedList {
 			b = binary.AppendVarint(binary.AppendUvarint(b, uint64(one.attempts)), one.due)
 		}
 	}
 	return b
 }
 
-// cursor reads a cursorRecord, except for the optional creation stamp at its end. It sorts the changes by sequence
+// list reads what appendList appends, and appends it to changes.
+func (r *reader) list(changes []change, list changeList) []change {
+	one, n := change{gone: list != unfinishedList, running: list == runningList}, r.count(1)
+	changes = slices.Grow(changes, n)
+	for range n {
+		one.number += uint64(r.int())
+		if list != finishedList {
+			one.attempts, one.due = uint16(min(r.Uint(), math.MaxUint16)), r.int()
+		}
+		changes = append(changes, one)
+	}
+	return changes
+}
+
+// cursor reads a cursorRecord, except for the optional fields at its end. It sorts the changes by sequence
 // number, and keeps only the last change of each message. They overwrite buffer, and the channel's name shares the reader's memory.
 func (r *reader) cursor(buffer []change) cursorRecord {
-	c := cursorRecord{channel: r.Text(), whole: r.bool(), next: r.Uint(), changes: buffer[:0]}
-	for _, gone := range [...]bool{true, false} {
-		one, n := change{gone: gone}, r.count(1)
-		c.changes = slices.Grow(c.changes, n)
-		for range n {
-			one.number += uint64(r.int())
-			if !gone {
-				one.attempts, one.due = uint16(min(r.Uint(), math.MaxUint16)), r.int()
-			}
-			c.changes = append(c.changes, one)
-		}
-	}
-	c.changes = lastOfEach(c.changes)
+	c := cursorRecord{channel: r.Text(), whole: r.bool(), next: r.Uint()}
+	c.changes = lastOfEach(r.list(r.list(buffer[:0], finishedList), unfinishedList))
 	return c
+}
+
+// restOfCursor reads the optional fields of a cursorRecord.
+func (r *reader) restOfCursor(c *cursorRecord) {
+	if len(r.Rest) > 0 {
+		c.created = r.Uint()
+	}
+	if len(r.Rest) > 0 {
+		c.changes = lastOfEach(r.list(c.changes, runningList))
+	}
 }
 
 // appendMessages appends a batch. Ids and timestamps are stored as differences, which take a byte or two each.

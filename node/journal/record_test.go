@@ -14,7 +14,7 @@ import (
 func exampleEntry() []byte {
 	b := appendRecord([]byte{entryFormat}, kindOpen, "t", func(b []byte) []byte { return appendBool(b, true) })
 	b = published{topic: &Topic{name: "t"}, batch: batch("one", "two")}.append(b)
-	rec := cursorRecord{channel: "c", whole: true, next: 3, changes: []change{{pending{1, 9, 3}, false}, {pending{number: 2}, true}}}
+	rec := cursorRecord{channel: "c", whole: true, next: 3, changes: []change{{pending: pending{1, 9, 3}}, stillRunning(pending{2, 9, 1})}}
 	return appendRecord(b, kindCursor, "t", rec.append)
 }
 
@@ -70,7 +70,7 @@ func TestPendingSetBehavesLikeAMap(t *testing.T) {
 		for round := range 60 {
 			var changes []change
 			for from, n := rnd.Uint64N(4000), rnd.IntN(900); n > 0; n-- {
-				c := change{pending{1 + from + rnd.Uint64N(1000), rnd.Int64N(1000), uint16(rnd.Uint32())}, rnd.IntN(60) < round}
+				c := change{pending: pending{1 + from + rnd.Uint64N(1000), rnd.Int64N(1000), uint16(rnd.Uint32())}, gone: rnd.IntN(60) < round}
 				if changes, model[c.number] = append(changes, c), c.pending; c.gone {
 					delete(model, c.number)
 				}

@@ -87,9 +87,17 @@ type revoking struct {
 	// finished is the highest revoked number that the cursors finish, or 0.
 	finished uint64
 
-	// proposed has each cursor's changesProposed from before the write. If that has changed
-	// afterwards, a proposed record may bring a revoked message back.
-	proposed map[*Cursor]uint64
+	planned map[*Cursor]revokingPlan
+}
+
+// revokingPlan is what a cursor must remember of its record while the entry is written.
+type revokingPlan struct {
+	// proposed is the cursor's changesProposed from before the write. If that has changed afterwards,
+	// a proposed record may bring a revoked message back.
+	proposed uint64
+
+	// listsRunning is set if the record lists messages as running.
+	listsRunning bool
 }
 
 // hasRevokers reports whether any batch of the entry may replace or cancel messages.
@@ -128,7 +136,7 @@ func (e *entry) addRevocations(chosen []Revocation) {
 	for i := range chosen {
 		log := chosen[i].Log
 		if e.revoking[log] == nil {
-			e.revoking[log] = &revoking{log: log, proposed: map[*Cursor]uint64{}}
+			e.revoking[log] = &revoking{log: log, planned: map[*Cursor]revokingPlan{}}
 		}
 		e.revoking[log].all = append(e.revoking[log].all, &chosen[i])
 	}

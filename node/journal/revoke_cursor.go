@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -50,9 +51,10 @@ func (c *Cursor) planRevoking(r *revoking) cursorRecord {
 	if len(c.changes) > 0 || c.next != c.proposedNext {
 		c.proposeChanges()
 	}
-	r.proposed[c] = c.changesProposed
-	ofThisEntry := insertions(consecutive(c.next, end))
-	return cursorRecord{channel: c.channel, next: max(c.next, end), changes: lastOfEach(append(ofThisEntry, r.removalsBefore(end)...))}
+	ofThisEntry, gone := insertions(consecutive(c.next, end)), r.removalsBefore(end)
+	running := c.planRunning(gone)
+	r.planned[c] = revokingPlan{proposed: c.changesProposed, listsRunning: len(running) > 0}
+	return cursorRecord{channel: c.channel, next: max(c.next, end), changes: lastOfEach(slices.Concat(ofThisEntry, gone, running))}
 }
 
 // revoke removes replaced or cancelled messages from the cursor's queues once their entry is
@@ -61,39 +63,45 @@ func (c *Cursor) planRevoking(r *revoking) cursorRecord {
 func (c *Cursor) revoke(r *revoking) {
 	c.pass(r.finished+1, c.keepTurns)
 	gone := r.removalsBefore(c.next)
-	c.keepFinished(gone, c.changesProposed != r.proposed[c])
+	plan := r.planned[c]
+	c.keepFinished(gone, c.changesProposed != plan.proposed || plan.listsRunning)
 	found := func(number uint64) *RevokedCopy {
 		i, _ := r.search(number)
 		one := &RevokedCopy{Channel: c.channel, why: r.all[i].Why}
 		r.all[i].Copies = append(r.all[i].Copies, one)
 		return one
 	}
+	for _, p := range c.running.take(gone) {
+		again := found(p.number)
+		again.Again = true
+		again.ran.Store(c.keepRunning(p))
+	}
 	returned := c.takeReturned(gone)
 	for _, p := range returned {
-		found(p.number).ran.Store(p.attempts > 0 && p.due == 0) // as ScanTried finds it
+		found(p.number).ran.Store(c.keepRunning(p) || (p.attempts > 0 && p.due == 0)) // as ScanTried finds it
 	}
 	if len(returned) == len(gone) || c.lent.count == 0 {
 		return
 	}
 	for l := range c.lent.all() {
 		if changesAny(gone, l.number, l.number) {
-			c.lent.revoke(l, found(l.number))
-			c.hasRevoked.Store(true)
+			c.revokeLoan(l, found(l.number))
+			c.recordRevokedLoan(l, false)
 		}
 	}
 }
 
 // keepFinished keeps the messages in gone, which a log entry has just finished, from being brought
 // back by changes that were recorded during its write. It turns those changes into removals.
-// anyProposed says that some are already queued for the log, so new removals must follow. Topic.mu
-// is held.
-func (c *Cursor) keepFinished(gone []change, anyProposed bool) {
+// anyListed says that the log may list some as unfinished or running by now, so new removals must
+// follow. Topic.mu is held.
+func (c *Cursor) keepFinished(gone []change, anyListed bool) {
 	for i, one := range c.changes {
 		if changesAny(gone, one.number, one.number) {
 			c.changes[i].gone = true
 		}
 	}
-	if anyProposed {
+	if anyListed {
 		for _, one := range gone {
 			c.recordChange(one)
 		}
@@ -115,14 +123,15 @@ func (c *Cursor) Revoked(id message.ID) message.Revoked {
 	return message.NotRevoked
 }
 
-// revoke marks a message that the channel holds as replaced or cancelled, and sets one.Lent to its
-// id. If it was marked before, the first mark stays and one.Again is set.
-func (t *loans) revoke(l *loan, one *RevokedCopy) {
+// revokeLoan marks a message that the channel holds as replaced or cancelled, and sets one.Lent to
+// its id. If it was marked before, the first mark stays and one.Again is set. Topic.mu is held.
+func (c *Cursor) revokeLoan(l *loan, one *RevokedCopy) {
 	if one.Lent, one.Again = l.id, l.revoked; one.Again {
 		return
 	}
-	if t.revoked == nil {
-		t.revoked = map[message.ID]*RevokedCopy{}
+	if c.lent.revoked == nil {
+		c.lent.revoked = map[message.ID]*RevokedCopy{}
 	}
-	l.revoked, t.revoked[l.id] = true, one
+	l.revoked, c.lent.revoked[l.id] = true, one
+	c.hasRevoked.Store(true)
 }

@@ -172,7 +172,7 @@ func (p *spacePlan) add(t *Topic, committed *topicState, expendable bool) {
 	t.mu.Lock()
 	retains := t.retention.Keeps()
 	t.mu.Unlock()
-	n, newest := committed.need(), int64(0)
+	n, newest := committed.needOnDisk(), int64(0)
 	for _, r := range committed.runTable.all() {
 		needed, unfinished := r.bytesFor(n.neededIn(r.first, r.end)), r.bytesFor(n.unfinishedIn(r.first, r.end))
 		newest = max(newest, r.newest) // never decreases, so sorting by time keeps the runs of a topic in order

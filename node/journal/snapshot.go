@@ -17,7 +17,7 @@ import (
 // A snapshot holds a state with the positions of its messages, and no bodies. It is a sequence of blocks, each with its length before it:
 //
 //	the format, the index, the names of all files, the number of topics
-//	for each topic: its name, header, runs and cursors
+//	for each topic: its name, header, runs and cursors, and the name and running messages of each cursor that has some
 //	    the blocks of its deferred messages, and those of each cursor's unfinished ones
 //
 // New fields may follow those of the first two kinds of block.
@@ -98,7 +98,41 @@ func (t *topicState) append(b []byte, files []string) (_ []byte, sets []*pending
 		b = appendUints(message.AppendText(b, channel), c.next, c.created, uint64(len(c.unfinished.blocks)))
 		sets = append(sets, &c.unfinished)
 	}
-	return b, sets
+	return t.appendRunning(b), sets
+}
+
+// appendRunning encodes the running messages of all cursors, or nothing if there are none.
+func (t *topicState) appendRunning(b []byte) []byte {
+	var channels []string
+	for channel, c := range t.cursors {
+		if c.running.count > 0 {
+			channels = append(channels, channel)
+		}
+	}
+	if len(channels) == 0 {
+		return b
+	}
+	b = appendUints(b, uint64(len(channels)))
+	for _, channel := range channels {
+		b = appendList(message.AppendText(b, channel), runningChanges(t.cursors[channel].running), runningList)
+	}
+	return b
+}
+
+// readRunning reads what appendRunning appends.
+func (t *topicState) readRunning(r *reader) {
+	if len(r.Rest) == 0 {
+		return
+	}
+	const smallestList = 2 // bytes, for the name and the length
+	for range r.count(smallestList) {
+		c, changes := t.cursors[r.Text()], lastOfEach(r.list(nil, runningList))
+		if c == nil {
+			r.Bad = true
+			return
+		}
+		c.updateRunning(changes)
+	}
 }
 
 // snapshotHead is the first block of a snapshot.
@@ -173,10 +207,13 @@ func (s *state) readTopic(in io.Reader, files []string) error {
 		c.unfinished, err = readSet(in, r.Uint())
 		t.cursors[channel] = c
 	}
-	if err == nil && r.Bad {
+	if err != nil {
+		return err
+	}
+	if t.readRunning(r); r.Bad {
 		return errMalformed
 	}
-	return err
+	return nil
 }
 
 // restore appends a run that was read from a snapshot, to a table that is not shared yet. It reports whether the run is

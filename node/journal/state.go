@@ -60,6 +60,9 @@ type cursorState struct {
 	// unfinished has the messages before next that the channel has not finished.
 	unfinished pendingSet
 
+	// running has the revoked messages that a consumer may be running; see revoke_running.go.
+	running pendingSet
+
 	// created is the channel's creation stamp, or 0.
 	created uint64
 
@@ -170,10 +173,8 @@ func (t *topicState) applyPublish(r *record, how applyContext) {
 // missing messages count as dropped.
 func (t *topicState) applyCursor(r *record, how applyContext) error {
 	rec := r.cursor(r.changes)
+	r.restOfCursor(&rec)
 	r.changes = rec.changes
-	if len(r.Rest) > 0 {
-		rec.created = r.Uint()
-	}
 	if lastRead := max(rec.next, 1) - 1; lastRead > t.last && !how.salvage {
 		return contradiction(r.topic, t.last, lastRead)
 	} else if !r.Bad {
@@ -195,7 +196,7 @@ func (t *topicState) changeCursor(rec cursorRecord) {
 		t.cursors[strings.Clone(rec.channel)] = c
 	}
 	if rec.whole {
-		c.unfinished = pendingSet{}
+		c.unfinished, c.running = pendingSet{}, pendingSet{}
 	} else if c.afterDamage { // the damaged entry may have said that some of these were in flight
 		for from, to := range t.undropped(c.next, rec.next) {
 			for ; from < to; from += blockLength {
@@ -205,6 +206,7 @@ func (t *topicState) changeCursor(rec cursorRecord) {
 	}
 	c.next, c.afterDamage = rec.next, false
 	c.unfinished.update(rec.changes)
+	c.updateRunning(rec.changes)
 	c.created = cmp.Or(rec.created, c.created)
 }
 
@@ -277,7 +279,7 @@ func (t *topicState) clone() *topicState {
 	copied := *t
 	copied.cursors = make(map[string]*cursorState, len(t.cursors))
 	for name, c := range t.cursors {
-		copied.cursors[name] = &cursorState{next: c.next, unfinished: c.unfinished.clone(), created: c.created}
+		copied.cursors[name] = &cursorState{next: c.next, unfinished: c.unfinished.clone(), running: c.running.clone(), created: c.created}
 	}
 	return &copied
 }
@@ -310,12 +312,21 @@ type neededSet struct {
 	delivered pendingSet
 }
 
-// need returns which of the topic's messages must stay on disk: the unread, unfinished and retained ones. It is slow if
+// need returns which of the topic's messages a user can still get: the unread, unfinished and retained ones. It is slow if
 // several cursors have many unfinished messages, so call it on a clone.
 func (t *topicState) need() *neededSet {
 	n := &neededSet{header: t.header, unread: t.firstUnread(), from: t.firstNeeded()}
 	for _, c := range t.cursors {
 		n.delivered.addAll(c.unfinished)
+	}
+	return n
+}
+
+// needOnDisk is like need, and takes the running messages for unfinished, because the next leader reads their keys.
+func (t *topicState) needOnDisk() *neededSet {
+	n := t.need()
+	for _, c := range t.cursors {
+		n.delivered.addAll(c.running)
 	}
 	return n
 }

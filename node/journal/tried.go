@@ -14,12 +14,16 @@ var dueAtOnce = message.DelayUntil(1)
 func (c *Cursor) HasUnfinished() bool {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	return len(c.front)+c.redeliver.count+c.parked.count > 0
+	return len(c.front)+c.redeliver.count+c.parked.count+c.running.count > 0
 }
 
 // Tried is a message that may have been in flight when the journal's last leader ended.
 type Tried struct {
 	message.Message
+
+	// Revoked is set if the message is finished, and only blocks its key until its delivery ends. It
+	// stays listed until the channel has got it from Lend, and has ended that delivery.
+	Revoked bool
 
 	// pending is the message's state at the scan, by which Lend notices a change since.
 	pending pending
@@ -30,11 +34,12 @@ type Tried struct {
 func (c *Cursor) ScanTried() func() ([]Tried, error) {
 	t := c.topic
 	t.mu.Lock()
-	all, ordered := c.returned(), c.ordered
+	all, running, ordered := c.returned(), c.running.clone(), c.ordered
 	t.mu.Unlock()
+	all.addAll(running)
 	var list []pending
 	for p := range all.all() {
-		if message.MayBeInFlight(p.attempts, p.due) && (p.due == 0 || ordered) {
+		if message.MayBeInFlight(p.attempts, p.due) && (p.due == 0 || ordered || running.has(p)) {
 			list = append(list, p)
 		}
 	}
@@ -46,7 +51,7 @@ func (c *Cursor) ScanTried() func() ([]Tried, error) {
 				return nil, err
 			}
 			if found {
-				batch, size = append(batch, Tried{m, list[0]}), size+len(m.Body)
+				batch, size = append(batch, Tried{m, running.has(list[0]), list[0]}), size+len(m.Body)
 			}
 		}
 		return batch, nil
@@ -73,7 +78,8 @@ func (c *Cursor) lendTried(wanted []Tried) []message.Message {
 	for _, m := range wanted {
 		p := m.pending
 		at := slices.Index(c.front, p)
-		stillWaits := at >= 0 || c.redeliver.has(p) || c.parked.has(p)
+		revoked := c.running.has(p) // perhaps since the scan
+		stillWaits := at >= 0 || c.redeliver.has(p) || c.parked.has(p) || revoked
 		if c.ended || c.lent.get(m.ID) != nil || !stillWaits {
 			continue
 		}
@@ -81,8 +87,9 @@ func (c *Cursor) lendTried(wanted []Tried) []message.Message {
 			c.front = slices.Delete(c.front, at, at+1)
 		}
 		gone = append(gone, removal(p))
-		r.lend(m.Message, loan{pending: p, id: m.ID, published: m.Timestamp})
+		r.lend(m.Message, loan{pending: p, id: m.ID, published: m.Timestamp, running: revoked})
 	}
+	c.running.update(gone)
 	c.redeliver.update(gone)
 	c.parked.update(gone)
 	return r.batch

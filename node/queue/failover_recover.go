@@ -136,14 +136,14 @@ func (r *recovery) suspectUnclaimed(batch []message.Message, claims delivery.Cla
 }
 
 // adoptsUnclaimed reports whether a previous leader's deliveries go in flight here even if no node
-// says that it has them. They must with requeue-on-disconnect, or if they count towards a limit.
-// Otherwise they wait in their journal.
+// says that it has them. They must with requeue-on-disconnect, if they count towards a limit, or if
+// a cancel would otherwise unblock their keys. Otherwise they wait in their journal.
 func (r *recovery) adoptsUnclaimed() bool {
 	c := r.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	limited := c.contents.order.Permits() > 1 || (c.policy != nil && c.policy.MaxInFlight > 0)
-	return limited || requeuesOnDisconnect(c.policy)
+	return limited || requeuesOnDisconnect(c.policy) || (c.contents.hasKeys() && hasJobIDs(c.policy))
 }
 
 // wouldAwaitClaim reports whether it is too early to repeat a previous leader's delivery: it has not

@@ -190,3 +190,67 @@ func TestJobUnderUniqueIsNotRescheduled(t *testing.T) {
 		}
 	})
 }
+
+// uniqueWithKey makes the first byte of a body its key, and the first two its id.
+const uniqueWithKey = byLetter + "unique=bytes:0-2 "
+
+func TestCancelledJobHoldsItsKeyThroughARestart(t *testing.T) {
+	withKeys(t, uniqueWithKey, func(t *testing.T, b *testBroker, tp *queue.Topic, c *queue.Channel) {
+		s := subscribe(t, c, 10)
+		wantStored(t, tp, "a1 b1 c1 d1", "a1 b1 c1 d1")
+		running := wantNow(t, s, "a1", "b1", "c1", "d1")
+		for _, id := range []string{"a1", "b1", "c1"} {
+			wantCancel(t, tp, id, message.Running)
+		}
+		time.Sleep(30 * time.Second)
+		finishAll(t, s, running[:1])
+		s.Touch(message.IDs(running[2:3]), noFailure(t))
+		time.Sleep(time.Second)
+
+		b = durableBroker(t, crashedDataDir(t, b), limitsOf(t, uniqueWithKey))
+		b.SetJoining(false)
+		tp, c = durableChannel(t, b, "orders", "billing")
+		s = subscribe(t, c, 10)
+		synctest.Wait()
+		wantCancel(t, tp, "c1", message.Running)
+		wantCancel(t, tp, "d1", message.Running)
+		wantStored(t, tp, "a1+ b1+ c2 d2", "a1+ b1+ c2 d2")
+		finishAll(t, s, wantNow(t, s, "a1+"))
+		time.Sleep(28 * time.Second)
+		wantNow(t, s)
+		time.Sleep(2 * time.Second)
+		got := takeNow(s)
+		if bodies := slices.Sorted(slices.Values(bodiesOf(got))); !slices.Equal(bodies, []string{"b1+", "d2"}) {
+			t.Fatalf("got %q after the timeouts, want the next jobs of b and d", bodies)
+		}
+		finishAll(t, s, got)
+		time.Sleep(30 * time.Second)
+		finishAll(t, s, wantNow(t, s, "c2"))
+		time.Sleep(time.Hour)
+		wantNow(t, s)
+		if st := b.stats(c); st.CancelledCount != 3 || st.InFlight != 0 || st.Lost.Total() != 0 || !Of(tp).streams()[0].stored.Idle() {
+			t.Errorf("got %+v, want three cancelled jobs, and none left", st)
+		}
+	})
+}
+
+func TestCancelledJobThatHasTimedOutLeavesTheJournal(t *testing.T) {
+	for _, later := range []string{uniqueWithKey, byLetter, "durability=disk"} {
+		withKeys(t, uniqueWithKey, func(t *testing.T, b *testBroker, tp *queue.Topic, c *queue.Channel) {
+			wantStored(t, tp, "a1 a2", "a1 a2")
+			wantNow(t, subscribe(t, c, 10), "a1")
+			wantCancel(t, tp, "a1", message.Running)
+			dir := crashedDataDir(t, b)
+			time.Sleep(time.Hour)
+
+			b = durableBroker(t, dir, limitsOf(t, later))
+			b.SetJoining(false)
+			_, c = durableChannel(t, b, "orders", "billing")
+			s := subscribe(t, c, 10)
+			finishAll(t, s, wantNow(t, s, "a2"))
+			if time.Sleep(time.Second); cursorsOf(c)[0].HasUnfinished() {
+				t.Errorf("with %s, the journal still lists the job", later)
+			}
+		})
+	}
+}

@@ -53,8 +53,12 @@ func TestAnotherClockKeepsDelaysAndTimeoutsApart(t *testing.T) {
 	const now, skew = 1 << 60, -1_000_000_001
 	delay, timeout, atOnce := message.DelayUntil(now), message.InFlightUntil(now), message.DelayUntil(1)
 	s := step{Now: now, Messages: []message.Message{{Due: delay}, {Due: timeout}, {Due: atOnce}}}
-	move.Shift(s.Messages, nil, s.Now, s.Now+skew)
+	c := journal.CursorOutline{Unfinished: []journal.UnfinishedAt{{Due: timeout}}, Running: []journal.UnfinishedAt{{Due: timeout}}}
+	move.Shift(s.Messages, map[string]journal.Outline{"orders": {Cursors: []journal.CursorOutline{c}}}, s.Now, s.Now+skew)
 	m := s.Messages
+	if c.Unfinished[0].Due != m[1].Due || c.Running[0].Due != m[1].Due {
+		t.Errorf("got %+v, want the timeout %d in both lists", c, m[1].Due)
+	}
 	if late := m[0].Due - (delay + skew); late < 0 || late > 1e6 {
 		t.Errorf("a delay ends %d ns late", late)
 	}

@@ -160,8 +160,10 @@ func Shift(batch []message.Message, outlines map[string]journal.Outline, sent, n
 	message.AlignDelays(batch, now)
 	for _, o := range outlines {
 		for _, c := range o.Cursors {
-			for i, u := range c.Unfinished {
-				c.Unfinished[i].Due = message.ShiftDue(u.Due, ahead)
+			for _, list := range [][]journal.UnfinishedAt{c.Unfinished, c.Running} {
+				for i, u := range list {
+					list[i].Due = message.ShiftDue(u.Due, ahead)
+				}
 			}
 		}
 	}
