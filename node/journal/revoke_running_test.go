@@ -85,25 +85,43 @@ func (f hookedFile) Sync() error {
 }
 
 func TestCancelStoresInItsOwnWriteThatItsMessageRuns(t *testing.T) {
-	for _, lent := range []bool{true, false} {
-		synctest.Test(t, func(t *testing.T) {
-			disk := newDisk(1)
-			topic, c := keyedOrders(t, openOn(t, disk, Options{}))
-			publish(t, topic, "job")
-			m := takeOne(t, c)
-			deliverFor(c, &m, time.Hour)
-			if !lent { // as after a failover, until the channel has asked the other nodes
-				c.Return([]message.Message{m})
-				if copies := cancel(t, topic, 1); len(copies) != 1 || !copies[0].Ran() || copies[0].Again {
-					t.Errorf("the first cancel finds %+v, want a message that may run", copies)
+	for name, state := range map[string]struct{ returned, again bool }{
+		"in flight":                 {},
+		"in flight, again":          {again: true},
+		"before its recovery":       {returned: true},
+		"before its recovery again": {returned: true, again: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				disk := newDisk(1)
+				topic, c := keyedOrders(t, openOn(t, disk, Options{}))
+				publish(t, topic, "job")
+				m := takeOne(t, c)
+				deliverFor(c, &m, time.Hour)
+				if state.returned {
+					c.Return([]message.Message{m})
 				}
-			}
-			if copies := cancel(t, topic, 1); len(copies) != 1 || copies[0].Again == lent || copies[0].Ran() == lent {
-				t.Errorf("the cancel finds %+v, want one message", copies)
-			}
-			_, c = keyedOrders(t, openOn(t, disk.Restart(false), Options{}))
-			wantRunning(t, c, m)
+				if state.again {
+					cancel(t, topic, 1)
+				}
+				if copies := cancel(t, topic, 1); len(copies) != 1 || copies[0].Again != state.again || copies[0].Ran() != state.returned {
+					t.Errorf("the cancel finds %+v, want one message that is %+v", copies, state)
+				}
+				_, c = keyedOrders(t, openOn(t, disk.Restart(false), Options{}))
+				wantRunning(t, c, m)
+			})
 		})
+	}
+}
+
+func TestMessageThatAwaitsItsRetryDoesNotRun(t *testing.T) {
+	topic, c := keyedOrders(t, open(t, t.TempDir(), Options{}))
+	publish(t, topic, "job")
+	m := takeOne(t, c)
+	m.Attempts, m.Due = 1, message.DelayUntil(time.Now().Add(time.Hour).UnixNano())
+	c.Requeue([]message.Message{m})
+	if copies := cancel(t, topic, 1); len(copies) != 1 || copies[0].Ran() || c.HasUnfinished() {
+		t.Errorf("the cancel finds %+v, want one message that does not run, and none left", copies)
 	}
 }
 
