@@ -143,7 +143,10 @@ func (p *proxy) apply(id message.ID, claims delivery.Claims, requeue []message.M
 		}
 		deadline := c.recovery.claimDeadline(&f.message, claim, f.delivered)
 		if deadline <= now {
-			return c.endDelivery(slot, byFailover, 0, requeue)
+			return p.endUnclaimed(slot, requeue)
+		}
+		if claim == nil { // no worker has it, so a poll must end it before it can count as a timeout
+			deadline += int64(claimGrace)
 		}
 		if deadline != f.deadline {
 			c.contents.inFlight.setDeadline(slot, deadline)
@@ -184,6 +187,16 @@ func (p *proxy) explain(f *flight, claim *Claim) {
 	if why.Worker != "" || why.Outcome == CutOff || p.channel.isCutOff(f) {
 		p.channel.contents.inFlight.explain(f, why)
 	}
+}
+
+// endUnclaimed ends a delivery that no node has claimed in time. If that makes a dead letter, its
+// error is the same as if the message had waited in its journal. c.mu is held.
+func (p *proxy) endUnclaimed(slot uint32, requeue []message.Message) []message.Message {
+	c := p.channel
+	if f := c.contents.inFlight.at(slot); c.isLastAttempt(&f.message) {
+		c.contents.inFlight.explain(f, Failure{Error: unknownEnd})
+	}
+	return c.endDelivery(slot, byFailover, 0, requeue)
 }
 
 // lose handles a delivery that its consumer's node no longer claims. If that node has stopped, a job

@@ -2,6 +2,8 @@ package queue
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -93,6 +95,29 @@ func TestUnclaimedJobHoldsItsKeyUntilItsTimeout(t *testing.T) {
 				time.Sleep(20 * time.Second)
 				finishAll(t, sub, wantNow(t, sub, key+"1"))
 				finishAll(t, sub, wantNow(t, sub, key+"2"))
+			}
+		})
+	}
+}
+
+func TestJobThatNoNodeClaimsIsNoTimeout(t *testing.T) {
+	for _, reasonToAdopt := range []string{"unique=bytes:0-2", "max-in-flight=9"} {
+		inScene(t, byLetter+reasonToAdopt+" retry-delay=1h", func(t *testing.T, s *scene) {
+			s.run(Terms{}, "a1")
+			s.kill(claiming(new(atomic.Pointer[Claim])))
+			sub := s.worker(Terms{})
+			time.Sleep(s.options.MsgTimeout + time.Second)
+			wantNow(t, sub, "a1")
+			if n := s.Stats("t", "c")[0].Channels[0].TimeoutCount; n != 0 {
+				t.Errorf("got %d timeouts", n)
+			}
+
+			s.setPolicy(byLetter + reasonToAdopt + " max-attempts=2 dead-letter-topic=dead")
+			s.kill()
+			time.Sleep(s.options.MsgTimeout + time.Second)
+			text, _ := os.ReadFile(filepath.Join(s.options.DataPath, "nsqmesh.letters"))
+			if letters := ParseLetters(text); len(letters) != 1 || letters[0].Error != unknownEnd {
+				t.Errorf("got the dead letters %+v, want one that names the crash", letters)
 			}
 		})
 	}
