@@ -118,7 +118,6 @@ func (s *Server) join() {
 	if s.hasOthers {
 		s.life.run("join the mesh", s.firstSync)
 	} else {
-		s.broker.SetJoining(false) // also makes the channels recover what was in flight before the restart
 		s.markSynced()
 		close(s.lookupsOpen)
 	}

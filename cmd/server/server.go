@@ -300,6 +300,9 @@ func (s *Server) prepare() (err error) {
 
 // serve starts the parts that answer clients and other nodes.
 func (s *Server) serve() error {
+	if !s.hasOthers { // its channels must recover what was in flight before the restart, before a consumer can come
+		s.broker.SetJoining(false)
+	}
 	s.startNsqd()
 	s.life.run("relay", s.node.RunRelay)
 	s.startLookupd()

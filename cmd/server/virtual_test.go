@@ -56,13 +56,16 @@ type virtualMesh struct {
 	t   *testing.T
 	net *simnet.Network
 	dir string
+
+	// beforeRun, unless it is nil, gets each node before it starts.
+	beforeRun func(*Server)
 }
 
 func onVirtualTime(t *testing.T, test func(*testing.T, virtualMesh)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(time.Hour) }) // lets the last timeouts of stopped nodes pass
-		test(t, virtualMesh{t, simnet.New(1), t.TempDir()})
+		test(t, virtualMesh{t: t, net: simnet.New(1), dir: t.TempDir()})
 	})
 }
 
@@ -103,6 +106,9 @@ func (m virtualMesh) launch(number int, changes ...func(*Options)) virtualNode {
 	}
 	noError(m.t, os.MkdirAll(o.DataPath, 0o700))
 	n.Server = New(o)
+	if m.beforeRun != nil {
+		m.beforeRun(n.Server)
+	}
 	ctx, cancel := context.WithCancel(sockets.WithDisk(sockets.Isolate(context.Background(), n.host), n.disk))
 	ended := make(chan error, 1)
 	go func() { ended <- n.Run(ctx) }()
