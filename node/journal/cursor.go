@@ -494,14 +494,13 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 			c.finishLoan(l)
 		}
 	}
-	notLent := c.returned()
-	notLent.addAll(c.running)
+	returned := c.returned()
 	var gone []change
-	for p := range notLent.between(to, noNumber) {
+	for p := range returned.between(to, noNumber) {
 		gone = append(gone, removal(p))
 	}
 	c.dropReturned(gone)
-	c.running.update(gone)
+	dropFrom(&c.running, to)
 	c.keepDeferred(to)
 	c.next, c.proposedNext = to, min(c.proposedNext, to)
 	c.proposeChanges()

@@ -267,7 +267,7 @@ func (t *Topic) importCursor(o CursorOutline) {
 		c.changes = append(c.changes, stillRunning(pending{u.Number, u.Due, u.Attempts}))
 	}
 	c.changes = lastOfEach(c.changes)
-	state := &cursorState{created: o.Created}
+	state := &cursorState{next: o.Next, created: o.Created}
 	state.unfinished.update(c.changes)
 	state.updateRunning(c.changes)
 	c.proposeChanges()

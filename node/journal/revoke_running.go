@@ -29,7 +29,8 @@ func runningChanges(s pendingSet) (changes []change) {
 	return changes
 }
 
-// updateRunning applies sorted changes to the list of running messages. Any other change of a message takes it off.
+// updateRunning applies sorted changes to the list of running messages. Any other change of a message takes it off. So
+// does a replay that makes it unread again, even one by an earlier release.
 func (c *cursorState) updateRunning(changes []change) {
 	if c.running.count == 0 && !slices.ContainsFunc(changes, isRunning) {
 		return
@@ -39,6 +40,16 @@ func (c *cursorState) updateRunning(changes []change) {
 		ofList[i] = change{pending: one.pending, gone: !one.running}
 	}
 	c.running.update(ofList)
+	dropFrom(&c.running, c.next)
+}
+
+// dropFrom removes the messages from a sequence number on.
+func dropFrom(s *pendingSet, first uint64) {
+	var gone []change
+	for p := range s.between(first, noNumber) {
+		gone = append(gone, removal(p))
+	}
+	s.update(gone)
 }
 
 // mayBeRunning reports whether a delivery of a message blocks its key now. Topic.mu is held.

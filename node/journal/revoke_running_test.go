@@ -294,7 +294,7 @@ func TestRunningMessagesKeepTheirFormat(t *testing.T) {
 	saved.cursors["idle"] = &cursorState{}
 	inSnapshot := wiretest.Bytes(t, saved.appendRunning(nil), "01  01 63 "+running)
 	for channel, isDamaged := range map[string]bool{"c": false, "other": true} {
-		read, r := &topicState{cursors: map[string]*cursorState{channel: {}}}, newReader(inSnapshot)
+		read, r := &topicState{cursors: map[string]*cursorState{channel: {next: 3}}}, newReader(inSnapshot)
 		if read.readRunning(r); r.Bad != isDamaged || (read.cursors[channel].running.count == 0) != isDamaged {
 			t.Errorf("a snapshot with the channel %s is read as %+v, damaged: %t", channel, read.cursors[channel], r.Bad)
 		}
