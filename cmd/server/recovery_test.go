@@ -20,7 +20,7 @@ func TestLoneNodeBlocksTheKeyOfACancelledJobBeforeItServesConsumers(t *testing.T
 		m.beforeRun = func(s *Server) {
 			s.opts.Config = func(Options, func([]string)) httpapi.Config { // it is called before the nsqd ports serve
 				time.Sleep(time.Second)
-				inFlight = int64(s.broker.Stats("jobs", "c")[0].Channels[0].InFlight)
+				inFlight = s.broker.Stats("jobs", "c")[0].Channels[0].InFlight
 				return noConfig{}
 			}
 		}
