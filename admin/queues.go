@@ -33,10 +33,7 @@ type QueueCounts struct {
 	Paused bool `json:"paused"`
 }
 
-var (
-	errMustUpgrade = &apiError{http.StatusConflict, "UPGRADE_REQUIRED: upgrade all nodes to 1.2"}
-	errTopicPaused = &apiError{http.StatusConflict, "TOPIC_PAUSED: unpause the topic first"}
-)
+var errTopicPaused = &apiError{http.StatusConflict, "TOPIC_PAUSED: unpause the topic first"}
 
 // outOfReach returns the error of a call that has changed nothing.
 func outOfReach(why string) error {
@@ -54,8 +51,8 @@ func (a *Admin) queueRoutes() []route {
 		mayHave  = "INCOMPLETE: some jobs may be out of reach; nothing has changed"
 		partly   = "INCOMPLETE: the change may be partly done, or may still act"
 	)
-	read := openapi.Errors{400: invalid, 404: notFound, 409: "UPGRADE_REQUIRED", 503: mayHave}
-	change := openapi.Errors{400: invalid, 404: notFound, 409: "TOPIC_PAUSED, UPGRADE_REQUIRED", 502: partly, 503: mayHave}
+	read := openapi.Errors{400: invalid, 404: notFound, 503: mayHave}
+	change := openapi.Errors{400: invalid, 404: notFound, 409: "TOPIC_PAUSED", 502: partly, 503: mayHave}
 	acts := func(kind Kind, do func(*queueCall, context.Context, Kind) (QueueChanged, error)) queueHandler {
 		return func(q *queueCall, ctx context.Context) (any, error) {
 			if a.readOnly(ctx) {
@@ -79,7 +76,7 @@ func (a *Admin) queueRoutes() []route {
 		}),
 		a.queueRoute(PauseChannel.rights(), acts(PauseChannel, (*queueCall).pause), openapi.Operation{
 			ID: "pauseQueue", Route: "POST /api/v1/queue/pause", Summary: "Stop deliveries to all workers, or fail",
-			Answer: QueueChanged{}, Errors: openapi.Errors{400: invalid, 404: notFound, 409: "UPGRADE_REQUIRED", 502: partly, 503: mayHave},
+			Answer: QueueChanged{}, Errors: openapi.Errors{400: invalid, 404: notFound, 502: partly, 503: mayHave},
 		}),
 		a.queueRoute(UnpauseChannel.rights(), acts(UnpauseChannel, (*queueCall).pause), openapi.Operation{
 			ID: "resumeQueue", Route: "POST /api/v1/queue/resume", Summary: "Resume deliveries to all workers, or fail",
@@ -170,8 +167,6 @@ func (q *queueCall) census(ctx context.Context, patience time.Duration) *standin
 func (q *queueCall) begin(ctx context.Context, patience time.Duration) (*standing.Census, error) {
 	c := q.census(ctx, patience)
 	switch {
-	case c.TooOld:
-		return nil, errMustUpgrade
 	case c.HasChannels && q.channel == "":
 		return nil, &apiError{http.StatusNotFound, "CHANNEL_NOT_FOUND: name one of the channels of " + q.topic}
 	case c.HasChannels && !c.Sum().HasChannel && !q.isKnown():
@@ -195,7 +190,7 @@ func (q *queueCall) noChannel(c *standing.Census) error {
 
 // doubtIn says why a census may not be the whole truth, or returns "".
 func doubtIn(c *standing.Census) string {
-	return cmp.Or(keepIf(c.TooOld, "a node of an older release has joined"), c.Gap, c.Unsettled)
+	return cmp.Or(c.Gap, c.Unsettled)
 }
 
 func (q *queueCall) counts(ctx context.Context) (any, error) {

@@ -66,7 +66,6 @@ func TestQueueCallSucceedsOnlyWithTheWholeTruth(t *testing.T) {
 		want       string
 	}{
 		{"newer jobs wait", drop, func(*queueScene) {}, "200 1 1 0"},
-		{"an old node", drop, func(s *queueScene) { s.before.TooOld = true }, "409 0 0 0"},
 		{"a body", drop, func(s *queueScene) { s.body = `{"ids":["1"]}` }, "400 0 0 0"},
 		{"a gap before", drop, func(s *queueScene) { s.before.Gap = "x" }, "503 0 0 0"},
 		{"a move before", drop, func(s *queueScene) { s.before.Unsettled = "x" }, "503 0 0 0"},

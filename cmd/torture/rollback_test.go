@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -246,9 +245,6 @@ func (b *backlog) awaitDeferred(topic string) {
 // retryAll runs channel retry until it succeeds once, which must leave all messages of PREFIX.retried waiting.
 func (b *backlog) retryAll() {
 	b.t.Helper()
-	if b.nodes[0].other != *current {
-		b.awaitOwners()
-	}
 	b.await("channel retry PREFIX.retried/workers", "")
 	testkit.Retry(b.t, func() error {
 		waiting, deferred, err := b.count("retried")
@@ -256,27 +252,6 @@ func (b *backlog) retryAll() {
 			return fmt.Errorf("%s.retried has %d waiting and %d deferred messages after a retry", b.prefix, waiting, deferred)
 		}
 		return err
-	})
-}
-
-// awaitOwners waits until each journal has returned to its owner. A command of 1.1.0 misses one that is on its way.
-func (b *backlog) awaitOwners() {
-	b.t.Helper()
-	testkit.Retry(b.t, func() error {
-		atHome := map[string]bool{}
-		for _, n := range b.nodes {
-			var answer api.Journals
-			if err := get(b.t.Context(), "http://"+n.where().http+"/journals", &answer); err != nil {
-				return err
-			}
-			for _, j := range answer.Journals {
-				atHome[j.ID] = atHome[j.ID] || (j.Role == "leader" && j.Leader == j.Owner)
-			}
-		}
-		if slices.Contains(slices.Collect(maps.Values(atHome)), false) {
-			return fmt.Errorf("not all journals are led by their owners: %v", atHome)
-		}
-		return nil
 	})
 }
 

@@ -21,17 +21,17 @@ func TestSettingsOfALaterReleaseAreNamedAndCanBeUnset(t *testing.T) {
 }
 
 func TestNewSettingIsRefusedUntilAllNodesKnowIt(t *testing.T) {
-	const ofProtocol16 = 36
-	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 16 }); len(old) != ofProtocol16 {
-		t.Errorf("%d settings lack the mark of a later protocol, but 1.1.0 knows %d", len(old), ofProtocol16)
+	const ofProtocol17 = 37
+	if old := slices.DeleteFunc(Settings(), func(s Setting) bool { return s.Protocol() > 17 }); len(old) != ofProtocol17 {
+		t.Errorf("%d settings lack the mark of a later protocol, but 1.2.0 knows %d", len(old), ofProtocol17)
 	}
 	defer func(before []Setting) { settings = before }(settings)
-	settings = append(Settings(), Setting{Name: "new", marks: protocol17})
+	settings = append(Settings(), Setting{Name: "new", marks: protocol18})
 	for _, c := range []struct {
 		setting  string
 		protocol int
 		want     error
-	}{{"new", 16, ErrInvalid}, {"new", 17, nil}, {ReplaceSetting, 16, nil}} {
+	}{{"new", 17, ErrInvalid}, {"new", 18, nil}, {UniqueSetting, 17, nil}} {
 		if err := CheckProtocol(Policy{c.setting: "/id"}, c.protocol); !errors.Is(err, c.want) {
 			t.Errorf("%s with protocol %d: got %v, want %v", c.setting, c.protocol, err, c.want)
 		}

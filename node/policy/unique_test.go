@@ -26,9 +26,6 @@ func TestUniqueIsRefusedWithTheReason(t *testing.T) {
 			t.Errorf("%+v: got %s", tc, got)
 		}
 	}
-	if old, own := CheckProtocol(Policy{UniqueSetting: "/id"}, 16), CheckProtocol(Policy{UniqueSetting: "/id"}, 17); old == nil || own != nil {
-		t.Errorf("beside an older node it says %v, and without one %v", old, own)
-	}
 }
 
 func TestUniqueLeavesNothingOutInDoubt(t *testing.T) {
