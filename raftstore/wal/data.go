@@ -132,7 +132,7 @@ func (f *DataFile) Append(b []byte) (Place, error) {
 }
 
 // Full reports whether the file has the size at which another one should begin.
-func (f *DataFile) Full() bool { return f.Size >= int64(f.store.o.FileSize) }
+func (f *DataFile) Full() bool { return f.Size >= f.store.FileSize() }
 
 // Sync returns when all bytes are on disk.
 func (f *DataFile) Sync() error {
