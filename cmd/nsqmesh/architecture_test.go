@@ -176,6 +176,7 @@ var libraryOwners = map[string]string{
 	"github.com/hanwen/go-fuse":             "cmd/torture",
 	"github.com/prometheus":                 "cmd/metrics",
 	"github.com/julienschmidt/httprouter":   "httpapi",
+	"github.com/gofrs/flock":                "node/files",
 	"github.com/BurntSushi/toml":            "cmd/internal/tomlfile",
 	"github.com/KimMachineGun/automemlimit": "cmd/nsqmesh",
 	"github.com/golang/snappy":              "node/client",

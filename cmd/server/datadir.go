@@ -2,6 +2,7 @@ package server
 
 import (
 	"cmp"
+	"context"
 	"errors"
 	"io/fs"
 	"os"
@@ -25,6 +26,27 @@ func (s *Server) anchorDisk() error {
 		s.life.onStopErr("data directory", dir.Close)
 	}
 	return nil
+}
+
+// leaseDisk makes all later steps of the start write under a lease, if the data directory may be on
+// a share. The broker takes the lease with its lock.
+func (s *Server) leaseDisk() error {
+	if _, isReal := s.volume.(anchoredDisk); isReal && !s.isLocal(s.opts.DataPath) {
+		s.lease = files.NewLease(s.volume, s.opts.DataPath)
+		s.volume = s.lease.Disk()
+	}
+	return nil
+}
+
+// keepLease fails, and so stops the node, once another process has taken over the data directory.
+// The disk refuses the writes of that stop. It waits for nobody, as the successor has this node's id.
+func (s *Server) keepLease(ctx context.Context) error {
+	err := s.lease.Run(ctx)
+	if err != nil {
+		s.Hurry()
+		s.log.Error("failed to keep the data directory, stopping without writing to it", "dir", s.opts.DataPath, "err", err)
+	}
+	return err
 }
 
 // anchoredDisk fails like a broken disk while the data directory is renamed, or hidden by another

@@ -24,6 +24,9 @@ func (s *Server) writeCatalog(write func() error) error {
 				return err
 			}
 		}
+		if s.lease != nil {
+			return s.lease.Change(write)
+		}
 		return write()
 	})
 }

@@ -25,6 +25,22 @@ func committerOf(dir string) func() {
 	}
 }
 
+// isLocalDisk reports whether a directory is on a file system that only one machine can mount. An
+// unknown kind may be a share.
+func isLocalDisk(dir string) bool {
+	const zfs = 0x2fc12fc1
+	var s syscall.Statfs_t
+	if syscall.Statfs(dir, &s) != nil {
+		return false
+	}
+	switch uint32(s.Type) {
+	case unix.EXT4_SUPER_MAGIC, unix.XFS_SUPER_MAGIC, unix.BTRFS_SUPER_MAGIC, unix.F2FS_SUPER_MAGIC, zfs,
+		unix.TMPFS_MAGIC, unix.RAMFS_MAGIC, unix.OVERLAYFS_SUPER_MAGIC:
+		return true
+	}
+	return false
+}
+
 // volumeID returns a name that is equal for all directories on one file system of one machine, also in its
 // containers. It is empty if that is unknown.
 func volumeID(dir string) string {

@@ -20,4 +20,7 @@ func checkWritable(string) error { return nil }
 
 func committerOf(string) func() { return nil }
 
+// isLocalDisk is not implemented on this platform, so each directory may be on a share.
+func isLocalDisk(string) bool { return false }
+
 func volumeID(string) string { return "" }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"time"
 )
 
@@ -13,8 +14,6 @@ const (
 	lockPause    = 10 * time.Millisecond
 	maxLinks     = 40
 )
-
-var errLocked = errors.New("another command is editing the file")
 
 // Edit calls edit while no other process edits a file of the operating system, which need not exist. edit gets the path behind all
 // symbolic links, and is to read and Replace that.
@@ -26,15 +25,38 @@ func Edit(path string, edit func(target string) error) error {
 	// The file itself cannot hold the lock, because it is replaced. Its directory may be locked by a node.
 	lock := target + ".lock"
 	for began := time.Now(); ; time.Sleep(lockPause) {
-		unlock, err := tryLock(lock)
-		if err == nil {
+		unlock, err := lockForEdit(lock)
+		switch {
+		case err == nil:
 			defer unlock()
 			return edit(target)
-		}
-		if !errors.Is(err, errLocked) || time.Since(began) > lockPatience {
+		case !errors.Is(err, ErrLocked):
 			return fmt.Errorf("lock %s: %w", path, err)
+		case time.Since(began) > lockPatience:
+			return fmt.Errorf("lock %s: another command is editing the file", path)
 		}
 	}
+}
+
+// lockForEdit takes a lock file that unlock removes, or returns ErrLocked. One that a killed process leaves behind is free.
+func lockForEdit(path string) (unlock func(), err error) {
+	l, err := TryLock(path, os.O_RDWR|os.O_CREATE|noFollow)
+	if err != nil {
+		return nil, err
+	}
+	if !l.isAtItsPath() { // its last holder has removed the file since the open
+		_ = l.Unlock()
+		return nil, ErrLocked
+	}
+	return func() { // a file that stays does no harm
+		if runtime.GOOS == "windows" { // it removes no file that is open, here or in the next holder
+			_ = l.Unlock()
+			_ = os.Remove(path)
+			return
+		}
+		_ = os.Remove(path)
+		_ = l.Unlock()
+	}, nil
 }
 
 // followLinks is filepath.EvalSymlinks for a file that may be missing.

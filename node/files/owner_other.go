@@ -7,6 +7,8 @@ import (
 	"os"
 )
 
+const noFollow = 0
+
 // keepOwner has nothing to do where files have no owner that a program could keep.
 func keepOwner(*os.File, fs.FileInfo) error { return nil }
 

@@ -31,6 +31,13 @@ func (v Volume) Scale(n int) int {
 	return n
 }
 
+// IsShare reports whether other machines may have used the volume. A write that one of them began
+// before it was cut off can still land, so nothing may be added to a file that it had open.
+func (v Volume) IsShare() bool {
+	s, ok := v.System.(interface{ IsShare() bool })
+	return ok && s.IsShare()
+}
+
 // Stat describes a file or a directory. A System may have that method itself, if it is quicker than a listing.
 func (v Volume) Stat(path string) (Entry, error) {
 	if s, ok := v.System.(statter); ok {
@@ -65,7 +72,7 @@ func (v Volume) withFile(path string, flags int, use func(Handle) error) error {
 // osHandle returns the operating system's file behind f, if it has one.
 func osHandle(f Handle) (handle, bool) {
 	if wrapper, ok := f.(interface{ Unwrap() Handle }); ok {
-		f = wrapper.Unwrap()
+		return osHandle(wrapper.Unwrap())
 	}
 	h, ok := f.(handle)
 	return h, ok

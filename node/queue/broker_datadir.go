@@ -60,7 +60,7 @@ func (b *Broker) Spellings(topic string) map[string][]string {
 
 // leftover matches temporary files of interrupted or failed writes: ours, or those of a stock nsqd
 // and go-diskqueue.
-var leftover = regexp.MustCompile(`^(nsqd\.dat|nsqmesh\.traces|.+\.diskqueue\.meta\.dat|.+\.due\.dat)\.[0-9]+\.tmp$`)
+var leftover = regexp.MustCompile(`^(nsqd\.dat|nsqmesh\.traces|nsqmesh\.lock|.+\.diskqueue\.meta\.dat|.+\.due\.dat)\.[0-9]+\.tmp$`)
 
 // removeLeftovers removes temporary files. A disk that is full for long makes many.
 func removeLeftovers(disk files.System, dir string) {

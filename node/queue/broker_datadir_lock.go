@@ -3,17 +3,20 @@ package queue
 import (
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 // A node locks its data directory twice. The lock of the directory itself keeps out all programs on this machine, stock
 // nsqd included. NFS passes only the locks of files to its server, so other machines see the lock of lockFileName.
-// That second lock is a precaution: a node that cannot have it says so, and starts.
+// A node that cannot have that second lock says so, and starts. A share may also drop it. In both cases a second node
+// can start, and Options.Lease then ends the first.
 
 const (
 	// lockFileName is empty, and is never removed, because two nodes could then lock different files.
@@ -23,92 +26,108 @@ const (
 	lockPatience = 5 * time.Second
 )
 
-var (
-	errLocked        = errors.New("it is locked")
-	errLockIsOverdue = errors.New("the volume's lock service does not answer")
-)
+var errLockIsOverdue = errors.New("the volume's lock service does not answer")
 
 // LockDir takes the lock of a data directory for a command that works on a stopped node. It fails if a node uses the
-// directory, also on another machine, and changes no file. Closing the returned file releases it.
-func LockDir(path string) (*os.File, error) {
+// directory, also on another machine. It changes no file, except to end the lease of a node that has lost its lock.
+// Closing the result releases the lock.
+func LockDir(path string) (io.Closer, error) {
 	dir, err := lockDir(path)
 	if err != nil {
 		return nil, err
 	}
-	f, err := os.Open(filepath.Join(path, lockFileName))
-	if err != nil { // as after a stock nsqd
-		return dir, nil //nolint:nilerr // no node has locked what does not exist
+	l := &dataLock{dir: dir}
+	l.file = requestLock(func() (*files.Lock, error) { return files.TryLock(filepath.Join(path, lockFileName), os.O_RDONLY) })
+	switch err := l.file.await(); { // after a stock nsqd the file is missing
+	case errors.Is(err, files.ErrLocked):
+		return nil, errors.Join(inUseElsewhere(path), l.Close())
+	case err == nil:
+		// A command that may not write the lease cannot change the data either.
+		if err := files.EndLease(path); err != nil && !errors.Is(err, os.ErrPermission) && !syserr.ReadOnly(err) {
+			return nil, errors.Join(err, l.Close())
+		}
 	}
-	l := requestLock(f, func() error { return flock(f, true) })
-	defer l.release()
-	if errors.Is(l.await(), errLocked) {
-		return nil, errors.Join(inUseElsewhere(path), unlockAndClose(dir))
-	}
-	return dir, nil
+	return l, nil
 }
 
 func inUseElsewhere(dir string) error {
-	return fmt.Errorf("a node on another machine uses %s; if that machine is gone for good, remove %s", dir, filepath.Join(dir, lockFileName))
+	return fmt.Errorf("a node uses %s, perhaps on another machine; if that machine is gone for good, remove %s",
+		dir, filepath.Join(dir, lockFileName))
 }
 
-// dataLock holds both locks of a running node.
+// dataLock holds the locks of a data directory.
 type dataLock struct {
 	dir *os.File
 
-	// file is nil if it could not be opened, or the disk is not a real one.
+	// file is nil if the disk is not a real one. While the lease is held, only its checks use file.
 	file *fileLock
+
+	// lease is nil unless a node has taken one.
+	lease *files.Lease
 }
 
-// lockData locks the data directory of a node. lockFile is flock, except in tests.
-func lockData(o *Options, lockFile func(f osFile, shared bool) error) (*dataLock, error) {
+// lockData locks the data directory of a node, and takes its lease. tryLock is files.TryLock, except in tests.
+func lockData(o *Options, tryLock func(path string, flags int) (*files.Lock, error)) (*dataLock, error) {
 	dir, err := lockDir(o.DataPath)
 	if err != nil {
 		return nil, err
 	}
 	l := &dataLock{dir: dir}
-	f, err := openLockFile(o)
-	if f != nil {
-		l.file = requestLock(f, func() error { return lockFile(f, false) })
-		err = l.file.await()
+	if _, simulated := o.Disk.(files.Simulated); simulated {
+		return l, nil
 	}
-	if errors.Is(err, errLocked) {
-		return nil, errors.Join(inUseElsewhere(o.DataPath), l.release())
+	lock := func() (*files.Lock, error) {
+		return tryLock(filepath.Join(o.DataPath, lockFileName), os.O_RDWR|os.O_CREATE)
 	}
-	if err != nil {
-		o.Log.Warn("failed to lock a file; on a network volume, a node on another machine could use this data directory too",
-			"file", lockFileName, "err", err)
+	if l.lockFile(o, lock) != nil {
+		return nil, errors.Join(inUseElsewhere(o.DataPath), l.Close())
 	}
-	if errors.Is(err, errLockIsOverdue) {
-		go l.file.reportLateRefusal(o.DataPath, o.Log)
+	if o.Lease != nil {
+		if err := o.Lease.Take(func() error { return l.relockFile(o, lock) }); err != nil {
+			return nil, errors.Join(err, l.Close())
+		}
+		l.lease = o.Lease
 	}
 	return l, nil
 }
 
-// osFile is an open file of the operating system.
-type osFile interface {
-	Fd() uintptr
-	Close() error
+// lockFile requests the lock of lockFileName. It returns files.ErrLocked, and only logs other errors.
+func (l *dataLock) lockFile(o *Options, lock func() (*files.Lock, error)) error {
+	l.file = requestLock(lock)
+	err := l.file.await()
+	if err == nil || errors.Is(err, files.ErrLocked) {
+		return err
+	}
+	o.Log.Warn("failed to lock a file; on a network volume, a node on another machine could use this data directory too",
+		"file", lockFileName, "err", err)
+	if errors.Is(err, errLockIsOverdue) {
+		go l.file.reportLateRefusal(o.DataPath, o.Log)
+	}
+	return nil
 }
 
-// openLockFile opens or creates a node's lock file. It returns nil if the disk is not a real one.
-func openLockFile(o *Options) (osFile, error) {
-	if _, simulated := o.Disk.(files.Simulated); simulated {
-		return nil, nil
+// relockFile gives up the lock and requests it again, because nothing else tells whether the share
+// has dropped it. It does nothing if the node has no lock.
+func (l *dataLock) relockFile(o *Options, lock func() (*files.Lock, error)) error {
+	old := l.file
+	if !old.isAnswered() || old.err != nil {
+		return nil
 	}
-	h, err := files.On(o.Disk).Open(filepath.Join(o.DataPath, lockFileName), os.O_RDWR|os.O_CREATE)
-	if err != nil {
-		return nil, err
-	}
-	if wrapper, ok := h.(interface{ Unwrap() files.Handle }); ok {
-		h = wrapper.Unwrap()
-	}
-	if f, ok := h.(osFile); ok {
-		return f, nil
-	}
-	return nil, h.Close()
+	return l.lockFile(o, func() (*files.Lock, error) {
+		isStuck := old.lock.Unlock() != nil // as with a handle that a failover has left stale
+		fresh, err := lock()
+		if isStuck && err != nil { // the lock that is in the way may be our own
+			return old.lock, nil
+		}
+		return fresh, err
+	})
 }
 
-func (l *dataLock) release() error {
+// Close releases the lease and the locks.
+func (l *dataLock) Close() error {
+	if l.lease != nil {
+		l.lease.Release()
+	}
 	if l.file != nil {
 		l.file.release()
 	}
@@ -117,20 +136,28 @@ func (l *dataLock) release() error {
 
 // fileLock is a request for the lock of a file, which may never be answered.
 type fileLock struct {
-	file osFile
-
-	// answered is closed once err holds the result.
+	// answered is closed once lock and err hold the result.
 	answered chan struct{}
+	lock     *files.Lock
 	err      error
 }
 
-func requestLock(f osFile, lock func() error) *fileLock {
-	l := &fileLock{file: f, answered: make(chan struct{})}
+func requestLock(lock func() (*files.Lock, error)) *fileLock {
+	l := &fileLock{answered: make(chan struct{})}
 	go func() {
 		defer close(l.answered)
-		l.err = lock()
+		l.lock, l.err = lock()
 	}()
 	return l
+}
+
+func (l *fileLock) isAnswered() bool {
+	select {
+	case <-l.answered:
+		return true
+	default:
+		return false
+	}
 }
 
 // await returns the result of the request, or errLockIsOverdue.
@@ -146,23 +173,23 @@ func (l *fileLock) await() error {
 // reportLateRefusal waits for an overdue answer. The node has messages by then, which a stop would write all the same.
 func (l *fileLock) reportLateRefusal(dir string, log *slog.Logger) {
 	<-l.answered
-	if errors.Is(l.err, errLocked) {
+	if errors.Is(l.err, files.ErrLocked) {
 		log.Error("a node on another machine uses this data directory too, which loses messages; stop one of them", "dir", dir)
 	}
 }
 
-// release unlocks and closes the file once the request is answered. If that is so already, it waits
-// for the unlock, so that a successor can start at once.
+// release unlocks the file once the request is answered. If that is so already, it waits for the
+// unlock, so that a successor can start at once.
 func (l *fileLock) release() {
 	released := make(chan struct{})
 	go func() {
 		defer close(released)
 		<-l.answered
-		_ = unlockAndClose(l.file) // the lock ends with the process anyway
+		if l.err == nil {
+			_ = l.lock.Unlock() // the lock ends with the process anyway
+		}
 	}()
-	select {
-	case <-l.answered:
-	default:
+	if !l.isAnswered() {
 		return
 	}
 	select {

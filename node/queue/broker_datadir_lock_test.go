@@ -13,6 +13,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 func lockOptions(dir string, log *bytes.Buffer) *Options {
@@ -35,7 +37,7 @@ func TestDirectoryOfAnotherMachinesNodeIsRefused(t *testing.T) {
 		if err != nil {
 			return err
 		}
-		return unlockAndClose(lock)
+		return lock.Close()
 	}
 	for _, use := range []func() error{startHere, runCommandHere} {
 		if err := use(); err == nil || !strings.Contains(err.Error(), "another machine") {
@@ -61,33 +63,88 @@ func TestCommandsLeaveNoLockFile(t *testing.T) {
 
 func TestNodeStartsWithoutTheLockOfItsFile(t *testing.T) {
 	for name, c := range map[string]struct {
-		lock  func(osFile, bool) error
+		lock  func(string, int) (*files.Lock, error)
 		wants string
 	}{
-		"it cannot be created": {nil, "failed to lock a file"},
-		"there are no locks":   {func(osFile, bool) error { return syscall.ENOLCK }, "no locks"},
-		"the answer is overdue": {func(osFile, bool) error {
+		"it cannot be created": {files.TryLock, "failed to lock a file"},
+		"there are no locks":   {func(string, int) (*files.Lock, error) { return nil, syscall.ENOLCK }, "no locks"},
+		"the answer is overdue": {func(string, int) (*files.Lock, error) {
 			time.Sleep(time.Hour)
-			return errLocked
+			return nil, files.ErrLocked
 		}, "stop one of them"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var log bytes.Buffer
 			dir, began := t.TempDir(), time.Now()
-			if c.lock == nil {
-				_ = os.Mkdir(filepath.Join(dir, lockFileName), 0o700)
-			}
+			_ = os.Mkdir(filepath.Join(dir, lockFileName), 0o700)
 			l, err := lockData(lockOptions(dir, &log), c.lock)
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
 			}
-			if err := l.release(); err != nil || time.Since(began) > lockPatience {
+			if err := l.Close(); err != nil || time.Since(began) > lockPatience {
 				t.Errorf("%s: the start and the stop took %v: %v", name, time.Since(began), err)
 			}
 			time.Sleep(2 * time.Hour)
 			synctest.Wait()
 			if !strings.Contains(log.String(), c.wants) {
 				t.Errorf("%s: the log has %s", name, &log)
+			}
+		})
+	}
+}
+
+func TestCommandKeepsOtherMachinesOutUntilItEnds(t *testing.T) {
+	dir := t.TempDir()
+	path := filepath.Join(dir, lockFileName)
+	_ = os.WriteFile(path, nil, 0o600)
+	lock, err := LockDir(dir)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer lock.Close()
+	if _, err := files.TryLock(path, os.O_RDWR); !errors.Is(err, files.ErrLocked) {
+		t.Errorf("a node's lock returns %v", err)
+	}
+}
+
+func TestNodeThatHasLostItsLockGoesOnOnlyIfNobodyElseCame(t *testing.T) {
+	for name, c := range map[string]struct {
+		meanwhile func(t *testing.T, dir string) error
+		wants     error
+	}{
+		"nobody came": {func(*testing.T, string) error { return nil }, nil},
+		"a node without a lease runs": {func(t *testing.T, dir string) error {
+			lock, err := files.TryLock(filepath.Join(dir, lockFileName), os.O_RDWR)
+			t.Cleanup(func() { lock.Unlock() })
+			return err
+		}, files.ErrTakenOver},
+		"a command has run": {func(_ *testing.T, dir string) error {
+			lock, err := LockDir(dir)
+			if err != nil {
+				return err
+			}
+			return lock.Close()
+		}, files.ErrTakenOver},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			o := lockOptions(dir, new(bytes.Buffer))
+			o.Lease = files.NewLease(nil, dir)
+			l, err := lockData(o, files.TryLock)
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer l.Close()
+			// The share drops the lock of the file, and other machines never see that of the directory.
+			if err := errors.Join(l.file.lock.Unlock(), unlockAndClose(l.dir), c.meanwhile(t, dir)); err != nil {
+				t.Fatal(err)
+			}
+			time.Sleep(time.Minute)
+			if err := o.Lease.Disk().SyncDir(dir); !errors.Is(err, c.wants) {
+				t.Errorf("%s: got %v, want %v", name, err, c.wants)
+			}
+			if _, err := LockDir(dir); c.wants == nil && err == nil {
+				t.Errorf("%s: the node has not locked the file again", name)
 			}
 		})
 	}
