@@ -115,9 +115,11 @@ func (s *Store) listSnapshots() error {
 		s.snapshots = append(s.snapshots, snap)
 	}
 	slices.SortFunc(s.snapshots, newestFirst)
-	for _, snap := range s.snapshots { // a process may have been killed before it synced a snapshot's directory
-		if err == nil && !s.o.ReadOnly {
-			err = s.o.Disk.SyncDir(s.path(path.Dir(snap.File)))
+	// A process may have been killed before it synced that it had added or removed a description. A
+	// power cut could otherwise bring one back after its content is gone.
+	for _, d := range dirs {
+		if err == nil && d.IsDir && !s.o.ReadOnly {
+			err = s.o.Disk.SyncDir(s.path(s.relativePath("snapshots", d.Name)))
 		}
 	}
 	return err
