@@ -102,7 +102,7 @@ func (t *TopicRow) refusesNow() api.Reason {
 func (t *TopicRow) alert() Alert {
 	a := Alert{Kind: t.Stuck, Topic: t.Name, Text: t.Why, Refuses: t.refusesNow(), urgency: float64(t.Depth)}
 	a.Grave = a.Refuses != "" || isLate(t.Schedule)
-	if t.Stuck == Refusing {
+	if t.Stuck == Refusing || (t.Stuck == Deep && len(t.Refusals) > 0) { // a publisher's errors matter more than a depth
 		a.Next = refusalAdvice[t.Refusals[0].Reason]
 	}
 	return a
