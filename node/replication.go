@@ -63,7 +63,7 @@ func newReplication(o *Options, p *peers.Peers, rules *policies.Store, homes fun
 		Announce: func(note string) { o.Registry.SetNote(registry.JournalNote, []byte(note)) },
 		Wanted:   rules.Replicas,
 		Homes:    homes, InUse: rn.inUse, Names: rn.names, Synced: o.Queues.synced, Sidecar: o.Sidecar, Vacate: rn.vacate,
-		Open: rn.open, Space: o.Disk.Space, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
+		Open: rn.open, Space: o.Disk.SpaceForReplicas, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
 	})
 	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)
 	o.Copies, o.HasLedSince, o.OwnJournal = rn.replicasOf, rn.replicas.HasLedSince, rn.replicas.OwnJournal

@@ -61,9 +61,8 @@ func (t *torture) spoil(n *node, rng *rand.Rand) error {
 }
 
 const (
-	diskSize        = 256 << 20
-	durableDiskSize = 640 << 20  // a journal refuses messages while less than 192 MB are free
-	copiesDiskSize  = 1536 << 20 // with the journals of other nodes, each of which reserves 64 MB or more
+	diskSize       = 256 << 20
+	copiesDiskSize = 1536 << 20 // with the journals of other nodes, each of which reserves 64 MB or more
 )
 
 // mount gives a node the disks that the chosen faults need: a small tmpfs that can be filled, and a FUSE disk that can fail.
@@ -81,9 +80,6 @@ func (t *torture) mount(n *node) error {
 	}
 	if slices.Contains(t.cfg.faults, "full") || slices.Contains(t.cfg.faults, "crumbs") {
 		size := diskSize
-		if settings[t.cfg.setting].durable() {
-			size = durableDiskSize
-		}
 		if settings[t.cfg.setting].replicated() {
 			size = copiesDiskSize
 		}

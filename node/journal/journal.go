@@ -13,6 +13,7 @@
 //	pending.go, block.go             sets of unfinished messages, a few bytes for each
 //	snapshot.go, migrate.go          the state on disk, without bodies; and in formats 1 and 2
 //	maintainer.go, compact.go        frees space, and compacts files of which little is still needed
+//	footprint.go                     how large its files are, and how far the writer may be ahead of the maintainer
 //	space.go, spare.go               what it asks of the disk, and the file that lets it write on a full one
 //	fetch.go, repair.go              gets messages from other members, for a new replica or after damage
 //
@@ -33,6 +34,7 @@
 package journal
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -116,6 +118,9 @@ type Journal struct {
 	// failure is the error of the last write, or nil if it succeeded. Publishes get it until retryAt.
 	// A replicated journal ends instead.
 	failure atomic.Pointer[error]
+
+	// queued is the bytes of the publishes that have joined an entry, and are not written yet.
+	queued atomic.Int64
 
 	// mu guards the fields from here to ended.
 	mu sync.Mutex
@@ -273,10 +278,10 @@ func (j *Journal) Err() error {
 	j.mu.Lock()
 	used := len(j.topics) > 0
 	j.mu.Unlock()
-	if used && j.replica.isFull() {
-		return ErrFull
+	if !used {
+		return nil
 	}
-	return nil
+	return cmp.Or(j.replica.spare.err(), j.o.space().Health())
 }
 
 // Close writes pending changes and closes the files.

@@ -27,8 +27,8 @@ import (
 //     replica fetches those from another node.
 
 const (
-	// fileBytes is the size at which a file is full. Space comes back file by file, so larger ones
-	// hold it for longer. Smaller ones mean more files and more snapshots.
+	// fileBytes is the full size of a file; see footprint.go for smaller ones. Space comes back file by
+	// file, so larger ones hold it for longer. Smaller ones mean more files and more snapshots.
 	fileBytes = 64 << 20
 
 	// roundPause is the least pause between rounds. Every entry wakes the maintainer, so a shorter
@@ -115,6 +115,9 @@ type maintainer struct {
 	// the next.
 	unmergedRuns int
 
+	// largestFile is the size of the largest file with needed messages, when they were last listed.
+	largestFile int64
+
 	// nextRepairAt is the earliest time to retry after a repair has failed.
 	nextRepairAt time.Time
 
@@ -127,14 +130,33 @@ type maintainer struct {
 
 // run works in rounds as long as there is something to do, until ctx is done.
 func (k *maintainer) run(ctx context.Context) {
-	for sleep.For(ctx, roundPause) {
+	for k.rest(ctx, roundPause); ctx.Err() == nil; k.rest(ctx, roundPause) {
+		select {
+		case <-k.hurry: // this round serves it
+		default:
+		}
 		pause, next := k.round(ctx)
-		if next.IsZero() {
+		switch {
+		case len(k.hurry) > 0:
+		case next.IsZero():
 			k.idle(ctx)
-		} else if sleep.For(ctx, pause-roundPause) {
+		case k.rest(ctx, pause-roundPause):
 			k.awaitWork(ctx, time.Until(next)-roundPause)
 		}
 	}
+}
+
+// rest pauses for d, and reports whether it has. It ends early if ctx is done or a round is urgent, and leaves that
+// signal for the next rest.
+func (k *maintainer) rest(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-time.After(d):
+		return true
+	case <-k.hurry:
+		sleep.Signal(k.hurry)
+	case <-ctx.Done():
+	}
+	return false
 }
 
 // awaitWork blocks until the maintainer is woken, ctx is done or limit has passed.
@@ -171,7 +193,7 @@ func (k *maintainer) saveIdle() {
 	if len(snapshots) > 0 && snapshots[0].Size > max(k.o.fileBytes/quietShare, u.written-k.writtenAtSave) { // deferred messages can make it large
 		return
 	}
-	if saved, err := k.save(u, k.o.fileBytes); err != nil {
+	if saved, err := k.save(u, k.logForMembers()); err != nil {
 		k.o.Log.Warn("failed to save a snapshot of an idle journal", "dir", k.o.Dir, "err", err) // the log still has everything
 	} else if saved {
 		sleep.Signal(k.wake) // the files of an older one may be free now
@@ -197,11 +219,13 @@ func (k *maintainer) round(ctx context.Context) (pause time.Duration, next time.
 	if len(u.unreadable) > 0 {
 		u = k.sweep()
 	}
+	k.sizeFiles(u.total)
 	busy, err := true, error(nil) // if it is too early for freeSpace, another round must follow
 	if !begin.Before(k.nextSnapshotAt) {
 		busy, err = k.freeSpace(ctx, u)
 	}
-	k.keepSpare(u.total)
+	k.setPace(u.written)
+	k.keepSpare(u.total, k.largestFile)
 	if isFollower := k.journal() == nil; isFollower && u.small < fewSmallRuns {
 		k.files.SpareCache() // evicts the log from the page cache, since no delivery or merge will read it soon
 	}
@@ -346,6 +370,7 @@ func isKeptByMessages(f sparseFile) bool { return f.Role == wal.Unused && f.need
 func (k *maintainer) freeSpace(ctx context.Context, u fileUsage) (busy bool, err error) {
 	sparse, err := k.removeUnneeded(u)
 	newSmallRuns, maxSmallRuns := u.small-k.unmergedRuns, int(k.o.fileBytes/bytesPerSmallRun)
+	fileSize := k.files.FileSize()
 	switch {
 	case k.snapshotsDue > 0:
 		return true, errors.Join(err, k.saveDueSnapshot(u))
@@ -354,13 +379,13 @@ func (k *maintainer) freeSpace(ctx context.Context, u fileUsage) (busy bool, err
 	case err != nil:
 	case newSmallRuns > maxSmallRuns:
 		busy, err = true, k.mergeSmallRuns(ctx)
-	case wasteIn(sparse, isKeptByMessages) > max(2*k.o.fileBytes, u.total/4): // so that a large backlog is not copied again and again
+	case wasteIn(sparse, isKeptByMessages) > max(2*fileSize, u.total/4): // so that a large backlog is not copied again and again
 		_, err = k.compactFiles(ctx, slices.DeleteFunc(slices.Clone(sparse), func(f sparseFile) bool { return !isKeptByMessages(f) }))
 		busy = true
 	}
 	k.unmergedRuns = min(k.unmergedRuns, u.small)
-	if k.isSnapshotDue(u) || wasteIn(sparse, isEmptied) > 2*k.o.fileBytes {
-		_, saveErr := k.save(u, k.o.fileBytes)
+	if k.isSnapshotDue(u) || wasteIn(sparse, isEmptied) > 2*fileSize {
+		_, saveErr := k.save(u, k.logForMembers())
 		return true, errors.Join(err, saveErr)
 	}
 	return busy, err
@@ -370,13 +395,17 @@ func (k *maintainer) freeSpace(ctx context.Context, u fileUsage) (busy bool, err
 // that one is in an old format with message bodies, which each start would have to read.
 func (k *maintainer) isSnapshotDue(u fileUsage) bool {
 	snapshots := k.files.Snapshots()
-	if len(snapshots) == 0 {
-		return u.written-k.writtenAtSave > k.o.fileBytes
+	// In formats 1 and 2 the files with a snapshot's messages include its own.
+	hasBodies := len(snapshots) > 0 && k.snapshotFiles[snapshots[0].ID][snapshots[0].File]
+	return hasBodies || u.written-k.writtenAtSave > k.snapshotStep()
+}
+
+// logForMembers returns how many bytes of the log stay after a snapshot, for lagging members.
+func (k *maintainer) logForMembers() int64 {
+	if k.replicated {
+		return k.o.fileBytes
 	}
-	newest := snapshots[0]
-	filesWithMessages := k.snapshotFiles[newest.ID] // in formats 1 and 2 these include the snapshot's own file
-	minGrowth := max(k.o.fileBytes, 8*newest.Size)  // so that a large snapshot is rewritten less often
-	return filesWithMessages[newest.File] || u.written-k.writtenAtSave > minGrowth
+	return 0
 }
 
 // removeUnneeded removes the files that neither the log, the state, a snapshot nor a backup needs. It returns the
@@ -393,7 +422,11 @@ func (k *maintainer) removeUnneeded(u fileUsage) (sparse []sparseFile, err error
 		maps.Copy(kept, k.presentFiles()) // u is older than the list, which matters only before a removal
 	}
 	held := k.heldFiles() // asked last, because a backup that begins later pins only files that are in kept
+	k.largestFile = 0
 	for _, f := range all {
+		if u.needed[f.Name] > 0 {
+			k.largestFile = max(k.largestFile, f.Size)
+		}
 		switch {
 		case f.Role == wal.Unused && !kept[f.Name] && held[f.Name]: // a backup still reads it
 		case f.Role == wal.Unused && !kept[f.Name] && mayRemove:
@@ -449,12 +482,13 @@ func (k *maintainer) keptFiles(u fileUsage) (fileSet, error) {
 	return kept, nil
 }
 
-// shouldTidy reports whether to compact all sparse files now: at once after damage or with too many segments, and
-// otherwise if enough space is wasted while the journal is quiet or the disk is full. It looks at that every tidyDelay.
+// shouldTidy reports whether to compact all sparse files now: at once after damage, with too many segments or if they
+// crowd the disk, and otherwise if enough space is wasted while the journal is quiet or the disk is full. It looks at that
+// every tidyDelay.
 func (k *maintainer) shouldTidy(u fileUsage, sparse []sparseFile) bool {
 	now, traffic, shortOfSpace := time.Now(), u.written-k.writtenAtCheck, k.isShortOfSpace()
 	damaged := k.needsSnapshots.Swap(false)
-	if damaged || (k.files.Segments() > manySegments && u.written > k.writtenAtSave) {
+	if damaged || (u.written > k.writtenAtSave && (k.files.Segments() > manySegments || k.crowdsDisk(sparse))) {
 		return true
 	}
 	if k.nextTidyCheck.IsZero() && (traffic > 0 || shortOfSpace) {
@@ -474,6 +508,9 @@ func (k *maintainer) shouldTidy(u fileUsage, sparse []sparseFile) bool {
 	if k.measure() { // it has measured partly finished runs, so the next check may find more sparse files
 		k.nextTidyCheck = now.Add(tidyDelay)
 	}
+	if shortOfSpace {
+		return wasteIn(sparse, anyFile) > k.files.FileSize()/wasteShare
+	}
 	return wasteIn(sparse, anyFile) > k.o.fileBytes/wasteShare
 }
 
@@ -489,6 +526,7 @@ func (k *maintainer) tidy(ctx context.Context, u fileUsage) error {
 	if more {
 		k.nextTidyCheck = time.Now().Add(tidyDelay)
 	}
+	k.hurryIfSmall()
 	return errors.Join(err, failed)
 }
 
@@ -498,6 +536,8 @@ func (k *maintainer) saveDueSnapshot(u fileUsage) error {
 	saved, err := k.save(u, 0)
 	if saved {
 		k.snapshotsDue--
+	}
+	if saved && k.replicated {
 		k.nextSnapshotAt = time.Now().Add(time.Duration(k.snapshotsDue) * tidyStep)
 	}
 	return err
@@ -512,6 +552,7 @@ func (k *maintainer) save(u fileUsage, keep int64) (saved bool, err error) {
 		k.nextSnapshotAt = time.Now().Add(tidyDelay)
 		return false, wrap("save a snapshot", err)
 	}
+	k.hurryIfSmall() // to remove the files that this snapshot frees
 	if k.writtenAtSave = u.written; len(snapshots) < 2 {
 		return true, nil
 	}

@@ -46,6 +46,10 @@ type Replica struct {
 	// wake tells the maintainer that there may be work.
 	wake chan struct{}
 
+	// hurry makes the maintainer begin a round without its pause, and roundEnded tells a writer that
+	// waits for one.
+	hurry, roundEnded chan struct{}
+
 	// needsSnapshots asks the maintainer to replace the log and the snapshots by new snapshots,
 	// because they have damage, an overruled entry, or the old position of a repaired run.
 	needsSnapshots atomic.Bool
@@ -64,6 +68,8 @@ type Replica struct {
 	// written counts the bytes of the entries applied since the start. The maintainer measures
 	// traffic by it.
 	written int64
+
+	pace pace
 
 	// leader is the Journal on top of this replica. It is nil while the replica follows.
 	leader *Journal
@@ -167,6 +173,7 @@ func openFiles(o ReplicaOptions, how wal.Options) (_ *Replica, err error) {
 	o.maxChanges = cmp.Or(o.maxChanges, maxChanges)
 	o.Counters = cmp.Or(o.Counters, &Counters{})
 	r := &Replica{o: o, replicated: how.Member && !how.ReadOnly, wake: make(chan struct{}, 1), stop: func() {}}
+	r.hurry, r.roundEnded = make(chan struct{}, 1), make(chan struct{}, 1)
 	r.reads, r.cache.limit = make(chan struct{}, maxReads), o.cacheBytes
 	if o.MemoryLimit > 0 {
 		r.cache.limit = min(o.cacheBytes, o.MemoryLimit/cacheShare)
@@ -247,8 +254,10 @@ func (r *Replica) replay() error {
 
 func (r *Replica) startBackground() {
 	if r.spare.bytes() == 0 {
-		r.keepSpare(0) // reserve the minimum of disk space for compaction, until the live messages are measured
+		r.keepSpare(0, 0) // reserve the minimum of disk space for compaction, until the live messages are measured
 	}
+	r.sizeFiles(0) // until the first round has measured the messages
+	r.maintainer.setPace(r.bytesWritten())
 	var ctx context.Context
 	ctx, r.stop = context.WithCancel(context.Background())
 	r.background.Go(func() { r.maintainer.run(ctx) })
@@ -279,6 +288,8 @@ func (r *Replica) changeState(index uint64, entry []byte, at wal.Place, overrule
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.written += int64(len(entry)) + wal.EntryOverhead
+	r.o.space().Wrote(int64(len(entry)))
+	r.hurryIfDue()
 	how := applyContext{at, r.o.Salvage, r.announce}
 	if overruled {
 		r.state.applyOverruled(index, entry, how)

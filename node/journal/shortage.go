@@ -79,7 +79,7 @@ func (j *Journal) endShortage() {
 	if begin.Sub(j.compaction.began) >= replicaFreeDelay {
 		plan.renewedWaste = j.replica.bytesWritten() - j.compaction.written
 	}
-	toFree := max(lacking, j.o.fileBytes/wasteShare+1) // compaction does not start for less
+	toFree := max(lacking, j.replica.files.FileSize()/wasteShare+1) // compaction does not start for less
 	if oldest, enough := plan.oldestFreeing(toFree); enough {
 		j.o.space().Shed(func() map[string]int64 {
 			if j.replica.replicated { // wait for the other replicas, or one shortage would cost history twice

@@ -1,6 +1,9 @@
 package journal
 
-import "math"
+import (
+	"cmp"
+	"math"
+)
 
 // Space manages the free space of the node's disk, which a journal shares with other journals and with disk queues.
 type Space interface {
@@ -10,8 +13,18 @@ type Space interface {
 	// Free returns the bytes that can be written, those of the reserve included.
 	Free() int64
 
-	// Admit returns ErrFull if a topic must not grow.
-	Admit(topic string) error
+	// Admit returns ErrFull if a topic must not grow. bytes are those that would then wait to be
+	// written, or 0 for a forecast.
+	Admit(topic string, bytes int64) error
+
+	// Health returns ErrFull while publishes are refused for lack of space on this disk.
+	Health() error
+
+	// Wrote counts the bytes of an entry, which the disk's last answer may lack. It must not block.
+	Wrote(bytes int64)
+
+	// Holds states the bytes of all messages that a local journal needs, which the reserve follows.
+	Holds(bytes int64)
 
 	// Lacking returns the bytes for which retained messages may be removed early.
 	Lacking() int64
@@ -43,7 +56,12 @@ func (s soleUser) Expendable() func(string) bool { return func(string) bool { re
 // Shed calls remove at once, because no other journal can be making room on the disk.
 func (s soleUser) Shed(remove func() map[string]int64) { remove() }
 
-func (s soleUser) Admit(string) error {
+func (s soleUser) Wrote(int64) {}
+func (s soleUser) Holds(int64) {}
+
+func (s soleUser) Admit(string, int64) error { return s.Health() }
+
+func (s soleUser) Health() error {
 	if !s.HasRoom() {
 		return ErrFull
 	}
@@ -64,11 +82,11 @@ func (r *Replica) isFull() bool { return r.spare.used.Load() || !r.o.space().Has
 // replicas are, which Space.Lacking tells.
 func (r *Replica) isShortOfSpace() bool { return r.isFull() || r.o.space().Lacking() > 0 }
 
-// admit returns ErrFull if a topic must not grow, or while the journal uses the emergency space of its spare file.
-func (r *Replica) admit(topic string) error {
-	err := r.o.space().Admit(topic)
-	if err == nil && r.spare.used.Load() {
-		return ErrFull
+// admit returns ErrFull if a topic must not grow by some bytes beside those that wait to be written, or while the journal
+// uses the emergency space of its spare file.
+func (j *Journal) admit(topic string, bytes int64) error {
+	if bytes > 0 {
+		bytes += j.queued.Load()
 	}
-	return err
+	return cmp.Or(j.o.space().Admit(topic, bytes), j.replica.spare.err())
 }

@@ -59,6 +59,14 @@ func openSpare(disk files.Volume, dir string, wake chan struct{}) *spare {
 	return s
 }
 
+// err returns ErrFull while publishes have to wait until the file is refilled.
+func (s *spare) err() error {
+	if s.used.Load() {
+		return ErrFull
+	}
+	return nil
+}
+
 func (s *spare) bytes() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -172,10 +180,11 @@ func (r *Replica) recordBytes() int64 {
 }
 
 // keepSpare sizes the spare file, which reserves enough space to compact one file on a full disk. needed is the size of
-// all live messages; the emptiest of four files has at most a quarter of them.
-func (r *Replica) keepSpare(needed int64) {
+// all live messages; the emptiest of four files has at most a quarter of them. largestFile is the size of
+// the largest file with messages.
+func (r *Replica) keepSpare(needed, largestFile int64) {
 	if r.o.Space != nil {
-		toCompact, leftForOthers := min(needed/4, r.o.fileBytes/2), r.o.fileBytes/spareShare/4
+		toCompact, leftForOthers := min(needed/4, largestFile/2, r.o.fileBytes/2), r.o.fileBytes/spareShare/4
 		size, maxGrowth := r.recordBytes()+toCompact, r.o.Space.Free()/2-leftForOthers
 		r.spare.keep(size, maxGrowth)
 	}

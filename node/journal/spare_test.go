@@ -71,7 +71,16 @@ func TestDiskWithoutAFreeByteCanBeEmptiedAfterARestart(t *testing.T) {
 
 		j = open(t, "journal", o)
 		topic, c := orders(t, j)
-		left := finishAllBut(t, c.cursor, 5) // so that every file has to be copied
+		var left []string
+		for n := 1; c.cursor.Depth() > 0; n++ { // without a pause, in which the maintainer would free space already
+			taken, err := c.cursor.Take(1)
+			must(t, err)
+			if n%5 == 0 { // so that every file has to be copied
+				left = append(left, taken[0].Body)
+			} else {
+				c.cursor.Finish(taken[0].ID)
+			}
+		}
 		must(t, j.Flush())
 		disk.fillUp()
 		time.Sleep(time.Minute)

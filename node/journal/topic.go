@@ -150,7 +150,7 @@ func (t *Topic) excludePublishers() (unlock func()) {
 
 // Obstacle returns why the disk would refuse any publish now, or nil.
 func (t *Topic) Obstacle() error {
-	if err := t.journal.replica.admit(t.Name().Topic); err != nil {
+	if err := t.journal.admit(t.Name().Topic, 0); err != nil {
 		return err
 	}
 	if err := t.journal.failure.Load(); err != nil {
@@ -164,12 +164,14 @@ func (t *Topic) admit(batch []message.Message) (int, error) {
 	if t.sealed {
 		return 0, ErrSealed
 	}
-	if err := t.journal.replica.admit(t.Name().Topic); err != nil && len(batch) > 0 {
-		return 0, err
-	}
 	size := encodedSize(batch)
 	if size > MaxBatch {
 		return 0, fmt.Errorf("%w: the batch has %d bytes, and one publish may have %d", ErrTooLarge, size, MaxBatch)
+	}
+	if len(batch) > 0 {
+		if err := t.journal.admit(t.Name().Topic, int64(size)); err != nil {
+			return 0, err
+		}
 	}
 	return size + 2*len(t.name), nil
 }

@@ -190,7 +190,7 @@ func TestFullDiskRejectsDurableMessagesAndRecovers(t *testing.T) {
 		t.Errorf("/ping: %d %s", status, answer)
 	}
 	producer := testkit.Dial(t, node.addr.TCP)
-	producer.Send("PUB orders\n\x00\x00\x00\x01x")
+	producer.Send("PUB orders\n\x00\x10\x00\x00" + strings.Repeat("x", 1<<20)) // a small one may still fit
 	if a := producer.Answer(); !strings.HasPrefix(a, "E_PUB_FAILED PUB failed") || !strings.Contains(a, "disk is nearly full") {
 		t.Errorf("PUB: %s", a)
 	}

@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// patience is how long a caller that needs no disk waits for a measurement.
-const patience = 100 * time.Millisecond
+// usagePatience is how long a caller that needs no disk waits for a measurement of the topics.
+const usagePatience = 100 * time.Millisecond
 
-// inquiry renews a figure for the callers that must go on while the disk hangs, as a network volume may: publishes to
-// memory topics, and health checks. They make do with the old figure, which may admit a batch but never refuses one. A
+// inquiry renews a figure for the callers that must go on while the disk hangs, as a network volume may: publishes
+// and health checks. They make do with the old figure, which may admit a batch but never refuses one. A
 // batch that overflows to disk still meets StopRoom, which uses no inquiry.
 type inquiry struct {
 	// mu guards the fields below.
@@ -26,9 +26,9 @@ type inquiry struct {
 }
 
 // await calls measure on a goroutine of its own, unless such a call is under way. It returns when that has ended or
-// is overdue.
-func (q *inquiry) await(measure func()) {
-	ended, due := q.begin(measure)
+// has taken longer than patience.
+func (q *inquiry) await(patience time.Duration, measure func()) {
+	ended, due := q.begin(patience, measure)
 	if wait := time.Until(due); wait > 0 {
 		select {
 		case <-ended:
@@ -37,7 +37,7 @@ func (q *inquiry) await(measure func()) {
 	}
 }
 
-func (q *inquiry) begin(measure func()) (ended <-chan struct{}, due time.Time) {
+func (q *inquiry) begin(patience time.Duration, measure func()) (ended <-chan struct{}, due time.Time) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.ended != nil {

@@ -28,6 +28,7 @@ func newShare(free int64) *share {
 		defer answer()
 		return s.free.Load(), 100 << 30
 	}, nil)
+	s.held.Store(60_000 * mb)
 	s.Watch(Users{
 		Measure: func() (Use, error) {
 			defer answer()
@@ -47,17 +48,17 @@ func (s *share) slowDown(t *testing.T, d time.Duration) {
 	t.Cleanup(func() { time.Sleep(2 * d) })
 }
 
-func TestMemoryTopicsAndHealthGoOnWhileTheDiskHangs(t *testing.T) {
+func TestPublishesAndHealthGoOnWhileTheDiskHangs(t *testing.T) {
 	for _, free := range []int64{50_000, 600} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newShare(free)
 			j := s.ForJournal(nil)
 			use := func() {
-				if err := errors.Join(s.AdmitQueued("limited"), s.AdmitWithin(shareBudget, 1), s.StopRoom.Health()); err != nil {
+				if err := errors.Join(s.AdmitQueued("limited"), s.AdmitWithin(shareBudget, 1), s.StopRoom.Health(), j.Admit("limited", 1), j.Health()); err != nil {
 					t.Errorf("%d MB: %v", free, err)
 				}
 				if j.HasRoom() != (free > 1024) {
-					t.Errorf("%d MB: the journal's health has changed", free)
+					t.Errorf("%d MB: the journal's room has changed", free)
 				}
 			}
 			use()
@@ -67,7 +68,7 @@ func TestMemoryTopicsAndHealthGoOnWhileTheDiskHangs(t *testing.T) {
 				use()
 				time.Sleep(time.Second)
 			}
-			if waited, calls := time.Since(began)-100*time.Second, s.calls.Load()-calls; waited > 2*patience || calls > 2 {
+			if waited, calls := time.Since(began)-100*time.Second, s.calls.Load()-calls; waited > usagePatience+gaugePatience || calls > 2 {
 				t.Errorf("%d MB: they have waited for %v, and left %d calls hanging", free, waited, calls)
 			}
 		})
@@ -77,14 +78,14 @@ func TestMemoryTopicsAndHealthGoOnWhileTheDiskHangs(t *testing.T) {
 func TestSlowDiskHoldsMemoryTopicsUpOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShare(50_000)
-		s.ForJournal(nil)
-		s.slowDown(t, 2*patience)
+		s.ForJournal(nil).Free()
+		s.slowDown(t, 2*usagePatience)
 		began := time.Now()
 		for range 100 {
 			_ = s.AdmitQueued("small")
 			time.Sleep(time.Second)
 		}
-		if waited := time.Since(began) - 100*time.Second; waited > patience {
+		if waited := time.Since(began) - 100*time.Second; waited > gaugePatience {
 			t.Errorf("they have waited for %v", waited)
 		}
 	})
@@ -107,7 +108,7 @@ func TestShortDiskIsNotAskedForEachPublishOfASmallTopic(t *testing.T) {
 	})
 }
 
-func TestOldFiguresNeitherRefuseABatchNorAdmitAWrite(t *testing.T) {
+func TestOldFiguresRefuseNoBatchAndAdmitNoOverflow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShare(600)
 		j := s.ForJournal(nil)
@@ -121,8 +122,12 @@ func TestOldFiguresNeitherRefuseABatchNorAdmitAWrite(t *testing.T) {
 		}
 		time.Sleep(time.Minute)
 		s.free.Store(mb)
-		if j.Admit("large") == nil || s.StopRoom.Begin(growing("large", 1)) == nil {
+		_ = j.Admit("large", 1) // does not wait for the answer
+		if s.StopRoom.Begin(growing("large", 1)) == nil {
 			t.Error("a full disk is written to")
+		}
+		if time.Sleep(time.Second); j.Admit("large", 1) == nil {
+			t.Error("a journal ignores the disk's late answer")
 		}
 	})
 }

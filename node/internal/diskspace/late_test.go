@@ -47,9 +47,9 @@ func TestLateDiskKeepsTheRoomForAStop(t *testing.T) {
 func TestLateDiskKeepsTheFloorOfItsReserve(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newBtrfs(3000, 0, 0)
-		j := d.ForJournal(nil)
-		d.fill(func() error { return j.Admit("small") })
-		if floor := reserveOf(4096*mb) / 2 / mb; d.left() < floor-1 || d.left() > floor || d.commits > 2 {
+		j := d.ForJournal(replicas{})
+		d.fill(func() error { return j.Admit("small", mb) })
+		if floor := reserveForReplicas(4096*mb) / 2 / mb; d.left() < floor-1 || d.left() > floor || d.commits > 2 {
 			t.Errorf("%d MB are left after %d commits, want %d", d.left(), d.commits, floor)
 		}
 	})

@@ -19,6 +19,7 @@ const mb = 1 << 20
 // keeperOf returns the keeper of a disk with a reserve of 1,024 MB.
 func keeperOf(free int64, use Use, rules ...policy.Rule) *Manager {
 	k := New(func() (int64, int64) { return free * mb, 100 << 30 }, nil)
+	k.held.Store(80_000 * mb)
 	k.Watch(Users{
 		Measure:  func() (Use, error) { return Use{maps.Clone(use.OnDisk), use.InMemory, use.Waiting, use.Durable}, nil },
 		Rules:    func() policy.Rules { return policy.NewRules(rules) },
@@ -37,17 +38,24 @@ func refusedBy(admit func(string) error) string {
 	return topicsThat(func(topic string) bool { return errors.Is(admit(topic), journal.ErrFull) })
 }
 
+// admitting returns a function that publishes one byte to a topic of a journal.
+func admitting(j journal.Space) func(topic string) error {
+	return func(topic string) error { return j.Admit(topic, 1) }
+}
+
 func TestLargestTopicIsRefusedFirstAndOnlyItsHistoryMayGo(t *testing.T) {
 	for free, want := range map[int64]struct{ durable, queued string }{
-		1024: {"", ""},
+		1025: {"", ""},
 		1023: {"large", "large"},
 		600:  {"large medium", "large medium"},
-		512:  {"large medium small", "large medium"},
+		512:  {"large medium", "large medium"},
+		3:    {"large medium", "large medium"},
+		1:    {"large medium small", "large medium"},
 	} {
 		k := keeperOf(free, threeTopics)
 		j := k.ForJournal(nil)
-		got := []string{refusedBy(j.Admit), topicsThat(j.Expendable()), refusedBy(k.AdmitQueued), strings.Join(k.Largest(5), " ")}
-		if !slices.Equal(got, []string{want.durable, want.durable, want.queued, want.queued}) {
+		got := []string{refusedBy(admitting(j)), topicsThat(j.Expendable()), refusedBy(k.AdmitQueued), strings.Join(k.Largest(5), " ")}
+		if !slices.Equal(got, []string{want.durable, want.durable, want.queued, want.durable}) {
 			t.Errorf("with %d MB free: got %q, want %+v", free, got, want)
 		}
 	}
@@ -84,7 +92,7 @@ func (c replicas) Lacking() int64 { return c.lacking }
 
 func TestDisksOfOtherCopiesCount(t *testing.T) {
 	j := keeperOf(9000, threeTopics).ForJournal(replicas{lacking: mb})
-	refused, expendable := refusedBy(j.Admit), topicsThat(j.Expendable())
+	refused, expendable := refusedBy(admitting(j)), topicsThat(j.Expendable())
 	if refused != "large" || expendable != refused || j.Lacking() != mb {
 		t.Errorf("a leader with room and short followers refuses %q, and frees %d bytes of %q", refused, j.Lacking(), expendable)
 	}
@@ -140,6 +148,7 @@ func TestFollowerMeasuresOnlyForLargeWritesOrOnAShortDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		free, measured := int64(50<<30), 0
 		k := New(func() (int64, int64) { measured++; return free, 100 << 30 }, nil)
+		k.ForJournal(replicas{})
 		mayStore := ForFollower(k, func(int64) bool { return false })
 		if !mayStore(500) || !mayStore(smallWrite) || measured != 1 {
 			t.Errorf("want two small writes accepted after one measurement, got %d measurements", measured)

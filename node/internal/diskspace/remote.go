@@ -85,7 +85,8 @@ func (r *RemoteRoom) fits(disk *remoteDisk, senders int64) bool {
 	margin := wholeMargin(disk.Total)
 	hasRoomNow := allStops+margin <= disk.Free
 	keepsThatRoom := disk.Claimed+arriving(disk)+margin <= mostKept(disk.Total) // or a later backlog could take it
-	leavesReserve := !r.keepsReserve || disk.Free-arriving(disk) >= reserveOf(disk.Total)
+	// A report does not say which reserve its node keeps, so this is the larger one.
+	leavesReserve := !r.keepsReserve || disk.Free-arriving(disk) >= reserveForReplicas(disk.Total)
 	return hasRoomNow && keepsThatRoom && leavesReserve
 }
 

@@ -46,6 +46,9 @@ type StopRoom struct {
 	usage *usageCache
 	late  *lateDisk
 
+	// estimate returns the level of the disk without waiting for a slow one.
+	estimate func() level
+
 	// off is set if backlogs may fill the disk. The claims are still counted, for warnings.
 	off atomic.Bool
 
@@ -210,14 +213,19 @@ func (r *StopRoom) AdmitDurable(topic string) error {
 	return nil
 }
 
-// stopsDurableBacklogs reports whether the disk is down to the room for a stop and its margin. It does not ask the disk
-// while a stop would fit into the half of the reserve that journals always leave.
+// durableMargin returns the margin that durable backlogs leave beside the room for a stop. It is no larger than that room,
+// so that a few messages in memory cost them little space.
+func (r *StopRoom) durableMargin() int64 { return min(r.Claimed(), largestMargin) }
+
+// stopsDurableBacklogs reports whether the disk is down to the room for a stop and its margin. It waits for the disk only
+// if an estimate says so, and never while a stop would fit into the space that journals always leave.
 func (r *StopRoom) stopsDurableBacklogs() bool {
-	return r.Claimed() > smallestReserve/2 && r.Check(overflow.Write{Kind: overflow.Passing, ToMemory: largestMargin}) != nil
+	claimed, margin := r.Claimed(), r.durableMargin()
+	return claimed > lastBytes && r.estimate().free < claimed+margin && r.Check(overflow.Write{Kind: overflow.Passing, ToMemory: margin}) != nil
 }
 
 func (r *StopRoom) hasLargeBacklog(topic string) bool {
-	return r.usage.recent().Waiting[topic] >= wholeMargin(r.total.Load())
+	return r.usage.recent().Waiting[topic] >= min(r.durableMargin(), wholeMargin(r.total.Load()))
 }
 
 // Health implements overflow.Room.
@@ -268,8 +276,7 @@ func (r *StopRoom) stillRefused() (topics []string) {
 
 // lasts reports whether the cause of a refusal is still there. An old one counts only while the topic's memory is full.
 func (r *StopRoom) lasts(last refusal) bool {
-	const recent = 10 * time.Second
-	if time.Since(last.at) < recent {
+	if time.Since(last.at) < recentRefusal {
 		return r.Check(last.Write) != nil
 	}
 	next := r.usage.nextOverflow(last.Topic)

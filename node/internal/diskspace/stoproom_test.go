@@ -204,8 +204,16 @@ func TestRefusalOfADurableBacklogEndsWithFreeSpace(t *testing.T) {
 	})
 }
 
+func TestDurableBacklogLeavesRoomForLittleMemory(t *testing.T) {
+	for free, want := range map[int64]string{40: "", 39: "large"} {
+		if got := refusedBy(newTestDisk(free, 20).StopRoom.AdmitDurable); got != want {
+			t.Errorf("with %d MB free, %q is refused, want %q", free, got, want)
+		}
+	}
+}
+
 func TestDurableBacklogIsLeftToTheReserveIfThatHoldsAStop(t *testing.T) {
-	if d := newTestDisk(100, 96); d.StopRoom.AdmitDurable("large") != nil || d.measured > 0 {
+	if d := newTestDisk(1, 1); d.StopRoom.AdmitDurable("large") != nil || d.measured > 0 {
 		t.Error("the publish has asked the disk")
 	}
 }

@@ -99,7 +99,7 @@ func (c *usageCache) latest() *measurement {
 		return c.renew(r)
 	}
 	if r.needsRenewal() {
-		c.inquiry.await(func() { c.renew(r) })
+		c.inquiry.await(usagePatience, func() { c.renew(r) })
 	}
 	return c.last.Load()
 }

@@ -112,9 +112,9 @@ func (d *disk) Space() (free, total int64) {
 	case "full":
 		return 0, diskSize
 	case "short": // just above half of the reserve, so that only small topics go on
-		return 1<<29 + 2<<10, diskSize
-	case "low":
-		return 100 << 20, diskSize
+		return tightDiskSize/4 + 2<<10, tightDiskSize
+	case "low": // too little for any durable topic
+		return tightDiskSize / 10, tightDiskSize
 	}
 	if d.size > 0 {
 		return d.freeBytes(), d.size

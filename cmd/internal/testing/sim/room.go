@@ -13,6 +13,9 @@ import (
 const (
 	smallDisk    = "small"  // the fault of a disk that its own journals fill
 	smallReserve = 64 << 10 // of such a disk
+
+	// tightDiskSize is what a disk reports while it is short or low. Half of it is the reserve, with or without replicas.
+	tightDiskSize = 2 << 20
 )
 
 // shrinkDisks leaves each disk some bytes above its reserve, and one node's perhaps many more, until the step "heal".
