@@ -190,3 +190,16 @@ func TestOwnerWritesItsTokenAsSoonAsItCan(t *testing.T) {
 		}
 	})
 }
+
+func TestDamagedOwnerFileIsReplaced(t *testing.T) {
+	for _, content := range []string{"", "cut", string(make([]byte, 100))} {
+		synctest.Test(t, func(t *testing.T) {
+			dir := t.TempDir()
+			os.WriteFile(filepath.Join(dir, ownerFile), []byte(content), 0o600)
+			o := takeLease(t, dir, new(mount))
+			if got, _ := os.ReadFile(o.path); string(got) != o.token+ownerRuns {
+				t.Errorf("%q became %q", content, got)
+			}
+		})
+	}
+}
