@@ -55,3 +55,6 @@ func (n *Node) JournalStats() map[string]journal.Stats {
 	}
 	return all
 }
+
+// HoldsDurableMessages reports whether the journals that only this node has hold unfinished messages.
+func (n *Node) HoldsDurableMessages() bool { return n.o.Queues.Journals.HoldsMessages() }

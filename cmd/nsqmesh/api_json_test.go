@@ -31,6 +31,7 @@ var printedBy = map[string]string{
 	"nsqmesh/completion.go":        "completion",
 	"nsqmesh/config_command.go":    "config",
 	"nsqmesh/journal_command.go":   "journal",
+	"nsqmesh/journal_handback.go":  "journal hand-back",
 	"nsqmesh/lag_command.go":       "channel lag",
 	"nsqmesh/prestop_command.go":   "pre-stop",
 	"nsqmesh/raft_command.go":      "raft",

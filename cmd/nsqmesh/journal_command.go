@@ -38,6 +38,9 @@ usage: nsqmesh journal status                   the state of all replicas
        nsqmesh journal verify --data-path=DIR   read all; fail on any damage
        nsqmesh journal export --data-path=DIR [TOPIC...]
                                                 print the remaining messages
+       nsqmesh journal hand-back --data-path=DIR [JOURNAL...]
+                                                move the messages to the files
+                                                that a stock nsqd reads
        nsqmesh journal recover --data-path=DIR [JOURNAL...]
                                                 deliver this replica's messages
                                                 when the majority is lost
@@ -60,6 +63,13 @@ With --data-path, status, verify and export change no file. They include the
 node's replicas, whose messages other nodes have as well.
 export prints all that it can read, and then fails if it has met damage.
 
+hand-back moves all unfinished messages to disk queues, and then deletes the
+journals, with the history that they retain for replays. It needs room for a
+copy of the backlog. If it fails or is interrupted, nothing is lost: run it
+again. It leaves replicas alone, because other nodes have the same messages, and
+fails at its end if they hold any. Name each replicated JOURNAL on one node
+only, by its id, or all of that node's by "replicas".
+
 recover without a JOURNAL lists the journals of which the node has a replica.
 With one, the node delivers that journal's messages after its next start. Use it
 only if the other replicas are damaged or permanently lost, and on the node that
@@ -73,7 +83,7 @@ is an id, "replicas" for all replicated journals, "disk", "fsync" or
 `
 
 func journalCommand() cli.Command {
-	return cli.ToolCommand("journal", "durable topics: show replicas, check and export messages", journalManual,
+	return cli.ToolCommand("journal", "durable topics: show replicas, check, export or hand back", journalManual,
 		func(f *cli.Flags) cli.Run {
 			t := &journalTool{cluster: cluster.NewFlags().Add(f), review: cli.NewReview(f)}
 			f.Add(&t.dataPath, "data-path", "the data `directory` of the stopped node")
@@ -118,6 +128,8 @@ func (t *journalTool) run(ctx context.Context, words []string, std cli.Stdio) er
 		return t.verify(ctx, std)
 	case "discard":
 		return t.discard(ctx, words[1:], std)
+	case "hand-back":
+		return t.handBack(ctx, words[1:], std)
 	case "recover":
 		return t.recover(ctx, words[1:], std)
 	}

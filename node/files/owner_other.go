@@ -12,6 +12,8 @@ const noFollow = 0
 // keepOwner has nothing to do where files have no owner that a program could keep.
 func keepOwner(*os.File, fs.FileInfo) error { return nil }
 
+func hasOtherOwner(fs.FileInfo) bool { return false }
+
 // keepWhatIsAllowed has nothing to do either: a new file gets its rights from the directory.
 func keepWhatIsAllowed(*os.File, fs.FileInfo) {}
 

@@ -20,6 +20,12 @@ func keepOwner(f *os.File, old fs.FileInfo) error {
 	return f.Chown(int(owner.Uid), int(owner.Gid))
 }
 
+// hasOtherOwner reports whether a file belongs to another user than this process.
+func hasOtherOwner(file fs.FileInfo) bool {
+	owner, ok := file.Sys().(*syscall.Stat_t)
+	return ok && int(owner.Uid) != os.Geteuid()
+}
+
 // keepWhatIsAllowed gives a new, private file the group, mode and owner of an old one, as far as
 // this user may. Without the group it stays private, because the old mode would open it to another.
 func keepWhatIsAllowed(f *os.File, old fs.FileInfo) {

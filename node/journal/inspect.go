@@ -96,6 +96,31 @@ func (j *Journal) Contents() (all []Contents) {
 
 // Read calls yield for each unfinished message of the topic, oldest first. The journal must not be in use meanwhile.
 func (t *Topic) Read(yield func(Stored) error) error {
+	return t.readUnfinished(func(p Places, channels []string, number uint64, m message.Message) error {
+		return yield(p.describe(channels, number, m))
+	})
+}
+
+// ReadQueue is like Read for the messages that one channel has yet to finish, with the attempts and due times that they
+// have there. Without a channel, it reads those that wait in the topic.
+func (t *Topic) ReadQueue(channel string, yield func(message.Message) error) error {
+	only, owner := []string{channel}, t.Name().Channel
+	return t.readUnfinished(func(p Places, _ []string, number uint64, m message.Message) error {
+		_, hasCursor := p.Channels[channel]
+		switch released := number <= p.Released; {
+		case !released && channel == owner:
+			return yield(m)
+		case released && hasCursor:
+			if s := p.describe(only, number, m); len(s.Channels) > 0 {
+				return yield(s.Message)
+			}
+		}
+		return nil
+	})
+}
+
+// readUnfinished calls yield for each unfinished message, with the committed positions and their sorted channels.
+func (t *Topic) readUnfinished(yield func(p Places, channels []string, number uint64, m message.Message) error) error {
 	r := t.journal.replica
 	r.mu.Lock()
 	committed := r.state.topics[t.name]
@@ -109,7 +134,7 @@ func (t *Topic) Read(yield func(Stored) error) error {
 	channels := slices.Sorted(maps.Keys(positions.Channels))
 	var failed error
 	_, err := t.eachKept(n, 0, func(number uint64, m *message.Message) bool {
-		failed = yield(positions.describe(channels, number, *m))
+		failed = yield(positions, channels, number, *m)
 		return failed == nil
 	})
 	return cmp.Or(failed, err)

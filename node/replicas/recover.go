@@ -66,14 +66,19 @@ func VerifyOn(disk files.System, dataPath string) (faults []error) {
 func Inspect(dataPath string, log *slog.Logger, use func(id string, j *journal.Journal) error) error {
 	ids, failed := Copies(dataPath)
 	for _, id := range ids {
-		c := replicaDirOf(nil, dataPath, id)
-		s, _, err := c.read(unknownNode)
-		if err == nil {
-			err = journal.InspectCopy(c.offlineOptions(s, log), func(j *journal.Journal) error { return use(id, j) })
-		}
-		failed = errors.Join(failed, err)
+		failed = errors.Join(failed, InspectOne(dataPath, id, log, func(j *journal.Journal) error { return use(id, j) }))
 	}
 	return failed
+}
+
+// InspectOne is like Inspect for one of the journals that Copies returns.
+func InspectOne(dataPath, id string, log *slog.Logger, use func(*journal.Journal) error) error {
+	c := replicaDirOf(nil, dataPath, id)
+	s, _, err := c.read(unknownNode)
+	if err != nil {
+		return err
+	}
+	return journal.InspectCopy(c.offlineOptions(s, log), use)
 }
 
 // Recover turns a stopped node's replica of a journal into a new journal with no other replicas and no owner. The node delivers it until it

@@ -80,7 +80,9 @@ func parseState(content []byte) (s state, err error) {
 	return s, err
 }
 
-func (f *queueFiles) metaPath() string { return filepath.Join(f.dir, f.name+".diskqueue.meta.dat") }
+const metaSuffix = ".diskqueue.meta.dat"
+
+func (f *queueFiles) metaPath() string { return filepath.Join(f.dir, f.name+metaSuffix) }
 
 func (f *queueFiles) dataPath(n int64) string {
 	return filepath.Join(f.dir, fmt.Sprintf("%s.diskqueue.%06d.dat", f.name, n))
