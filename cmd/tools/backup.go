@@ -10,6 +10,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -40,16 +41,22 @@ usage: nsqmesh backup create [options] [FILE]
         read all of it, and list its topics
 
 It holds every durable message that was acknowledged before it began and is not
-finished at its end. If a node that is needed stays down, it fails and leaves no
-file. The messages of memory topics are not in it, nor are users, keys and
-options. It needs the rights of an admin. nsqmesh backup restore is the way
-back.
+finished at its end. The messages of memory topics are not in it, nor are users,
+keys and options. It needs the rights of an admin. nsqmesh backup restore is the
+way back.
+
+If a node that is needed stays down, it saves the rest, names what is missing,
+and fails. Such a backup never replaces a complete FILE, but goes to
+FILE.incomplete. With --pipe, the steps after the one that reads it do not run.
 `
 
 const (
 	backupWait     = 30 * time.Second
 	backupTimeout  = 30 * time.Second // for a request, which may wait for a disk
 	standardStream = "-"
+
+	// incompleteSuffix ends the name of an incomplete backup that has given way to another one.
+	incompleteSuffix = ".incomplete"
 )
 
 // Backup returns the command that takes and verifies backups.
@@ -59,7 +66,7 @@ func Backup() cli.Command {
 		t.add(f)
 		f.Add(&t.overwrite, "overwrite", "replace FILE if it exists, once the new backup is whole, unless FILE is of another mesh")
 		f.Add(&t.pipe, "pipe", "shell `command` that reads the backup from its input and stores it, in place of FILE")
-		f.Add(&t.partial, "partial", "leave out what cannot be reached in time, instead of failing; the backup is marked as incomplete")
+		f.Add(&t.partial, "partial", "succeed although some messages cannot be reached in time; the backup is still marked as incomplete")
 		return t.run
 	})
 }
@@ -133,8 +140,7 @@ func (t *backupTool) run(ctx context.Context, words []string, std cli.Stdio) err
 	case len(words) != 1:
 		return cli.WrongUsage("name one file: nsqmesh backup create FILE")
 	}
-	name := words[0]
-	write, err := t.destination(ctx, name, std)
+	store, err := t.destination(ctx, words[0], std)
 	if err != nil {
 		return err
 	}
@@ -143,53 +149,100 @@ func (t *backupTool) run(ctx context.Context, words []string, std cli.Stdio) err
 		return err
 	}
 	var summary *backup.Summary
-	err = write(func(out io.Writer) (err error) {
+	var incomplete error
+	name, err := store(func(out io.Writer) (_ *backup.Summary, err error) {
 		defer t.follow(0)()
 		summary, err = backup.Take(ctx, mesh, out, t.partial)
-		if err != nil || name == standardStream {
-			return err
+		if errors.Is(err, backup.ErrIncomplete) {
+			incomplete, err = err, nil
 		}
-		return mayReplace(name, summary)
+		return summary, err
 	})
-	if errors.Is(err, backup.ErrIncomplete) {
-		backup.ReportFailure(ctx, mesh, err)
-		return fmt.Errorf("%w (--partial saves the rest)", err)
-	}
 	if err != nil { // the event omits the error, because the command of --pipe may contain a password
 		backup.ReportFailure(ctx, mesh, errors.New("the backup was not stored; the output of its command says why"))
-		return err
+		return errors.Join(incomplete, err)
 	}
 	if err := backup.Confirm(ctx, mesh.Client, summary); err != nil {
 		t.console.Say("note: %v", err)
 	}
-	if t.pipe != "" {
-		name = "the pipe"
-	} else if name == standardStream {
-		name, std.Out = "standard output", std.Err // the summary must not end up in the backup
+	if t.pipe == "" && words[0] == standardStream {
+		std.Out = std.Err // the summary must not end up in the backup
 	}
-	return std.Show(summary, func(std cli.Stdio) {
+	err = std.Show(summary, func(std cli.Stdio) {
 		fmt.Fprintf(std.Out, "backed up %s to %s in %s\n", describeBackup(summary), name, cli.Brief(summary.Ended.Sub(summary.Began)))
 		printOmissions(std.Out, summary)
 	})
+	switch {
+	case err != nil || len(summary.Gaps) == 0:
+		return err
+	case t.pipe != "" && incomplete != nil:
+		return cli.Incomplete("%w. The pipe has got the rest, but no later step of its command has run", incomplete)
+	case name == words[0]+incompleteSuffix: // also with --partial, because a script would go on with the old file
+		return cli.Incomplete("%w: %s. It is saved as %s, and %s is not replaced",
+			backup.ErrIncomplete, strings.Join(summary.Gaps, "; "), name, words[0])
+	case incomplete != nil:
+		return cli.Incomplete("%w. The rest is saved to %s", incomplete, name)
+	}
+	return nil
 }
 
-// destination checks where the backup goes. The function that it returns opens that output and passes it to take.
-func (t *backupTool) destination(ctx context.Context, name string, std cli.Stdio) (func(take func(io.Writer) error) error, error) {
+// takeFunc writes a backup. It returns no error for one that is incomplete.
+type takeFunc func(io.Writer) (*backup.Summary, error)
+
+// destination checks where the backup goes. The function that it returns opens that output, passes it to take, and says
+// where the backup is.
+func (t *backupTool) destination(ctx context.Context, name string, std cli.Stdio) (func(takeFunc) (string, error), error) {
 	if t.pipe != "" {
-		return func(take func(io.Writer) error) error { return pipeTo(ctx, t.pipe, std, take) }, nil
+		return func(take takeFunc) (string, error) {
+			return "the pipe", pipeTo(ctx, t.pipe, std, func(out io.Writer) (goOn bool, _ error) {
+				summary, err := take(out)
+				return err == nil && !summary.Failed, err
+			})
+		}, nil
 	}
 	if name == standardStream {
 		if cli.IsTerminal(std.Out) {
 			return nil, cli.WrongUsage("a backup is not text: name a file, or redirect the output")
 		}
-		return func(take func(io.Writer) error) error { return take(std.Out) }, nil
+		return func(take takeFunc) (string, error) {
+			_, err := take(std.Out)
+			return "standard output", err
+		}, nil
 	}
 	if info, err := os.Stat(name); err == nil && !info.Mode().IsRegular() {
 		return nil, cli.WrongUsage("%s is not a regular file; - stands for standard output", name)
-	} else if err == nil && !t.overwrite {
+	} else if err == nil && !t.overwrite && !holdsFailedBackup(name) {
 		return nil, fmt.Errorf("%s exists: choose another name, or use --overwrite", name)
 	}
-	return func(take func(io.Writer) error) error { return writeAtomically(name, take) }, nil
+	return func(take takeFunc) (string, error) { return t.writeFile(name, take) }, nil
+}
+
+// holdsFailedBackup reports whether a file is from a run that ended with an error, and so must not block the next attempt.
+func holdsFailedBackup(name string) bool {
+	f, err := os.Open(name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	s, err := backup.Verify(bufio.NewReaderSize(f, inputBuffer))
+	return err == nil && s.Failed
+}
+
+// makeWay returns the name under which a new backup may be stored.
+func (t *backupTool) makeWay(name string, taken *backup.Summary) (string, error) {
+	beside := name + incompleteSuffix
+	if err := mayReplace(name, taken); err != nil && len(taken.Gaps) > 0 {
+		return beside, mayReplace(beside, taken)
+	} else if err != nil {
+		return "", err
+	}
+	if _, err := os.Stat(name); err != nil || t.overwrite {
+		return name, nil
+	}
+	if err := mayReplace(beside, taken); err != nil {
+		return "", err
+	}
+	return name, os.Rename(name, beside) // the failed attempt may have messages that this one lacks
 }
 
 // mayReplace returns an error if the file holds a backup of another mesh, or a more complete one than the new backup.
@@ -208,24 +261,35 @@ func mayReplace(name string, taken *backup.Summary) error {
 	return nil
 }
 
-// writeAtomically gives a file its name only when all of it is on disk. Only its owner may read it, because it holds the bodies of all topics.
-func writeAtomically(name string, write func(io.Writer) error) error {
+// writeFile gives a backup its name only when all of it is on disk, and returns that name. Only its owner may read the
+// file, because it holds the bodies of all topics.
+func (t *backupTool) writeFile(name string, take takeFunc) (string, error) {
 	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.unfinished")
 	if err != nil {
-		return fmt.Errorf("create %s: %w", name, cmp.Or(errors.Unwrap(err), err))
+		return "", fmt.Errorf("create %s: %w", name, cmp.Or(errors.Unwrap(err), err))
 	}
 	defer func() { _ = os.Remove(f.Name()) }() // unless it is renamed
 	defer f.Close()
-	if err := write(&syncingWriter{file: f}); err != nil {
-		return err
+	taken, err := take(&syncingWriter{file: f})
+	if err != nil {
+		return "", err
 	}
 	if err := errors.Join(f.Sync(), f.Close()); err != nil {
-		return err
+		return "", err
+	}
+	if name, err = t.makeWay(name, taken); err != nil {
+		return "", err
 	}
 	if err := os.Rename(f.Name(), name); err != nil {
-		return err
+		return "", err
 	}
-	return files.SyncDir(filepath.Dir(name))
+	if err := files.SyncDir(filepath.Dir(name)); err != nil {
+		return "", err
+	}
+	if beside := name + incompleteSuffix; t.overwrite && len(taken.Gaps) == 0 && holdsFailedBackup(beside) && mayReplace(beside, taken) == nil {
+		_ = os.Remove(beside) // it is outdated, and only takes room
+	}
+	return name, nil
 }
 
 // syncingWriter syncs a file after every few megabytes. One sync of a whole backup would hold up those of a node on the same
@@ -294,10 +358,14 @@ func verifyBackup(ctx context.Context, name string, std cli.Stdio) error {
 		for _, rule := range s.Policies {
 			fmt.Fprintf(std.Out, "policy %s: %v\n", rule.Pattern, rule.Policy)
 		}
-		fmt.Fprintf(std.Out, "%s is intact: %s, taken at %s\n", name, describeBackup(s), s.Began.Local().Format("2006-01-02 15:04:05 -07:00"))
+		verdict := "intact"
+		if len(s.Gaps) > 0 {
+			verdict = "INCOMPLETE, but can be read"
+		}
+		fmt.Fprintf(std.Out, "%s is %s: %s, taken at %s\n", name, verdict, describeBackup(s), s.Began.Local().Format("2006-01-02 15:04:05 -07:00"))
 		printOmissions(std.Out, s)
 	})
-	if err == nil && len(s.Gaps) > 0 {
+	if err == nil && len(s.Gaps) > 0 && !s.Failed { // no command has failed for it so far
 		err = fmt.Errorf("%s was taken with --partial, and is incomplete", name)
 	}
 	return err

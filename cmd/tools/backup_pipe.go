@@ -7,12 +7,17 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
-// pipeTo runs a shell command and calls write with its standard input. It fails if either of them fails.
-func pipeTo(ctx context.Context, command string, std cli.Stdio, write func(io.Writer) error) error {
+// shellStartTime is how long a shell may need to start the first program of its command.
+const shellStartTime = time.Second
+
+// pipeTo runs a shell command and calls write with its standard input. It fails if either of them fails. Unless write says
+// to go on, the programs that read the input are the command's last step: a later one may replace or delete a better backup.
+func pipeTo(ctx context.Context, command string, std cli.Stdio, write func(io.Writer) (goOn bool, _ error)) error {
 	cmd := shellCommand(ctx, command)
 	cmd.Stdout, cmd.Stderr = std.Err, std.Err // the standard output is for the result
 	in, err := cmd.StdinPipe()
@@ -23,9 +28,13 @@ func pipeTo(ctx context.Context, command string, std cli.Stdio, write func(io.Wr
 		return fmt.Errorf("start the command of --pipe: %w", err)
 	}
 	defer context.AfterFunc(ctx, func() { _ = in.Close() })() // a child of the shell may block the pipe
-	writeErr := write(in)
+	started := time.Now()
+	goOn, writeErr := write(in)
 	if writeErr != nil {
 		_ = cmd.Process.Kill() // so that a later step, such as a rename, does not take the part for the whole
+	} else if !goOn {
+		time.Sleep(shellStartTime - time.Since(started))
+		endAfterStep(cmd)
 	}
 	_ = in.Close()
 	err = cmd.Wait()

@@ -134,6 +134,9 @@ func (t *restoreTool) restore(ctx context.Context, restorer *backup.Restorer, st
 }
 
 func showRestored(std cli.Stdio, headline string, summary *backup.Summary, done *backup.Restored) error {
+	if std.JSON {
+		cli.PrintLines(std.Err, "INCOMPLETE: ", summary.Gaps)
+	}
 	return std.Show(done, func(std cli.Stdio) {
 		fmt.Fprintln(std.Out, headline)
 		printOmissions(std.Out, summary)

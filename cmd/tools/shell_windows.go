@@ -13,3 +13,6 @@ func shellCommand(ctx context.Context, command string) *exec.Cmd {
 	cmd.SysProcAttr = &syscall.SysProcAttr{CmdLine: `cmd /S /C "` + command + `"`}
 	return cmd
 }
+
+// endAfterStep makes a shell of shellCommand start no further program. Those that run outlive it.
+func endAfterStep(shell *exec.Cmd) { _ = shell.Process.Kill() }

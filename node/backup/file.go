@@ -65,6 +65,9 @@ type Catalog struct {
 	// Gaps says why the backup is incomplete. It is empty for a complete one.
 	Gaps []string `json:"gaps,omitempty"`
 
+	// Failed is set if the command that took the backup has ended with an error because of Gaps.
+	Failed bool `json:"failed,omitempty"`
+
 	// MissedSidecars could not be read, and may have had durable messages. They are no gap.
 	MissedSidecars []string `json:"missed_sidecars,omitempty"`
 }

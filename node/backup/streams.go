@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -100,8 +99,8 @@ func (run *backupRun) readTopic(ctx context.Context, topic string) (obstacles []
 				first = s
 			}
 		}
-		if err := run.checkDamage(); err != nil || first == nil {
-			return obstacles, cmp.Or(err, run.write(batch))
+		if first == nil {
+			return obstacles, run.write(batch)
 		}
 		record := first.fetched[0]
 		if first.fetched = first.fetched[1:]; len(first.fetched) == 0 {
@@ -161,14 +160,6 @@ func (m *Mesh) readPage(ctx context.Context, s *stream, bytes int) (Page, error)
 		return Page{}, ErrMalformed
 	}
 	return page, nil
-}
-
-// checkDamage fails at once if messages are damaged, because waiting does not help then.
-func (run *backupRun) checkDamage() error {
-	if gaps := run.summary.Gaps; len(gaps) > 0 && !run.partial {
-		return fmt.Errorf("%w: %s", ErrIncomplete, gaps[0])
-	}
-	return nil
 }
 
 // write appends a batch to the file, counts it, and reports the progress. It skips an empty batch,

@@ -29,12 +29,13 @@ import (
 // If a hold is lost, as when its node stops, the backup begins again.
 
 // ErrIncomplete means that some durable messages could not be read.
-var ErrIncomplete = errors.New("the backup cannot be complete")
+var ErrIncomplete = errors.New("the backup is incomplete")
 
 // Take writes a backup of a mesh. It holds every durable message that was acknowledged before the call and is unfinished when it returns.
-// After an error the output lacks its end, so Read refuses it. With partial, what cannot be reached in time is left out and named in Gaps.
+// What cannot be reached in time is left out and named in Gaps. The backup is then written to its end all the same, and returned with
+// ErrIncomplete, unless partial is set. After any other error the output lacks its end, so Read refuses it.
 func Take(ctx context.Context, m Mesh, out io.Writer, partial bool) (*Summary, error) {
-	run := &backupRun{mesh: &m, partial: partial, sources: map[string]uint32{}, streams: map[string][]*stream{}}
+	run := &backupRun{mesh: &m, sources: map[string]uint32{}, streams: map[string][]*stream{}}
 	run.summary.Head = Head{Format: format, Began: time.Now().UTC()}
 	run.retryBudget.mesh = &m
 	run.lease = newLease(m.Client)
@@ -57,8 +58,15 @@ func Take(ctx context.Context, m Mesh, out io.Writer, partial bool) (*Summary, e
 	c.Nodes = s.size()
 	c.Policies = s.policies()
 	c.Topics = s.topics()
+	c.Failed = len(c.Gaps) > 0 && !partial
 	run.summary.addUp()
-	return &run.summary, run.file.writeJSON(kindCatalog, c)
+	if err := run.file.writeJSON(kindCatalog, c); err != nil {
+		return nil, err
+	}
+	if c.Failed {
+		return &run.summary, fmt.Errorf("%w: %s", ErrIncomplete, strings.Join(c.Gaps, "; "))
+	}
+	return &run.summary, nil
 }
 
 // backupRun holds the state of one call of Take.
@@ -69,10 +77,7 @@ type backupRun struct {
 	summary     Summary
 	retryBudget retryBudget
 
-	// partial is set if the user prefers an incomplete backup to none.
-	partial bool
-
-	// acceptsGaps is set once a partial backup has run out of time or passes. Obstacles are then
+	// acceptsGaps is set once the backup has run out of time or passes. Obstacles are then
 	// recorded as gaps, and no longer waited out.
 	acceptsGaps bool
 
@@ -101,7 +106,7 @@ func (run *backupRun) read(ctx context.Context, s *survey) (*survey, error) {
 			return nil, err
 		}
 		s = stable[len(stable)-1]
-		run.acceptsGaps = run.acceptsGaps || (run.partial && pass == maxPasses)
+		run.acceptsGaps = run.acceptsGaps || pass == maxPasses
 		run.startedOver = pass > 1
 		run.summary.MissedSidecars = nil
 		held := stable[1 : len(stable)-1] // the first and the last round only show that nothing moved
@@ -113,8 +118,6 @@ func (run *backupRun) read(ctx context.Context, s *survey) (*survey, error) {
 		case len(unread) == 0 || run.acceptsGaps:
 			run.addGaps(unread...)
 			return s, nil
-		case pass == maxPasses:
-			return nil, fmt.Errorf("%w: %s", ErrIncomplete, strings.Join(unread, "; "))
 		case run.mesh.Waiting != nil:
 			run.mesh.Waiting(unread[0] + "; beginning again")
 		}
@@ -193,7 +196,7 @@ func (run *backupRun) noteMoves() {
 }
 
 // checkObstacles reports whether the backup can use this state of the mesh. If messages are out of reach, it pauses for
-// a retry. When the time is up it fails or, if a partial backup is allowed, accepts gaps from then on.
+// a retry. When the time is up it accepts gaps from then on.
 func (run *backupRun) checkObstacles(ctx context.Context, s *survey) (usable bool, err error) {
 	obstacles := s.obstacles()
 	if len(obstacles) == 0 {
@@ -205,8 +208,6 @@ func (run *backupRun) checkObstacles(ctx context.Context, s *survey) (usable boo
 		return true, nil
 	case run.retryBudget.wait(ctx, obstacles[0]), ctx.Err() != nil: // wait is true while there is time for a retry
 		return false, ctx.Err()
-	case !run.partial:
-		return false, fmt.Errorf("%w: %s", ErrIncomplete, strings.Join(obstacles, "; "))
 	}
 	run.acceptsGaps = true
 	return false, nil

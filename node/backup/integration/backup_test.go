@@ -235,8 +235,11 @@ func TestBackupFailsWithoutANodeThatAloneHasMessages(t *testing.T) {
 	if _, err := backup.Take(t.Context(), m.waiting(0), &file, false); !errors.Is(err, backup.ErrIncomplete) || !strings.Contains(err.Error(), "is down") {
 		t.Errorf("got %v", err)
 	}
-	if _, err := backup.Verify(&file); !errors.Is(err, backup.ErrCutOff) {
-		t.Errorf("the output of the failed backup: %v", err)
+	if got := bodiesByDestination(t, file.Bytes()); got != "orders:c a" {
+		t.Errorf("the failed backup has %q", got)
+	}
+	if s, err := backup.Verify(&file); err != nil || len(s.Gaps) != 1 || !s.Failed {
+		t.Errorf("the failed backup does not say so: %+v, %v", s, err)
 	}
 	if s, err := backup.Take(t.Context(), m.waiting(0), &file, true); err != nil || len(s.Gaps) != 1 || bodiesByDestination(t, file.Bytes()) != "orders:c a" {
 		t.Fatalf("a partial backup: %+v, %v", s, err)
