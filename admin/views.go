@@ -41,7 +41,7 @@ func (s *MeshState) Overview() *Overview {
 	}
 	return &Overview{
 		Coverage: s.Coverage, Totals: s.Totals, NodeRows: s.Nodes, Alerts: s.Alerts(), Hazards: s.hazards(),
-		Notes:   slices.Concat(s.crashNotes(), s.lockoutNotes(), unreplicatedHomeNotes(nodes), s.seedNotes(), s.fieldNotes(), s.scheduleNotes(), s.smallDiskNotes()),
+		Notes:   slices.Concat(s.crashNotes(), s.lockoutNotes(), unreplicatedHomeNotes(nodes), s.seedNotes(), s.fieldNotes(), s.scheduleNotes(), s.smallDiskNotes(), s.diskWaitNotes()),
 		Deepest: topRows(s.Channels, func(c *ChannelRow) float64 { return float64(c.Depth) }),
 		Busiest: topRows(s.Topics, func(t *TopicRow) float64 { return float64(t.Rates.In) }),
 	}

@@ -56,5 +56,8 @@ func (n *Node) JournalStats() map[string]journal.Stats {
 	return all
 }
 
+// DiskWait describes a publisher that mostly waits for this node's disk, or returns nil.
+func (n *Node) DiskWait() *api.DiskWait { return n.o.Queues.Journals.DiskWait() }
+
 // HoldsDurableMessages reports whether the journals that only this node has hold unfinished messages.
 func (n *Node) HoldsDurableMessages() bool { return n.o.Queues.Journals.HoldsMessages() }

@@ -8,6 +8,18 @@ type Incidents struct {
 
 	// Lockouts has the clients that the node has turned away in the last two minutes.
 	Lockouts []Lockout `json:"lockouts,omitempty"`
+
+	// DiskWait is absent unless a publisher has mostly waited for the disk in the last seconds.
+	DiskWait *DiskWait `json:"disk_wait,omitempty"`
+}
+
+// DiskWait describes a publisher that awaits each answer, and so pays a slow fsync for each message.
+type DiskWait struct {
+	// Topic is that of its latest message.
+	Topic string `json:"topic"`
+
+	// SyncMs is how long a message has waited for the disk on average.
+	SyncMs int64 `json:"sync_ms"`
 }
 
 // Crash describes a node that has started again without a clean stop.

@@ -44,6 +44,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/internal/groupcommit"
 	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -112,6 +113,9 @@ type Options struct {
 
 // Journal is a journal that this node leads, with the topics that it stores.
 type Journal struct {
+	// waits notices publishers that share no fsync.
+	waits groupcommit.Waits
+
 	replica *Replica
 	o       *Options
 
@@ -269,6 +273,9 @@ func (j *Journal) Stats() Stats {
 	s.Topics = len(j.topics)
 	return s
 }
+
+// LoneWait describes a publisher that has lately spent most of its time waiting for fsyncs of its own. It is nil without one.
+func (j *Journal) LoneWait() *groupcommit.LoneWait { return j.waits.Lone() }
 
 // Err returns why messages are refused now, or nil.
 func (j *Journal) Err() error {
