@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
+	"path/filepath"
 	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/handback"
@@ -17,12 +18,17 @@ import (
 
 // handBack moves a stopped node's durable messages to disk queues, and fails afterwards if any are not among them.
 func (t *journalTool) handBack(ctx context.Context, replicas []string, std cli.Stdio) error {
+	disk, err := nodesDisk(t.dataPath)
+	if err != nil {
+		return err
+	}
+	o := handback.Options{DataPath: t.dataPath, Disk: disk, Replicas: replicas, Log: t.log}
 	std.Target = "the data directory " + t.dataPath
-	approved, err := t.review.Approve(ctx, std, "Hand back?", func() (api.Plan, error) { return t.handBackPlan(replicas) })
+	approved, err := t.review.Approve(ctx, std, "Hand back?", func() (api.Plan, error) { return handBackPlan(o) })
 	if !approved {
 		return err
 	}
-	r, err := server.HandBack(ctx, t.dataPath, replicas, t.log)
+	r, err := handback.Run(ctx, o)
 	if files.NoSpace(err) {
 		return fmt.Errorf("%w. No message is lost: make room for a copy of the backlog, and run the command again", err)
 	}
@@ -42,8 +48,18 @@ func (t *journalTool) handBack(ctx context.Context, replicas []string, std cli.S
 	return err
 }
 
-func (t *journalTool) handBackPlan(replicas []string) (plan api.Plan, _ error) {
-	r, err := server.PreviewHandBack(t.dataPath, replicas, t.log)
+// nodesDisk returns a disk whose new files belong to the node's user. The directory itself may belong to root.
+func nodesDisk(dataPath string) (files.System, error) {
+	for _, name := range []string{"nsqmesh.id", "nsqd.dat"} {
+		if disk, err := files.OwnedLike(filepath.Join(dataPath, name)); !errors.Is(err, fs.ErrNotExist) {
+			return disk, err
+		}
+	}
+	return nil, fmt.Errorf("%s is not the data directory of a node", dataPath)
+}
+
+func handBackPlan(o handback.Options) (plan api.Plan, _ error) {
+	r, err := handback.Preview(o)
 	plan.Notes = slices.Concat([]string{"this moves " + cli.Plural(r.Messages, "message") + " to disk queues"}, handBackOmissions(r))
 	plan.Ends = handBackNotes(r)
 	return plan, err

@@ -32,6 +32,7 @@ func TestNodeDeliversEachMessageOnceAfterAHandBack(t *testing.T) {
 	o.run("channel", "create", "orders", "a", "b")
 	o.publish(0, "orders", "order", 3)
 	o.post(0, "/pub?topic=orders", strings.Repeat("x", handback.StockMaxMsgSize+1))
+	wantHandBack(t, t.TempDir(), 1, "is not the data directory")
 	wantHandBack(t, dir, 1, "a running node uses")
 	node.Stop()
 	if lines := strings.Split(strings.TrimSpace(log.String()), "\n"); !strings.Contains(lines[len(lines)-1], "journal hand-back --data-path=") {

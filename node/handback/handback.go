@@ -16,6 +16,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"log/slog"
 	"path/filepath"
@@ -26,6 +27,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/journal"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
@@ -48,7 +50,7 @@ const (
 
 // Options says what to hand back.
 type Options struct {
-	// DataPath is the data directory, whose lock the caller holds.
+	// DataPath is the data directory. It is refused while a node or an nsqd runs there.
 	DataPath string
 
 	// Disk takes all writes. Nil is the real one.
@@ -109,10 +111,11 @@ type handBack struct {
 
 // Run hands the journals back. After an error or a crash no message is lost, and the next call completes the work.
 func Run(ctx context.Context, o Options) (Result, error) {
-	h := &handBack{Options: o, disk: files.On(o.Disk), stage: filepath.Join(o.DataPath, stageDir)}
-	if err := errors.Join(h.findSources(), spool.CheckOn(o.Disk, o.DataPath)); err != nil {
+	h, lock, err := begin(o)
+	if err != nil {
 		return Result{}, err
 	}
+	defer lock.Close()
 	if err := h.clearStage(); err != nil {
 		return Result{}, err
 	}
@@ -122,23 +125,38 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	if err := h.commit(); err != nil {
 		return Result{}, err
 	}
-	return h.result, h.countLeft()
+	err = h.countLeft()
+	return h.result, err
 }
 
 // Preview returns Messages, Retained and Left as far as the journals' counters show them. It changes nothing.
 func Preview(o Options) (Result, error) {
-	h := &handBack{Options: o, disk: files.On(o.Disk)}
-	if err := h.findSources(); err != nil {
+	h, lock, err := begin(o)
+	if err != nil {
 		return Result{}, err
 	}
-	err := h.withSources(h.sources, func() error {
+	defer lock.Close()
+	err = h.withSources(h.sources, func() error {
 		for _, t := range h.logs() {
 			h.result.Messages += t.Unfinished()
 			h.result.Retained += t.Retained()
 		}
 		return h.checkAtRest()
 	})
-	return h.result, errors.Join(err, h.countLeft())
+	err = errors.Join(err, h.countLeft())
+	return h.result, err
+}
+
+// begin locks the data directory, and finds the journals to hand back.
+func begin(o Options) (_ *handBack, lock io.Closer, err error) {
+	if lock, err = queue.LockDir(o.DataPath); err != nil {
+		return nil, nil, fmt.Errorf("lock %s, which a running node uses: %w", o.DataPath, err)
+	}
+	h := &handBack{Options: o, disk: files.On(o.Disk), stage: filepath.Join(o.DataPath, stageDir)}
+	if err := errors.Join(h.findSources(), spool.CheckOn(o.Disk, o.DataPath)); err != nil {
+		return nil, nil, errors.Join(err, lock.Close())
+	}
+	return h, lock, nil
 }
 
 // findSources lists the local journals, and the replicas that the options or an interrupted run name.
