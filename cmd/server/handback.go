@@ -8,13 +8,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/handback"
 )
 
-// finishHandBack completes a hand-back that was interrupted while messages were both in journals and in disk queues.
+// finishHandBack deals with an interrupted hand-back, which may have left messages both in journals and in disk queues.
 func (s *Server) finishHandBack() error {
-	if !existsIn(s.opts.DataPath, handback.MarkFile) {
-		return nil
-	}
-	s.log.Info("finishing an interrupted hand-back")
-	if _, err := handback.Run(context.Background(), handback.Options{DataPath: s.opts.DataPath, Disk: s.volume, Log: s.log}); err != nil {
+	if err := handback.Recover(context.Background(), handback.Options{DataPath: s.opts.DataPath, Disk: s.volume, Log: s.log}); err != nil {
 		return fmt.Errorf("finish an interrupted nsqmesh journal hand-back: %w", err)
 	}
 	return nil

@@ -4,10 +4,10 @@
 //     queue and its logs. An error leaves all messages where they were.
 //  2. Mark: a file says that the journals are being handed back.
 //  3. Install: the new queues take the place of the old ones, one by one.
-//  4. Retire: the journals are deleted, and then the mark.
+//  4. Retire: the journals move to the stage. The mark is deleted, and then the stage.
 //
 // In steps 3 and 4 some messages are in two places. But a merge leaves out what its queue has already, so the next run,
-// which a starting node makes too if it finds the mark, simply begins again.
+// which a starting node makes too (Recover), simply begins again.
 //
 // This package is a part of the program and may change.
 package handback
@@ -38,6 +38,10 @@ const (
 
 	// stageDir holds the new queues, and the journals while they are deleted.
 	stageDir = "nsqmesh.hand-back"
+
+	// The name of a journal in the stage is its path in the data directory, with this prefix and separator.
+	retiredPrefix    = "retired+"
+	retiredSeparator = "+"
 
 	// AllReplicas stands for the ids of all replicas of a node.
 	AllReplicas = "replicas"
@@ -119,6 +123,9 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	if err := h.clearStage(); err != nil {
 		return Result{}, err
 	}
+	if err := h.findSources(); err != nil {
+		return Result{}, err
+	}
 	if err := h.withSources(h.sources, func() error { return h.stageAll(ctx) }); err != nil {
 		return Result{}, errors.Join(err, h.disk.RemoveAll(h.stage)) // a full disk gets its room back
 	}
@@ -129,6 +136,25 @@ func Run(ctx context.Context, o Options) (Result, error) {
 	return h.result, err
 }
 
+// Recover prepares a data directory for a node's start. It completes an interrupted run that has made its mark, and
+// otherwise frees the room of the stage.
+func Recover(ctx context.Context, o Options) error {
+	if _, err := files.On(o.Disk).Stat(filepath.Join(o.DataPath, MarkFile)); err == nil {
+		o.Log.Info("finishing an interrupted hand-back")
+		_, err := Run(ctx, o)
+		return err
+	}
+	if _, err := files.On(o.Disk).Stat(filepath.Join(o.DataPath, stageDir)); err != nil {
+		return nil // the start reports a directory that cannot be read
+	}
+	h, lock, err := begin(o)
+	if err != nil {
+		return err
+	}
+	defer lock.Close()
+	return h.clearStage()
+}
+
 // Preview returns Messages, Retained and Left as far as the journals' counters show them. It changes nothing.
 func Preview(o Options) (Result, error) {
 	h, lock, err := begin(o)
@@ -136,6 +162,9 @@ func Preview(o Options) (Result, error) {
 		return Result{}, err
 	}
 	defer lock.Close()
+	if err := h.findSources(); err != nil {
+		return Result{}, err
+	}
 	err = h.withSources(h.sources, func() error {
 		for _, t := range h.logs() {
 			h.result.Messages += t.Unfinished()
@@ -147,13 +176,13 @@ func Preview(o Options) (Result, error) {
 	return h.result, err
 }
 
-// begin locks the data directory, and finds the journals to hand back.
+// begin locks the data directory, and checks that this release can read its queues.
 func begin(o Options) (_ *handBack, lock io.Closer, err error) {
 	if lock, err = queue.LockDir(o.DataPath); err != nil {
 		return nil, nil, fmt.Errorf("lock %s, which a running node uses: %w", o.DataPath, err)
 	}
 	h := &handBack{Options: o, disk: files.On(o.Disk), stage: filepath.Join(o.DataPath, stageDir)}
-	if err := errors.Join(h.findSources(), spool.CheckOn(o.Disk, o.DataPath)); err != nil {
+	if err := spool.CheckOn(o.Disk, o.DataPath); err != nil {
 		return nil, nil, errors.Join(err, lock.Close())
 	}
 	return h, lock, nil
@@ -195,11 +224,26 @@ func (h *handBack) findSources() error {
 // clearStage removes what an interrupted run has left.
 func (h *handBack) clearStage() error {
 	if _, err := h.disk.Stat(filepath.Join(h.DataPath, MarkFile)); err == nil {
-		if err := spool.Unstage(h.queueOptions(), h.stage); err != nil {
+		if err := errors.Join(spool.Unstage(h.queueOptions(), h.stage), h.reinstate()); err != nil {
 			return err
 		}
 	}
 	return h.disk.RemoveAll(h.stage)
+}
+
+// reinstate brings back the journals that an interrupted run has retired, because only a merge of the same parts finds
+// all that the queues have already. One whose place is taken again is dropped: the queues have its messages.
+func (h *handBack) reinstate() error {
+	retired, err := h.disk.List(h.stage)
+	for _, e := range retired {
+		if name, isJournal := strings.CutPrefix(e.Name, retiredPrefix); isJournal && e.IsDir {
+			dir := filepath.Join(h.DataPath, strings.ReplaceAll(name, retiredSeparator, string(filepath.Separator)))
+			if _, missing := h.disk.Stat(dir); errors.Is(missing, fs.ErrNotExist) {
+				err = errors.Join(err, h.disk.Rename(filepath.Join(h.stage, e.Name), dir), h.disk.SyncDir(filepath.Dir(dir)))
+			}
+		}
+	}
+	return err
 }
 
 // withSources calls use while all these journals are open for reading.
@@ -258,15 +302,19 @@ func (h *handBack) commit() error {
 			return err
 		}
 	}
-	if err := h.disk.RemoveAll(h.stage); err != nil {
+	if err := errors.Join(h.disk.Remove(mark), h.disk.SyncDir(h.DataPath)); err != nil {
 		return err
 	}
-	return errors.Join(h.disk.Remove(mark), h.disk.SyncDir(h.DataPath))
+	return h.disk.RemoveAll(h.stage)
 }
 
 // retire renames a journal, so that a crash cannot leave half of it. A damaged one is kept, because it may be repairable.
 func (h *handBack) retire(s *source) error {
-	to := filepath.Join(h.stage, "journal-"+filepath.Base(s.dir))
+	path, err := filepath.Rel(h.DataPath, s.dir)
+	if err != nil {
+		return err
+	}
+	to := filepath.Join(h.stage, retiredPrefix+strings.ReplaceAll(path, string(filepath.Separator), retiredSeparator))
 	if s.damaged {
 		to = filepath.Join(h.DataPath, fmt.Sprintf("nsqmesh.damaged-%s-%d", filepath.Base(s.dir), time.Now().Unix()))
 		h.result.Damaged = append(h.result.Damaged, to)

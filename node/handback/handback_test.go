@@ -80,10 +80,12 @@ func stoppedNode(t *testing.T) string {
 	fillJournal(t, dir, "disk", func(j *journal.Journal) {
 		topic, _ := withChannels(j, journal.Name{Topic: "orders"}, "a", "b")
 		must(t, topic.Publish(numbered(10)))
+		own, _ := withChannels(j, journal.Name{Topic: "orders", Channel: "a"}, "a")
+		must(t, own.Publish(numbered(15)))
 	})
 	fillJournal(t, dir, "fsync", func(j *journal.Journal) {
 		own, _ := withChannels(j, journal.Name{Topic: "orders", Channel: "a"}, "a")
-		must(t, own.Publish(numbered(1, 2, 3))) // a crash has left 3 in the disk queue too
+		must(t, own.Publish(numbered(7, 1, 2, 3))) // a crash has left 3 in the disk queue too
 		topic, cursors := withChannels(j, journal.Name{Topic: "orders"}, "a", "b")
 		must(t, topic.Publish(numbered(11, 12, 13, 90)))
 		taken, err := cursors[1].Take(2)
@@ -94,16 +96,19 @@ func stoppedNode(t *testing.T) string {
 		topic.SetOpen(false)
 		must(t, topic.Publish(numbered(95)))
 		lonely, _ := withChannels(j, journal.Name{Topic: "lonely"})
-		must(t, lonely.Publish(numbered(20, 21)))
+		must(t, lonely.Publish(numbered(20)))
 	})
 	must(t, spool.Open(queue.QueueName("orders", "a"), diskOptions(dir), nil).Close(numbered(3, 4, 5)))
+	sameBatch := numbered(21)
+	sameBatch[0].Timestamp = 20
+	must(t, spool.Open("lonely", diskOptions(dir), nil).Close(sameBatch))
 	must(t, spool.Open(queue.FlightCopiesName("orders", "b"), diskOptions(dir), nil).Close(numbered(6)))
 	return dir
 }
 
 var wantQueues = map[string]string{
 	"orders":                       "95 later",
-	queue.QueueName("orders", "a"): "1 2 3 4 5 10 11 12 13 90 later",
+	queue.QueueName("orders", "a"): "15 7 1 2 3 4 5 10 11 12 13 90 later",
 	queue.QueueName("orders", "b"): "6 10 12 again 13 90 later",
 	"lonely":                       "20 21",
 }
@@ -148,7 +153,7 @@ func wantHandedBack(t *testing.T, dir string) {
 
 func TestEachQueueGetsItsMessagesOnceAndInOrder(t *testing.T) {
 	dir := stoppedNode(t)
-	for _, want := range []int64{15, 0} {
+	for _, want := range []int64{16, 0} {
 		result, err := handBackIn(t.Context(), dir, new(testdisk.Disk))
 		if err != nil || result.Messages != want || result.Deferred != min(want, 3) || result.Retained != 0 {
 			t.Fatalf("got %+v and %v, want %d messages", result, err, want)
@@ -202,6 +207,12 @@ func TestRunThatEndsAtAnyStepIsCompletedByTheNext(t *testing.T) {
 				must(t, os.CopyFS(dir, os.DirFS(original)))
 				failed = false
 				_, runErr := handBackIn(t.Context(), dir, failingFrom(n, &failed, fails))
+				if n%2 == 0 {
+					must(t, Recover(t.Context(), Options{DataPath: dir, Disk: new(testdisk.Disk), Log: quiet}))
+					if left, _ := filepath.Glob(filepath.Join(dir, "nsqmesh.hand*-back")); len(left) > 0 {
+						t.Fatalf("step %d: a start leaves %s", n, left)
+					}
+				}
 				_, markErr := os.Stat(filepath.Join(dir, MarkFile))
 				_, journalErr := os.Stat(filepath.Join(dir, "journal", "fsync"))
 				if runErr == nil {
@@ -227,7 +238,7 @@ func TestJournalIsRetiredOnlyAfterTheQueuesAreSynced(t *testing.T) {
 			unsynced[filepath.Base(dir)] = true
 		case op == testdisk.Sync:
 			delete(unsynced, name)
-		case op == testdisk.Rename && strings.HasPrefix(name, "journal-"):
+		case op == testdisk.Rename && strings.HasPrefix(name, retiredPrefix):
 			maps.DeleteFunc(unsynced, func(name string, _ bool) bool { return strings.Contains(name, "+flight") })
 			if len(unsynced) > 0 {
 				t.Errorf("%s is retired before %v is synced", name, slices.Collect(maps.Keys(unsynced)))

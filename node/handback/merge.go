@@ -2,39 +2,89 @@ package handback
 
 import (
 	"iter"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// merge joins sequences by the time of publishing, and keeps the order within each. A message that several have at their
-// front comes once. So merging the result with the same later parts again changes nothing.
-func merge(parts []messages) messages {
-	return func(yield func(message.Message, error) bool) {
-		err := eachMerged(parts, func(_ int, m message.Message) bool { return yield(m, nil) })
-		if err != nil {
-			yield(message.Message{}, err)
-		}
+// messages is a sequence that may end with an error.
+type messages = iter.Seq2[message.Message, error]
+
+// parts holds the places that have messages of one queue. Their merge keeps the order within each, and has a message
+// only once if several have it at their front. So it changes nothing if disk is itself the merge of the same parts.
+type parts struct {
+	disk messages
+
+	// ahead goes first. It has the channel's own logs, to which a node moves the front of the disk queue.
+	ahead []messages
+
+	// beside is merged with disk by the time of publishing.
+	beside []messages
+}
+
+func (p parts) merged(yield func(message.Message, error) bool) {
+	if err := p.each(func(m message.Message, _ bool) bool { return yield(m, nil) }); err != nil {
+		yield(message.Message{}, err)
 	}
 }
 
-// addsToFirst reports whether the merge of the parts has more than the first part.
-func addsToFirst(parts []messages) (adds bool, err error) {
-	for _, part := range parts[1:] { // most queues have nothing to add, and their own messages need not be read
-		for _, err := range part {
-			if adds = true; err != nil {
-				return false, err
+// addToDisk reports whether the merge has more than the disk queue.
+func (p parts) addToDisk() (adds bool, err error) {
+	if !slices.ContainsFunc(slices.Concat(p.ahead, p.beside), hasAny) { // so the disk queue need not be read
+		return false, nil
+	}
+	err = p.each(func(_ message.Message, onDisk bool) bool {
+		adds = !onDisk
+		return onDisk
+	})
+	return adds, err
+}
+
+// hasAny reports whether a sequence has a message or an error.
+func hasAny(part messages) bool {
+	for range part {
+		return true
+	}
+	return false
+}
+
+// each calls yield with each message of the merge, until that returns false.
+func (p parts) each(yield func(m message.Message, onDisk bool) bool) error {
+	var fronts []*front
+	for _, part := range slices.Concat(p.ahead, []messages{p.disk}, p.beside) {
+		next, stop := iter.Pull2(part)
+		defer stop()
+		f := &front{next: next}
+		if err := f.advance(); err != nil {
+			return err
+		}
+		fronts = append(fronts, f)
+	}
+	disk := len(p.ahead)
+	for {
+		var first *front
+		for i, f := range fronts {
+			if f.exists && (first == nil || f.precedes(first)) {
+				if first = f; i < disk {
+					break
+				}
 			}
-			break
+		}
+		if first == nil {
+			return nil
+		}
+		m := first.Message
+		if !yield(m, fronts[disk].is(m)) {
+			return nil
+		}
+		for _, f := range fronts {
+			if f.is(m) {
+				if err := f.advance(); err != nil {
+					return err
+				}
+			}
 		}
 	}
-	if adds {
-		adds = false
-		err = eachMerged(parts, func(part int, _ message.Message) bool {
-			adds = part > 0
-			return !adds
-		})
-	}
-	return adds, err
 }
 
 // front is the next message of a part.
@@ -53,34 +103,7 @@ func (f *front) is(m message.Message) bool {
 	return f.exists && f.ID == m.ID && f.Timestamp == m.Timestamp && f.Body == m.Body
 }
 
-// eachMerged calls yield with each message of the merge and the first part that has it, until yield returns false.
-func eachMerged(parts []messages, yield func(part int, m message.Message) bool) error {
-	fronts := make([]front, len(parts))
-	for i, part := range parts {
-		next, stop := iter.Pull2(part)
-		defer stop()
-		fronts[i].next = next
-		if err := fronts[i].advance(); err != nil {
-			return err
-		}
-	}
-	for {
-		oldest := -1
-		for i := range fronts {
-			if fronts[i].exists && (oldest < 0 || fronts[i].Timestamp < fronts[oldest].Timestamp) {
-				oldest = i
-			}
-		}
-		if oldest < 0 || !yield(oldest, fronts[oldest].Message) {
-			return nil
-		}
-		m := fronts[oldest].Message
-		for i := range fronts {
-			if fronts[i].is(m) {
-				if err := fronts[i].advance(); err != nil {
-					return err
-				}
-			}
-		}
-	}
+// precedes goes by the id within a batch, whose messages have the same time.
+func (f *front) precedes(other *front) bool {
+	return f.Timestamp < other.Timestamp || (f.Timestamp == other.Timestamp && f.ID < other.ID)
 }

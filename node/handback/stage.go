@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"iter"
 	"slices"
 	"time"
 
@@ -73,25 +72,28 @@ func (h *handBack) stageQueue(ctx context.Context, o *spool.Options, topic, chan
 	if err := errors.Join(ctx.Err(), q.Repair()); err != nil {
 		return err
 	}
-	parts := []messages{q.Messages()}
+	p := parts{disk: q.Messages()}
 	for _, t := range logs {
-		if owner := t.Name().Channel; owner == "" || owner == channel {
-			parts = append(parts, h.counted(ctx, messagesOf(t, channel)))
+		switch t.Name().Channel {
+		case "":
+			p.beside = append(p.beside, h.counted(ctx, messagesOf(t, channel)))
+		case channel:
+			p.ahead = append(p.ahead, h.counted(ctx, messagesOf(t, channel)))
 		}
 	}
 	if channel != "" {
 		copies := spool.Stopped{Name: queue.FlightCopiesName(topic, channel), Options: o}
-		parts = append(parts, copies.Messages())
+		p.beside = append(p.beside, copies.Messages())
 		h.merged = append(h.merged, copies)
 	}
 	before := h.result
-	gains, err := addsToFirst(parts)
+	gains, err := p.addToDisk()
 	h.result.Messages, h.result.Deferred = before.Messages, before.Deferred // that was only a look
 	if !gains || err != nil {
 		return err
 	}
 	h.staged = append(h.staged, q)
-	return q.Stage(h.stage, merge(parts))
+	return q.Stage(h.stage, p.merged)
 }
 
 var errEnough = errors.New("no more messages are wanted")
@@ -130,6 +132,3 @@ func (h *handBack) counted(ctx context.Context, from messages) messages {
 		}
 	}
 }
-
-// messages is a sequence that may end with an error.
-type messages = iter.Seq2[message.Message, error]
