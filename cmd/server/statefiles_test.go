@@ -58,9 +58,9 @@ var smallFiles = []struct {
 	{pattern: "journal/replicas/*/group.copy", want: reports},
 }
 
-// otherFiles matches the files that no start reads, and those of the lease and the storage engines, which have their own
-// tests of damage.
-var otherFiles = regexp.MustCompile(`^nsqmesh\.(addr|probe|sync-probe|space-probe|discarded|lock|owner)$|\.(diskqueue\.\w+|due)\.dat$|` +
+// otherFiles matches the files that no start reads, and those of the lease, a hand-back and the storage engines, which have their own
+// tests.
+var otherFiles = regexp.MustCompile(`^nsqmesh\.(addr|probe|sync-probe|space-probe|discarded|lock|owner|hand-back|handing-back)$|\.(diskqueue\.\w+|due)\.dat$|` +
 	`^raft/(raft\.db|snapshots/)|^journal/.*/(log/|snapshots/|data/|spare$)`)
 
 var damages = []struct {
