@@ -185,12 +185,23 @@ func TestFullDiskRejectsDurableMessagesAndRecovers(t *testing.T) {
 	if status != http.StatusServiceUnavailable || acknowledged < 50 {
 		t.Errorf("after %d messages /pub says %d %s", acknowledged, status, answer)
 	}
+	// So far only large messages are refused, and any file that the journal frees may end that.
+	if err := os.WriteFile(filepath.Join(dir, "filler"), make([]byte, 8<<20), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	testkit.Wait(t, "the refusal of a small message", func() bool {
+		status, _ := request(http.MethodPost, node.nsqd("/pub?topic=orders"), strings.NewReader("x"))
+		if status == http.StatusOK {
+			acknowledged++
+		}
+		return status == http.StatusServiceUnavailable
+	})
 	if status, answer := request(http.MethodGet, node.nsqd("/ping"), nil); status != http.StatusInternalServerError ||
 		!strings.Contains(answer, "disk is nearly full") {
 		t.Errorf("/ping: %d %s", status, answer)
 	}
 	producer := testkit.Dial(t, node.addr.TCP)
-	producer.Send("PUB orders\n\x00\x10\x00\x00" + strings.Repeat("x", 1<<20)) // a small one may still fit
+	producer.Send("PUB orders\n\x00\x00\x00\x01x")
 	if a := producer.Answer(); !strings.HasPrefix(a, "E_PUB_FAILED PUB failed") || !strings.Contains(a, "disk is nearly full") {
 		t.Errorf("PUB: %s", a)
 	}
