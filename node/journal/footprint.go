@@ -97,13 +97,6 @@ func (r *Replica) hurryIfDue() {
 	}
 }
 
-// hurryIfSmall has the next round follow at once if the files are small, because this one has prepared work for it.
-func (r *Replica) hurryIfSmall() {
-	if r.hasSmallFiles() {
-		sleep.Signal(r.hurry)
-	}
-}
-
 // isAhead reports whether the writer has to wait for the maintainer.
 func (r *Replica) isAhead() bool {
 	r.mu.Lock()

@@ -76,7 +76,7 @@ func flow(t *testing.T, j *Journal, disk *simdisk.Disk, batchBytes int) (most in
 func TestJournalStaysSmallAtAnyRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := newScaledDisk(100<<30, time.Millisecond)
-		if most := flow(t, disk.open(t), disk.Disk, 1<<20); most > 56<<20 {
+		if most := flow(t, disk.open(t), disk.Disk, 1<<20); most > 48<<20 {
 			t.Errorf("it has taken %d MB", most>>20)
 		}
 	})
@@ -85,7 +85,7 @@ func TestJournalStaysSmallAtAnyRate(t *testing.T) {
 func TestJournalFitsItsFilesToASmallDisk(t *testing.T) {
 	for _, batchBytes := range []int{256 << 10, 4 << 20} {
 		inBubble(t, fmt.Sprint(batchBytes), func(t *testing.T) {
-			disk := newScaledDisk(24<<20, time.Millisecond)
+			disk := newScaledDisk(18<<20, time.Millisecond)
 			j := disk.open(t)
 			if flow(t, j, disk.Disk, batchBytes); j.Stats().Failures > 0 {
 				t.Errorf("%d writes have failed", j.Stats().Failures)

@@ -224,7 +224,11 @@ func (k *maintainer) round(ctx context.Context) (pause time.Duration, next time.
 	if !begin.Before(k.nextSnapshotAt) {
 		busy, err = k.freeSpace(ctx, u)
 	}
-	k.setPace(u.written)
+	if k.snapshotsDue > 0 && k.hasSmallFiles() && !time.Now().Before(k.nextSnapshotAt) {
+		sleep.Signal(k.hurry) // a tidying frees its files only in the end, so the writer has to wait for all of it
+	} else {
+		k.setPace(u.written)
+	}
 	k.keepSpare(u.total, k.largestFile)
 	if isFollower := k.journal() == nil; isFollower && u.small < fewSmallRuns {
 		k.files.SpareCache() // evicts the log from the page cache, since no delivery or merge will read it soon
@@ -526,7 +530,6 @@ func (k *maintainer) tidy(ctx context.Context, u fileUsage) error {
 	if more {
 		k.nextTidyCheck = time.Now().Add(tidyDelay)
 	}
-	k.hurryIfSmall()
 	return errors.Join(err, failed)
 }
 
@@ -552,14 +555,17 @@ func (k *maintainer) save(u fileUsage, keep int64) (saved bool, err error) {
 		k.nextSnapshotAt = time.Now().Add(tidyDelay)
 		return false, wrap("save a snapshot", err)
 	}
-	k.hurryIfSmall() // to remove the files that this snapshot frees
 	if k.writtenAtSave = u.written; len(snapshots) < 2 {
 		return true, nil
 	}
 	for _, old := range snapshots[2:] {
 		err = errors.Join(err, k.files.RemoveSnapshot(old))
 	}
-	return true, errors.Join(err, k.files.Compact(snapshots[1].Index, keep))
+	err = errors.Join(err, k.files.Compact(snapshots[1].Index, keep))
+	if err == nil && k.hasSmallFiles() { // the next round would come a whole file later
+		_, err = k.removeUnneeded(u)
+	}
+	return true, err
 }
 
 func wrap(attempt string, err error) error {
