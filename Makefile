@@ -35,7 +35,7 @@ NODES ?= 3
 SECONDS_OF_FAULTS ?= 60
 SEED ?= 0
 FAULTS ?= all
-SETTING ?= memory
+SETTING ?= default
 OTHER ?=
 MATRIX_SECONDS ?= 60
 
@@ -197,7 +197,7 @@ upgrade: build releases ## upgrade a mesh of the last release and roll it back, 
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE) -run '^TestRelease' -releases=$(CURDIR)/bin/releases -current=$(CURDIR)/$(BIN)
 
 .PHONY: conformance
-conformance: build ## replay the transcripts of stock NSQ for memory, fsync and replicas=3; FLAGS=-all for every case on replicas (cmd/conformance/README.md)
+conformance: build ## replay the transcripts of stock NSQ for the default, memory and replicas=3; FLAGS=-all for every case on replicas (cmd/conformance/README.md)
 	cd cmd/conformance && go test . && go run . -bin=$(CURDIR)/$(BIN) $(FLAGS)
 
 ##@ Longer searches for faults

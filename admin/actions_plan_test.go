@@ -36,7 +36,7 @@ func TestPreviewSaysWhatIsLostAndChangesNothing(t *testing.T) {
 		"empty a topic": {Action{Kind: EmptyTopic, Nodes: []string{"n2"}}, nil,
 			"this drops 1,000 messages of topic-1: 1,000 waiting | the channels keep 116 messages: to drop those, empty topic-1/a and topic-1/b#ephemeral"},
 		"drop all that wait": {Action{Kind: DropWaiting, Channel: "a", Nodes: []string{"n1"}}, nil, "this drops 100 messages of topic-1/a: 100 waiting"},
-		"move":               {Action{Kind: MoveWaiting, Channel: "a", To: "other"}, policy.Policy{"durability": "fsync"}, "other stores the messages less safely than topic-1"},
+		"move":               {Action{Kind: MoveWaiting, Channel: "a", To: "other"}, policy.Policy{"replicas": "3"}, "other stores the messages less safely than topic-1"},
 		"drain": {Action{Kind: DrainNode, Nodes: []string{"n2"}}, nil,
 			"ephemeral topics and channels are not moved: the node drops their 5 messages when it stops"},
 		"forget":    {Action{Kind: ForgetNode, Nodes: []string{"n3"}}, nil, "messages on n3 could not be counted"},

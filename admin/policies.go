@@ -17,6 +17,9 @@ import (
 type policyAnswer struct {
 	Rules policy.Rules `json:"rules"`
 
+	// Defaults is empty if the node has release 1.2, which keeps topics in memory by default.
+	Defaults policy.Policy `json:"defaults"`
+
 	// Homes has the status of each topic's home, by topic.
 	Homes map[string]api.Home `json:"homes"`
 
@@ -100,6 +103,9 @@ func (s *Safeties) reportedSettings(topic, channel string) (all []policy.Effecti
 	nodesWith = map[policy.Effective][]string{}
 	for m, answer := range s.policies.answered() {
 		for _, e := range policy.NewRules(answer.Rules).EffectiveForChannel(topic, channel) {
+			if e.Source == policy.Default && len(answer.Defaults) == 0 {
+				continue
+			}
 			if nodesWith[e] == nil {
 				all = append(all, e)
 			}

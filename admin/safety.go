@@ -44,7 +44,7 @@ type Safety struct {
 	LessSafe int64 `json:"less_safe"`
 
 	// WeakerOn names the nodes that have the topic and keep it less safely, because they are stock
-	// nsqds or by their config files.
+	// nsqds, by their config files, or by the default of an earlier release.
 	WeakerOn []string `json:"weaker_on"`
 
 	// Home is null unless the policy has key, dedupe, replace, unique, schedule or home.
@@ -166,6 +166,11 @@ type Safeties struct {
 	// a nil entry.
 	otherRules map[string]policy.Rules
 
+	// hasDefaults is set if this node makes topics durable without a policy. withoutDefaults names the
+	// nodes that do not, which are stock nsqds and those of release 1.2.
+	hasDefaults     bool
+	withoutDefaults map[string]bool
+
 	// journals has each replicated journal once, as its leader reports it.
 	journals []api.Journal
 
@@ -184,7 +189,7 @@ type Safeties struct {
 // members. It notes the members whose policies differ from this node's. Naming a topic fetches only its policies, which
 // needs fewer rights.
 func (a *Admin) fetchDurability(ctx context.Context, members memberList, topic string) *Safeties {
-	s := &Safeties{members: members, otherRules: map[string]policy.Rules{}}
+	s := &Safeties{members: members, otherRules: map[string]policy.Rules{}, withoutDefaults: map[string]bool{}}
 	var asked sync.WaitGroup
 	asked.Go(func() {
 		s.policies = askAll[policyAnswer](ctx, a, members.withoutStock(), "/policy"+Query("topic", topic))
@@ -197,7 +202,7 @@ func (a *Admin) fetchDurability(ctx context.Context, members memberList, topic s
 			s.rulesForbidden = nodehttp.Forbidden(r.err)
 			s.rulesKnown = r.err == nil || hasStatus(r.err, http.StatusNotFound) // a stock nsqd has no policies
 			if r.err == nil {
-				s.rules = policy.NewRules(r.value.Rules)
+				s.rules, s.hasDefaults = policy.NewRules(r.value.Rules), len(r.value.Defaults) > 0
 			}
 		}
 	}
@@ -206,10 +211,11 @@ func (a *Admin) fetchDurability(ctx context.Context, members memberList, topic s
 		if rules := policy.NewRules(answer.Rules); !slices.EqualFunc(rules, s.rules, sameRule) {
 			s.otherRules[m.Name] = rules
 		}
+		s.withoutDefaults[m.Name] = len(answer.Defaults) == 0
 	}
 	for _, m := range members {
 		if m.Stock {
-			s.otherRules[m.Name] = nil
+			s.otherRules[m.Name], s.withoutDefaults[m.Name] = nil, true
 		}
 	}
 	for _, answer := range s.replicas.answered() {
@@ -231,7 +237,7 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 	if !s.rulesKnown {
 		return Safety{WeakerOn: []string{}}
 	}
-	limits := s.index.For(topic)
+	limits := s.limitsOf(topic)
 	status := s.homeStatus(topic)
 	limits.Home = cmp.Or(policy.ParseHome(status.At), limits.Home) // if no node reports a home yet, the policy may name it
 	safety := Safety{
@@ -243,7 +249,7 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 		safety.Home.Waits = status.Waits
 	}
 	for _, node := range nodes {
-		if rules, differs := s.otherRules[node]; differs && limits.Durable() && rules.For(topic).Safety() < limits.Safety() {
+		if s.safetyOn(node, topic, limits) < limits.Safety() {
 			safety.WeakerOn = append(safety.WeakerOn, node)
 		}
 	}
@@ -252,6 +258,25 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 		safety.Copies, safety.CopyState = s.worstReplicas(limits.Replicas, limits.Home, nodes)
 	}
 	return safety
+}
+
+// limitsOf returns the effective policy of a topic on this node.
+func (s *Safeties) limitsOf(topic string) policy.Limits {
+	if !s.hasDefaults {
+		return s.index.For(topic).WithoutDefault()
+	}
+	return s.index.For(topic)
+}
+
+// safetyOn returns how safely a node stores a topic whose limits on this node are l.
+func (s *Safeties) safetyOn(node, topic string, l policy.Limits) policy.Safety {
+	if rules, differs := s.otherRules[node]; differs {
+		l = rules.For(topic)
+	}
+	if s.withoutDefaults[node] {
+		l = l.WithoutDefault()
+	}
+	return l.Safety()
 }
 
 // worstReplicas returns the in-sync replicas and the state of the worst journal that a topic uses, or -1 if they are

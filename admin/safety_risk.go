@@ -324,7 +324,7 @@ func (r *Risk) advise() (all []string) {
 		}
 	}
 	if len(volatile) > 0 {
-		all = append(all, fmt.Sprintf("Publish the lost messages again if you can. `nsqmesh policy change %s durability=disk` keeps them through the next crash.", volatile[0]))
+		all = append(all, fmt.Sprintf("Publish the lost messages again if you can. `nsqmesh policy change %s durability=fsync` keeps them through the next crash.", volatile[0]))
 	}
 	return all
 }

@@ -252,3 +252,15 @@ func TestRecoveryOfAJournalIsAdvisedOnlyIfNoStartHelps(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyNodesWithTheDefaultAreShownAsDurable(t *testing.T) {
+	for _, c := range []struct {
+		hasDefaults bool
+		want        string
+	}{{true, "partly fsync [old]"}, {false, "memory []"}} {
+		s := &Safeties{rulesKnown: true, index: policy.NewIndex(nil), hasDefaults: c.hasDefaults, withoutDefaults: map[string]bool{"old": true}}
+		if got := s.of("orders", []string{"new", "old"}); fmt.Sprint(got.Label(), " ", got.WeakerOn) != c.want {
+			t.Errorf("got %+v, want %s", got, c.want)
+		}
+	}
+}

@@ -34,7 +34,7 @@ func (sums *aggregator) addUncountedMoves(s *MeshState) {
 		return
 	}
 	for name, row := range sums.topics {
-		limits, stores := s.durability.index.For(name), s.Uncounted
+		limits, stores := s.durability.limitsOf(name), s.Uncounted
 		if limits.Replicas <= fewestReplicas {
 			stores = stores.Queues()
 		}

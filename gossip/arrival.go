@@ -35,6 +35,9 @@ type arrival struct {
 	// may then join an established mesh that contacts it, which a new node otherwise refuses.
 	isSeed atomic.Bool
 
+	// isOnlySeed is set if besides that it has no other seed, and remembers no member.
+	isOnlySeed atomic.Bool
+
 	// invited is the final id of a mesh that this node has itself dialled, and so may join, or 0.
 	invited atomic.Uint64
 
@@ -165,6 +168,10 @@ func (m *Mesh) Arrived() error {
 	return cmp.Or(m.arrival.refusal(), errUnheard)
 }
 
+// IsOnlySeed reports whether this node has found that its seeds name only itself, so that it has no
+// mesh to join.
+func (m *Mesh) IsOnlySeed() bool { return m.arrival.isOnlySeed.Load() }
+
 // decideIfFirst decides whether a node without peers is the first of its mesh. A seed or a former member is the first if
 // all other addresses refuse connections. Silent hosts prove nothing, so then the node waits for aloneAfter.
 func (j *joiner) decideIfFirst(addresses []netip.AddrPort) {
@@ -189,6 +196,7 @@ func (j *joiner) decideIfFirst(addresses []netip.AddrPort) {
 		j.log.Warn("no other node answers, going on as the first node of the mesh: if there are others, check --gossip-seed")
 	}
 	a.isSeed.Store(self)
+	a.isOnlySeed.Store(self && len(addresses) == 1 && a.resolved.Load())
 	a.done.Store(true)
 }
 

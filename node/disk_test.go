@@ -22,6 +22,7 @@ func newNodeWithFullDisk(t *testing.T) *testNode {
 		noError(t, o.Queues.Load())
 	})
 	n.broker = n.o.Queues.Broker
+	n.configure(inMemory)
 	return n
 }
 
@@ -85,7 +86,7 @@ func TestRescueGoesByTheVitalsOfItsTarget(t *testing.T) {
 		"no answer":    {free: gb, err: context.DeadlineExceeded},
 	} {
 		runInBubble(t, name, func(t *testing.T) {
-			from := meshOf(t, nil, with("a"), with("a"))[0]
+			from := meshOf(t, inMemory, with("a"), with("a"))[0]
 			from.put(t, "t", "x")
 			from.disk.failsWrites.Store(true)
 			from.broker.Save()

@@ -39,6 +39,7 @@ func TestOnlyASidecarMovesAbandonedJobsAtOnce(t *testing.T) {
 	} {
 		runInBubble(t, name, func(t *testing.T) {
 			from, to := newNode(t, 1, func(o *Options) { o.Sidecar = c.sidecar }), newNode(t, 2)
+			from.configure(inMemory)
 			worker := subscribe(t, from.channel(t, "t", "a"))
 			from.put(t, "t", "x")
 			take(worker)
@@ -81,7 +82,7 @@ func fillTopics(t *testing.T, all []*testNode, n int) {
 func TestStalledTargetCostsADrainOneTimeout(t *testing.T) {
 	for name, fill := range manyQueues {
 		runInBubble(t, name, func(t *testing.T) {
-			all := meshOf(t, nil, holder{}, holder{}, holder{})
+			all := meshOf(t, inMemory, holder{}, holder{}, holder{})
 			fill(t, all, 40)
 			d, streams := startDrainer(t, all...)
 			streams.after = func(target string) error {
@@ -109,7 +110,7 @@ func TestDrainLeavesASilentTargetOnlyForAnother(t *testing.T) {
 		"the other is full": {nodes: 3, receiver: 1, refusal: queue.ErrFull},
 	} {
 		runInBubble(t, name, func(t *testing.T) {
-			all := meshOf(t, nil, []holder{with("a"), with("a"), {}}[:c.nodes]...)
+			all := meshOf(t, inMemory, []holder{with("a"), with("a"), {}}[:c.nodes]...)
 			all[c.nodes-1].broker.Refuse(c.refusal)
 			all[0].put(t, "t", "x")
 			d, streams := startDrainer(t, all...)

@@ -157,8 +157,16 @@ func must(t *testing.T, err error) {
 	}
 }
 
+// newMemoryNode returns a node whose topics are in memory, so that a drain moves them channel by channel.
+func newMemoryNode(t *testing.T, number int) *testNode {
+	t.Helper()
+	n := newNode(t, number)
+	n.configure(inMemory)
+	return n
+}
+
 func TestDrainWaitsForConsumers(t *testing.T) {
-	a, b := newNode(t, 1), newNode(t, 2)
+	a, b := newMemoryNode(t, 1), newMemoryNode(t, 2)
 	c := a.channel(t, "t", "c")
 	s := subscribe(t, c)
 	a.put(t, "t", "1", "2", "3")
@@ -199,7 +207,7 @@ func TestDrainSaysThatItWaitsForReplicas(t *testing.T) {
 
 func TestDrainTransfersUnfinishedMessagesAtTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := newNode(t, 1), newNode(t, 2)
+		a, b := newMemoryNode(t, 1), newMemoryNode(t, 2)
 		s := subscribe(t, a.channel(t, "t", "c"))
 		a.put(t, "t", "1", "2")
 		got := s.Take(make([]message.Message, 0, 10))
@@ -288,7 +296,7 @@ func TestANodeLeavesWhenItIsDrained(t *testing.T) {
 }
 
 func TestTransferFailsOverToNextNode(t *testing.T) {
-	a, b, c := newNode(t, 1), newNode(t, 2), newNode(t, 3)
+	a, b, c := newMemoryNode(t, 1), newMemoryNode(t, 2), newMemoryNode(t, 3)
 	a.channel(t, "t", "c")
 	for range 2500 {
 		a.put(t, "t", "x")
@@ -313,7 +321,7 @@ func TestTransferFailsOverToNextNode(t *testing.T) {
 
 func TestALostAnswerMakesADuplicateAndLosesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, b := newNode(t, 1), newNode(t, 2)
+		a, b := newMemoryNode(t, 1), newMemoryNode(t, 2)
 		a.channel(t, "t", "c")
 		a.put(t, "t", "1", "2")
 		d, r := startDrainer(t, a, b)
@@ -335,7 +343,7 @@ func TestALostAnswerMakesADuplicateAndLosesNothing(t *testing.T) {
 
 func TestDrainWithoutOtherNodesKeepsMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newNode(t, 1)
+		a := newMemoryNode(t, 1)
 		s := subscribe(t, a.channel(t, "t", "c"))
 		d, _ := startDrainer(t, a)
 		a.put(t, "t", "1", "2")

@@ -46,10 +46,11 @@ func wantToStay(t *testing.T, d *Drainer, why string) {
 
 // storages are the ways in which a drain finds messages stored: under one policy, which another may have replaced since.
 var storages = map[string][2]policy.Policy{
-	"memory":            {nil, nil},
-	"durable":           {onDisk, onDisk},
-	"no longer durable": {onDisk, nil},
-	"newly durable":     {nil, onDisk},
+	"memory":                    {nil, nil},
+	"durable":                   {onDisk, onDisk},
+	"no longer durable":         {onDisk, inMemory},
+	"the target chooses memory": {nil, inMemory},
+	"newly durable":             {nil, onDisk},
 }
 
 func TestDrainTakesEveryStateOfEveryQueueAlong(t *testing.T) {
@@ -142,7 +143,8 @@ func TestFailedDrainLeavesItsMessagesToConsumers(t *testing.T) {
 func TestDrainNeedsATargetThatKeepsMessagesAsWell(t *testing.T) {
 	retaining := policy.Policy{"durability": "disk", "retain": "1h"}
 	for why, policies := range map[string][2]policy.Policy{
-		"the target has only memory":  {onDisk, nil},
+		"the target has only memory":  {onDisk, inMemory},
+		"the target chooses memory":   {nil, inMemory},
 		"the target would not sync":   {fsynced, onDisk},
 		"the target has no journal":   {onDisk, replicated},
 		"the target keeps no history": {retaining, onDisk},

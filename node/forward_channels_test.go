@@ -171,7 +171,7 @@ func TestCancelledDrainLetsNoLaterStopSpreadAChannel(t *testing.T) {
 }
 
 func TestDrainedBacklogOfAPausedTopicReachesEveryChannel(t *testing.T) {
-	for name, p := range map[string]policy.Policy{"plain": nil, "no relay": noRelay, "durable": {"durability": "disk"}} {
+	for name, p := range map[string]policy.Policy{"plain": nil, "memory": inMemory, "no relay": noRelay, "durable": {"durability": "disk"}} {
 		runInBubble(t, name, func(t *testing.T) {
 			all := meshOf(t, p, with("a", "b", "c"), with("a"))
 			all[0].broker.FindTopic("t").Pause(true)
@@ -186,7 +186,7 @@ func TestDrainedBacklogOfAPausedTopicReachesEveryChannel(t *testing.T) {
 
 func TestPassedOnMessagesBringNoDeletedChannelBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all := meshOf(t, nil, with("a", "b"), with("a"))
+		all := meshOf(t, inMemory, with("a", "b"), with("a"))
 		from, to := all[0], all[1]
 		from.broker.FindTopic("t").Pause(true)
 		from.put(t, "t", "backlog")
@@ -207,16 +207,19 @@ func TestPassedOnMessagesBringNoDeletedChannelBack(t *testing.T) {
 }
 
 func TestBacklogOfTheTargetReachesAllChannelsThatItGets(t *testing.T) {
-	for _, drains := range []bool{false, true} {
-		synctest.Test(t, func(t *testing.T) {
-			all := meshOf(t, nil, holder{}, holder{})
+	for name, c := range map[string]struct {
+		policy policy.Policy
+		drains bool
+	}{"a forward": {}, "a forward to memory": {policy: inMemory}, "a drain": {drains: true}, "a drain to memory": {inMemory, true}} {
+		runInBubble(t, name, func(t *testing.T) {
+			all := meshOf(t, c.policy, holder{}, holder{})
 			from, to := all[0], all[1]
 			to.neighbour.set(from)
 			to.put(t, "t", "waits", "too")
 			from.channel(t, "t", "a")
 			from.channel(t, "t", "b")
 			from.mesh.streams.before = func(string) error { time.Sleep(time.Millisecond); return nil }
-			if drains {
+			if c.drains {
 				from.put(t, "t", "x")
 				d, _ := startDrainer(t, all...)
 				noError(t, d.Drain(quickDrain))

@@ -342,7 +342,7 @@ func TestPublishThatAwaitsAHandoverGoesHomeIfReplaceIsSetAgain(t *testing.T) {
 
 func TestHomeGoesOnUntilItIsSafer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		away, home, _ := awayAndHome(t, policy.Policy{"key": "topic"})
+		away, home, _ := awayAndHome(t, policy.Policy{"key": "topic", "durability": "disk"})
 		away.put(t, "t", "x")
 		var free atomic.Int64
 		*home.o.Disk = *NewDisk(func() (int64, int64) { return free.Load(), 1 << 30 })

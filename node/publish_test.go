@@ -71,6 +71,7 @@ var (
 )
 
 var (
+	inMemory   = policy.Policy{"durability": "memory"}
 	onDisk     = policy.Policy{"durability": "disk"}
 	fsynced    = policy.Policy{"durability": "fsync"}
 	replicated = policy.Policy{"replicas": "3"}
@@ -197,6 +198,7 @@ func TestPassedOnBatchFailsIfNoTargetIsLeftToAsk(t *testing.T) {
 	for name, d := range detours {
 		runInBubble(t, name, func(t *testing.T) {
 			from, to := d.pair(t)
+			synctest.Wait() // for the choice of a home, which a node that drains would not become
 			targetDrains.set(from, to, true)
 			to.registry.SetDraining(true)
 			syncRegistries(t, from, to)
@@ -241,7 +243,7 @@ func TestTargetDeclinesWhatItMustNotStore(t *testing.T) {
 	safety := policy.Safety(policy.OnDisk)
 	for why, prepare := range map[string]func(*testing.T, *testNode, *transfer.Batch){
 		"a later message is too big": func(_ *testing.T, n *testNode, _ *transfer.Batch) { n.o.MaxMsgSize = 1 },
-		"it has only memory":         func(_ *testing.T, _ *testNode, b *transfer.Batch) { b.Safety = safety },
+		"it has only memory":         func(_ *testing.T, n *testNode, b *transfer.Batch) { n.configure(inMemory); b.Safety = safety },
 		"it would not sync": func(_ *testing.T, n *testNode, b *transfer.Batch) {
 			n.configure(onDisk)
 			b.Safety = safety + 1

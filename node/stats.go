@@ -31,7 +31,7 @@ func (n *Node) moveOf(stats *api.Topic) *api.Move {
 	if progress := n.mover.Progress(stats.Name); progress != nil {
 		return progress
 	}
-	if p := t.Policy(); !homeOf(p).IsZero() && p.HomeSafety < p.Safety() {
+	if p := t.Policy(); !homeOf(p).IsZero() && p.HomeSafety < n.peers.SafetyOn(p.Home.ID, *p) {
 		return cmp.Or(move.Obstacle(n.homes.Obstacle(stats.Name)), &api.Move{})
 	}
 	notInFlight := stats.LessSafe

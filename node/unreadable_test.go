@@ -92,7 +92,7 @@ func TestARaiseReachesAQueueThatBecomesReadable(t *testing.T) {
 func TestAPreviewNamesANodeWhoseReadsFailAndCountsTheRest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, 1)
-		setPolicy(t, n, n, "jobs.stored", fsynced)
+		setPolicy(t, n, n, "jobs.loaded", inMemory)
 		for _, topic := range []string{"jobs.stored", "jobs.loaded"} {
 			n.channel(t, topic, "c")
 			n.put(t, topic, "x")

@@ -36,7 +36,11 @@ func (p *Pages) policies(v *visit) error {
 }
 
 // meshSource is the Source of the policies that can be edited here.
-const meshSource = "mesh"
+// The sources of a setting, besides a config file.
+const (
+	meshSource    = "mesh"
+	defaultSource = "default"
+)
 
 // patternLink returns the URL that lists the topics that match a pattern.
 func (p *Pages) patternLink(pattern string) string {
@@ -55,6 +59,10 @@ func policySource(source string, nodes []string) string {
 		return "the mesh, so far on " + joinNames(nodes)
 	case source == meshSource:
 		return "the mesh"
+	case source == defaultSource && len(nodes) > 0:
+		return "the default, on " + joinNames(nodes)
+	case source == defaultSource:
+		return "the default"
 	case len(nodes) > 0:
 		return "the config file of " + joinNames(nodes)
 	}

@@ -19,7 +19,7 @@ const differences = "differences.md"
 func main() {
 	var cfg settings
 	bin := flag.String("bin", "", "`path` of the nsqmesh to test")
-	names := flag.String("targets", "memory,fsync,replicas", "`names` of the settings to test, separated by commas")
+	names := flag.String("targets", "default,memory,replicas", "`names` of the settings to test, separated by commas")
 	stock := flag.Bool("stock", false, "test nsqd and nsqlookupd on PATH instead")
 	flag.BoolVar(&cfg.record, "record", false, "with -stock, rewrite the expectations that do not hold")
 	only := flag.String("only", "", "run the cases whose names match this `regexp`, even flaws and differences")

@@ -123,8 +123,8 @@ func TestDifferencesNameCasesAndTargets(t *testing.T) {
 			t.Error(err)
 		}
 		for _, name := range of {
-			if !slices.ContainsFunc(targets, func(x target) bool { return x.name == name && x.policy != "" }) {
-				t.Errorf("%q is no target with a policy", name)
+			if !slices.ContainsFunc(targets, func(x target) bool { return x.name == name && name != "memory" }) {
+				t.Errorf("%q is no durable target", name)
 			}
 		}
 	}

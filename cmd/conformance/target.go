@@ -29,8 +29,8 @@ type target struct {
 }
 
 var targets = []target{
-	{name: "memory"},
-	{name: "fsync", policy: `durability = "fsync"`},
+	{name: "default"},
+	{name: "memory", policy: `durability = "memory"`},
 	{name: "replicas", policy: "replicas = 3", peers: 2},
 }
 

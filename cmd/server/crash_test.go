@@ -7,7 +7,9 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -29,7 +31,9 @@ func TestOverviewAndChannelPageShowTheLossOfACrash(t *testing.T) {
 			return nil
 		})
 	}
-	nodes := servertest.StartMesh(t, 2)
+	nodes := servertest.StartMesh(t, 2, func(o *server.Options) {
+		o.Policies = []policy.Rule{{Pattern: "jobs", Policy: policy.Policy{"durability": "memory"}, Source: policy.File}}
+	})
 	victim, observer := nodes[0], nodes[1]
 	await("POST", victim.HTTP+"/mpub?topic=jobs", "OK")
 	await("POST", victim.HTTP+"/channel/create?topic=jobs&channel=c", "")

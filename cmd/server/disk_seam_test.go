@@ -38,8 +38,8 @@ func startOnDisk(t *testing.T, opts Options, disk files.System) (s *Server, stop
 }
 
 // A part that is not given the node's disk falls back to the real one. This node has no disk queue and no catalog group, whose libraries
-// open real files.
-func TestNodeOnAnotherDiskLeavesTheRealDirectoryEmpty(t *testing.T) {
+// open real files. A lock is always the operating system's.
+func TestNodeOnAnotherDiskLeavesOnlyItsLockInTheRealDirectory(t *testing.T) {
 	opts, disk := loopback(t), files.On(simdisk.New(rand.New(rand.NewPCG(1, 1))))
 	s, stop := startOnDisk(t, opts, disk)
 	for _, name := range []string{AddressFile, "nsqmesh.events"} {
@@ -56,7 +56,7 @@ func TestNodeOnAnotherDiskLeavesTheRealDirectoryEmpty(t *testing.T) {
 		t.Errorf("got %+v, %v, want at least %d bytes", use, err, ballast)
 	}
 	stop()
-	if found, err := os.ReadDir(opts.DataPath); err != nil || len(found) > 0 {
+	if found, err := os.ReadDir(opts.DataPath); err != nil || len(found) != 1 || found[0].Name() != "nsqmesh.lock" {
 		t.Errorf("the real directory has %v, %v", found, err)
 	}
 }

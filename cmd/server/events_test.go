@@ -89,6 +89,7 @@ func TestEachChangeIsTheSameEventThroughEveryPort(t *testing.T) {
 	a, b := startPair(t)
 	at, both, onlyA := a.Addresses(), []testNode{a, b}, []testNode{a}
 	mustPost(t, "", at.HTTP+"/policy/set?pattern=kept*", `{"retain":"1h"}`)
+	mustPost(t, "", at.HTTP+"/policy/set?pattern=lazy", `{"durability":"disk"}`)
 	const allFour = "this drops 4 messages of T/c: 4 waiting"
 	nsqd, lookup := []string{at.HTTP, at.AdminHTTP + nodehttp.NsqdPath + nodehttp.Self}, []string{at.LookupHTTP}
 	either := slices.Concat(nsqd, lookup)
@@ -110,8 +111,8 @@ func TestEachChangeIsTheSameEventThroughEveryPort(t *testing.T) {
 		{"keyed", both, nsqd, "/channel/empty?topic=T&channel=c", `"empty-channel","topic":"T","channel":"c"`, allFour},
 		{"", onlyA, nsqd, "/channel/waiting/drop?topic=T&channel=c", `"drop-waiting","topic":"T","channel":"c"`,
 			"this drops 2 messages of T/c: 2 waiting"},
-		{"kept", onlyA, nsqd, "/channel/waiting/move?topic=T&channel=c&to=u", `"move-waiting","topic":"T","channel":"c","to":"u"`,
-			"u stores the messages less safely than T"},
+		{"kept", onlyA, nsqd, "/channel/waiting/move?topic=T&channel=c&to=lazy", `"move-waiting","topic":"T","channel":"c","to":"lazy"`,
+			"lazy stores the messages less safely than T"},
 		{"kept", onlyA, either, "/channel/replay?topic=T&channel=c&from=end", `"replay","topic":"T","channel":"c","from":"end"`,
 			"this skips 2 messages that T/c has not delivered"},
 		{"", onlyA, lookup, "/topic/tombstone?topic=T&node=" + at.HTTP, `"tombstone","topic":"T","nodes":["` + at.HTTP + `"]`, ""},

@@ -266,7 +266,7 @@ func TestNoCountLeavesOutAStockNsqd(t *testing.T) {
 func TestNoCountLeavesOutAnUnreadableQueue(t *testing.T) {
 	t.Parallel()
 	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
-		n := m.start(1)
+		n := m.start(1, inMemory)
 		n.mustPost("/topic/create?topic=plain", "")
 		n.mustPost("/channel/create?"+plainQueue, "")
 		n.mustPost("/pub?topic=plain", "x")

@@ -88,9 +88,9 @@ func TestANodeRunsUntilItsContextIsDone(t *testing.T) {
 	if _, err := http.Get(url + "/ping"); err == nil {
 		t.Error("a stopped node answers")
 	}
-	files, err := filepath.Glob(filepath.Join(n.opts.DataPath, "orders.diskqueue.*"))
-	if err != nil || len(files) == 0 {
-		t.Errorf("the message is not on disk: %v", err)
+	again := startNode(t, func(o *Options) { o.DataPath = n.opts.DataPath })
+	if stats := again.node.Stats("orders", ""); len(stats) != 1 || stats[0].Depth != 1 {
+		t.Errorf("the message is not on disk: %+v", stats)
 	}
 }
 

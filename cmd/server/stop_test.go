@@ -25,7 +25,7 @@ func TestStopMovesOrReportsTheMessagesThatItsDiskRefuses(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			onVirtualTime(t, func(t *testing.T, m virtualMesh) {
-				n, other := m.start(1), m.start(2)
+				n, other := m.start(1, inMemory), m.start(2, inMemory)
 				n.mustPost("/mpub?topic=t", "1\n2")
 				n.disk.refusesQueues.Store(true)
 				c.arrange(n, other)
@@ -45,7 +45,7 @@ func TestStopMovesOrReportsTheMessagesThatItsDiskRefuses(t *testing.T) {
 
 func TestStopDuringADrainMovesEachMessageOnce(t *testing.T) {
 	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
-		n, other := m.start(1), m.start(2)
+		n, other := m.start(1, inMemory), m.start(2, inMemory)
 		n.mustPost("/mpub?topic=t", "1\n2")
 		n.disk.refusesQueues.Store(true)
 		m.net.SetLatency(100 * time.Millisecond)
@@ -60,7 +60,7 @@ func TestStopDuringADrainMovesEachMessageOnce(t *testing.T) {
 func TestNodeKeepsAndReportsTheRoomForAStop(t *testing.T) {
 	for keeps, change := range map[bool]func(*Options){true: func(*Options) {}, false: func(o *Options) { o.KeepStopRoom = false }} {
 		onVirtualTime(t, func(t *testing.T, m virtualMesh) {
-			n := m.start(1, change, func(o *Options) { o.MemQueueSize = 1 })
+			n := m.start(1, inMemory, change, func(o *Options) { o.MemQueueSize = 1 })
 			body := strings.Repeat("x", 500_000)
 			n.mustPost("/pub?topic=t", body)
 			n.disk.free.Store(600_000)

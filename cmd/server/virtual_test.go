@@ -21,6 +21,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // faultyDisk is the real disk with the free space and the failures that a test sets.
@@ -85,6 +86,11 @@ func (m virtualMesh) start(number int, changes ...func(*Options)) virtualNode {
 	n := m.launch(number, changes...)
 	time.Sleep(10 * time.Second)
 	return n
+}
+
+// inMemory makes all topics of a node memory topics.
+func inMemory(o *Options) {
+	o.Policies = append(o.Policies, policy.Rule{Pattern: "*", Policy: policy.Policy{"durability": "memory"}, Source: policy.File})
 }
 
 // launch is like start, but returns as soon as the node's ports are open.

@@ -55,7 +55,7 @@ func TestFinishBringsTheNextJobs(t *testing.T) {
 		t.Errorf("got %s, want %s", text, alone)
 	}
 
-	got = finish(t, at+finishWithNext, http.StatusOK, first, got.Messages[1].Receipt)
+	got = finish(t, at+finishWithNext+"&wait=1s", http.StatusOK, first, got.Messages[1].Receipt)
 	if len(got.Stale) != 1 || len(got.Messages) != 1 || got.Messages[0].Attempts != 1 {
 		t.Fatalf("with a stale receipt, got %+v", got)
 	}

@@ -72,7 +72,7 @@ func (v *verdict) missing() string {
 
 func (v *verdict) good() bool { return len(v.violations) == 0 }
 
-// checkDiskQueues holds topics that overflow to docs/appendix/storage.md. The model lets a kill lose any of their messages, but it may lose only those
+// checkDiskQueues holds topics that overflow to docs/appendix/memory-topics.md. The model lets a kill lose any of their messages, but it may lose only those
 // in memory: the memory queue, deferred messages, and those that have left the disk for consumers.
 func (v *verdict) checkDiskQueues() {
 	l := v.run.ledger

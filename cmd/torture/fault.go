@@ -82,7 +82,7 @@ func (t *torture) whyImpossible(f *fault) string {
 	case f.needs == "raft" && !settings[t.cfg.setting].raft:
 		return "it needs -setting=raft"
 	case f.needs == "fsync" && (!settings[t.cfg.setting].synced() || os.Geteuid() != 0):
-		return "it needs root, and -setting=fsync, relay or replicas"
+		return "it needs root, and -setting=default, relay or replicas"
 	case f.needs == "root" && os.Geteuid() != 0:
 		return "it needs root"
 	}

@@ -76,7 +76,7 @@ func parse(args []string) (config, error) {
 	flags.DurationVar(&c.drain, "drain", 90*time.Second, "how long consumers may take for the remaining messages in the end")
 	flags.Uint64Var(&c.seed, "seed", 0, "seed for the plan of faults; 0 picks one and prints it")
 	names := flags.String("faults", "all", "all, none, or some of: "+strings.Join(faultNames(), ","))
-	flags.StringVar(&c.setting, "setting", "memory", "how the nodes keep messages: "+strings.Join(settingNames(), ", "))
+	flags.StringVar(&c.setting, "setting", "default", "how the nodes keep messages: "+strings.Join(settingNames(), ", "))
 	flags.IntVar(&c.rate, "rate", 1500, "messages a second, all producers together")
 	flags.BoolVar(&c.bulk, "bulk", false, "publish as many more messages as the nodes take, in batches, and count those that are lost")
 	flags.StringVar(&c.dir, "dir", "", "where data and logs of the nodes go and stay; a temporary folder otherwise, kept if the check fails")

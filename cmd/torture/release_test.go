@@ -34,7 +34,7 @@ func lastRelease(t *testing.T) string {
 func TestReleaseIsUpgradedAndRolledBackUnderTraffic(t *testing.T) {
 	last := lastRelease(t)
 	t.Parallel()
-	for _, setting := range []string{"raft", "relay", "keys"} { // memory, fsync and replicas
+	for _, setting := range []string{"default", "raft", "relay", "keys"} { // the others have memory, fsync and replicas
 		t.Run(setting, func(t *testing.T) {
 			t.Parallel()
 			const once = time.Hour
@@ -56,7 +56,7 @@ func TestReleaseIsUpgradedAndRolledBackUnderTraffic(t *testing.T) {
 // startMesh starts nodes of a program, without any load.
 func startMesh(t *testing.T, program string, nodes int, env ...string) []*node {
 	t.Helper()
-	run := &torture{cfg: &config{bin: program, nodes: nodes, env: env, setting: "memory", dir: t.TempDir(), quiet: true}}
+	run := &torture{cfg: &config{bin: program, nodes: nodes, env: env, setting: "default", dir: t.TempDir(), quiet: true}}
 	t.Cleanup(run.end)
 	if err := run.build(t.Context()); err != nil {
 		t.Fatal(err)

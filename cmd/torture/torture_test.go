@@ -82,18 +82,18 @@ func TestNodesKeepTheirGuarantees(t *testing.T) {
 	}
 	bin := program(t, "nsqmesh")
 	for setting, faults := range map[string][]string{
-		"memory": {"kill", "pause", "restart", "garbage", "slow"},
-		"files":  {"kill", "restart"},
-		"disk":   {"kill", "damage"},
-		"fsync":  {"kill", "powercut", "restart"},
-		"relay":  {"kill", "pause", "operator"},
-		"retain": {"kill", "restart", "operator"},
-		"keys":   {"kill", "pause", "restart"},
+		"memory":  {"kill", "pause", "restart", "garbage", "slow"},
+		"files":   {"kill", "restart"},
+		"disk":    {"kill", "damage"},
+		"default": {"kill", "powercut", "restart"},
+		"relay":   {"kill", "pause", "operator"},
+		"retain":  {"kill", "restart", "operator"},
+		"keys":    {"kill", "pause", "restart"},
 	} {
 		t.Run(setting, func(t *testing.T) {
 			t.Parallel()
 			if v := runTorture(t, config{bin: bin, setting: setting, faults: faults, seed: 3, load: 6 * time.Second,
-				bulk: setting == "fsync"}); !v.good() {
+				bulk: setting == "default"}); !v.good() {
 				t.Error(v.violations[0])
 			}
 		})
@@ -143,7 +143,7 @@ func TestSeededBugsAreDetected(t *testing.T) {
 			}
 			switch fault {
 			case seeded.AckBeforeAppend:
-				cfg.setting, cfg.faults = "fsync", []string{"kill"}
+				cfg.setting, cfg.faults = "default", []string{"kill"}
 			case seeded.OneCopy:
 				cfg.setting, cfg.faults = "replicas", []string{"wipe"}
 			case seeded.StoreLocally:
@@ -154,7 +154,7 @@ func TestSeededBugsAreDetected(t *testing.T) {
 				if os.Geteuid() != 0 {
 					t.Skip("it needs root")
 				}
-				cfg.setting, cfg.faults = "fsync", []string{"powercut"}
+				cfg.setting, cfg.faults = "default", []string{"powercut"}
 			case "upgrade":
 				cfg.bin, cfg.other, cfg.faults = program(t, "nsqmesh"), bin, []string{"upgrade"}
 				cfg.env = []string{seeded.Variable + "=" + string(seeded.SkipFlush)}
@@ -164,7 +164,7 @@ func TestSeededBugsAreDetected(t *testing.T) {
 				if os.Geteuid() != 0 {
 					t.Skip("it needs root")
 				}
-				cfg.setting, cfg.faults, cfg.liar = "fsync", []string{"powercut"}, true
+				cfg.setting, cfg.faults, cfg.liar = "default", []string{"powercut"}, true
 			case seeded.DropDeferred, seeded.SkipFlush:
 				cfg.faults = []string{"restart"}
 			case seeded.SkipApply:

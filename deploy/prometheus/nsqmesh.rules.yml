@@ -239,7 +239,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "A stop of {{ $labels.instance }} would lose messages"
-          description: "Its disk has no room for those in memory. Consume them, free the disk or drain the node first."
+          description: "Its disk has no room for those of its memory topics. Consume them, free the disk or drain the node first."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#a-disk-is-filling-up
       - alert: NsqmeshMemoryHoldsBack
         expr: nsqmesh_memory_holds_back == 1

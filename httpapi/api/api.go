@@ -52,6 +52,10 @@ type Health struct {
 type Policies struct {
 	Rules []PolicyRule `json:"rules"`
 
+	// Defaults holds the settings that a topic has unless a rule names them or it is ephemeral. A node
+	// of release 1.2 has none.
+	Defaults map[string]string `json:"defaults,omitempty"`
+
 	// Abilities is a fixed list of policy features, which every member supports.
 	Abilities []string `json:"abilities,omitempty"`
 
@@ -90,6 +94,7 @@ type PolicyRule struct {
 	Policy map[string]string `json:"policy"`
 
 	// Source is "mesh" for a policy that all nodes share, or "file" for one in this node's config file.
+	// The rules of a topic begin with its defaults, whose source is "default".
 	Source string `json:"source"`
 }
 

@@ -56,11 +56,11 @@ func channelPatterns(rules policy.Rules, topic string, channels []Channel) []str
 	return all
 }
 
-// valuesOf returns an effective policy, without the limits that all topics of a pattern share.
+// valuesOf returns an effective policy, without the defaults and the limits that all topics of a pattern share.
 func valuesOf(all []policy.Effective) policy.Policy {
 	values := policy.Policy{}
 	for _, e := range all {
-		if e.Setting != policy.MaxTopics && e.Setting != policy.MaxBytes {
+		if e.Source != policy.Default && e.Setting != policy.MaxTopics && e.Setting != policy.MaxBytes {
 			values[e.Setting] = e.Value
 		}
 	}

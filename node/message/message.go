@@ -50,6 +50,7 @@ type Origin uint16
 const (
 	FromTopic   Origin = iota // published or requeued on this node
 	FromDisk                  // read back from disk; the counters by zone leave such a delivery out
+	FromBacklog               // an ephemeral channel's copy of a message that still waits in its topic
 	FromRelay                 // lent by another node, which counts it and applies its policy
 	FromJournal               // and all higher values: a copy of a durable message; the channel numbers its journals
 )

@@ -127,7 +127,8 @@ func TestDeadLetterTopicIsAsSafeAsItsSources(t *testing.T) {
 		"letters of letters":         {[]string{"a replicas=3 max-attempts=1 dead-letter-topic=retry", "retry" + sends}, "replicas=3"},
 		"a cycle from a config file": {[]string{"a durability=fsync" + sends, "dead max-attempts=1 dead-letter-topic=a"}, "durability=fsync"},
 	} {
-		if got := rulesOf(tc.rules...).For("dead").Safety().String(); got != tc.want {
+		rules := NewRules(append(rulesOf(tc.rules...), Rule{"*", Policy{durability: "memory"}, File})) // the default would hide much
+		if got := rules.For("dead").Safety().String(); got != tc.want {
 			t.Errorf("%s: the dead-letter topic has %s, want %s", name, got, tc.want)
 		}
 	}

@@ -21,6 +21,7 @@
 // Which of them apply:
 //
 //	pattern, rules    matching and ordering patterns, and the effective policy of a queue
+//	defaults          what holds where no policy says otherwise
 //	deadletter        which limits spare dead letters
 //	inherit           the safety that a dead-letter topic gets from its sources
 //	index             finding the few rules that matter among thousands

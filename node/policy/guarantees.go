@@ -164,7 +164,7 @@ const defaultReqTimeout = time.Hour
 // easy to miss if only replace, unique or schedule has made it durable.
 func endOfLongDelays(now, next Limits) string {
 	if now.Durable() && !next.Durable() && next.MaxDefer > defaultReqTimeout {
-		return fmt.Sprintf("a memory topic refuses delays beyond --max-req-timeout, despite max-defer=%s; durability=disk keeps them possible",
+		return fmt.Sprintf("a memory topic refuses delays beyond --max-req-timeout, despite max-defer=%s; durability=fsync keeps them possible",
 			typed.FormatDuration(next.MaxDefer))
 	}
 	return ""

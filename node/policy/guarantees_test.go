@@ -61,7 +61,7 @@ func TestLimitsOfTheirSourcesDropNoDeadLetters(t *testing.T) {
 		}
 	}
 	rules := rulesOf("a* dead-letter-topic=a_dead max-depth=9 when-full=drop-oldest", "a*:* message-ttl=1h")
-	if l := rules.ForChannel("a_dead", "c"); l != (Limits{}) {
+	if l := rules.ForChannel("a_dead", "c"); l != rulesOf("a dead-letter-topic=a_dead").For("a_dead") {
 		t.Errorf("the letters have the limits %+v", l)
 	}
 	if l := rules.With("a_dead", settingsOf("max-depth=5")).For("a_dead"); l.MaxDepth != 5 || !l.DropOldest {

@@ -116,7 +116,7 @@ func (s sourceKinds) repeats(topic string) bool {
 	if repeated, known := s.repeated[topic]; known {
 		return repeated
 	}
-	kind := make([]byte, 0, 256)
+	kind := append(make([]byte, 0, 256), defaultsKey(topic))
 	s.index.eachOverlapping(topic, func(e *entry) {
 		if e.topics == topic {
 			kind = append(kind, e.storageKey...)

@@ -38,6 +38,7 @@ func (r Rules) directSources(topic string) (all []string) {
 				all = append(all, name)
 			}
 		}
+		add(topics) // it has the default, unless a rule says otherwise
 		for _, other := range r {
 			if name, ok := commonName(topics, other.Pattern); ok && other.Policy.setsSafety() {
 				add(name)
@@ -49,6 +50,12 @@ func (r Rules) directSources(topic string) (all []string) {
 	}
 	slices.Sort(all)
 	return slices.Compact(all)
+}
+
+// onlySettings returns limits without the facts on where they come from.
+func onlySettings(l Limits) Limits {
+	l.hasDefaultDurability, l.askedDurability, l.takesLetters = false, 0, false
+	return l
 }
 
 func TestDeadLetterTopicsInheritAlongEveryPath(t *testing.T) {
@@ -65,11 +72,15 @@ func TestDeadLetterTopicsInheritAlongEveryPath(t *testing.T) {
 			lines = append(lines, sends, pick(topics...)+" "+pick(safeties...))
 		}
 		rules := rulesOf(lines...)
+		if seed%3 > 0 { // the default would hide most of what is inherited
+			rules = NewRules(append(rules, Rule{pick("*", "a*"), Policy{durability: "memory"}, File}))
+		}
 		x := NewIndex(rules)
 		for _, topic := range letters {
 			channel := pick("", "c")
 			want := rules.alongEveryPath(topic, channel, nil).enforced()
-			if got, indexed := rules.ForChannel(topic, channel), x.ForChannel(topic, channel); got != want || indexed != want {
+			got, indexed := rules.ForChannel(topic, channel), x.ForChannel(topic, channel)
+			if onlySettings(got) != onlySettings(want) || indexed != got {
 				t.Fatalf("%s/%s under %v has %v, and %v by the index; want %v", topic, channel, rules, got.Safety(), indexed.Safety(), want.Safety())
 			}
 			if want != rules.withoutInherited(topic, channel).enforced() {
@@ -102,7 +113,7 @@ func TestAChangeCostsInProportionToTheRulesWithDeadLetters(t *testing.T) {
 		"a chain":                   "dead%[1]d dead-letter-topic=dead%[2]d max-attempts=3",
 	} {
 		cost := func(n int) float64 {
-			lines := []string{"* max-attempts=5", "dead* max-attempts=0", "orders replicas=3 replace=/id dead-letter-topic=dead0"}
+			lines := []string{"* max-attempts=5 durability=memory", "dead* max-attempts=0", "orders replicas=3 replace=/id dead-letter-topic=dead0"}
 			for i := range n {
 				lines = append(lines, fmt.Sprintf(shape, i, i+1))
 			}

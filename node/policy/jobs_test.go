@@ -47,8 +47,8 @@ func TestChangeWarnsOfWhatItDoesToJobs(t *testing.T) {
 		{"a replace=/id", "* dedupe=body", "a: dedupe=body skips"},
 		{"a replace=/id dedupe=body", "a max-depth=5", ""},
 		{"a replace=/id", "a dedupe=/request", ""},
-		{"a replace=/id max-defer=30d", "a replace=off", "despite max-defer=720h"},
-		{"a schedule=@daily max-defer=30d", "a schedule=off", "despite max-defer"},
+		{"a replace=/id max-defer=30d durability=memory", "a replace=off", "despite max-defer=720h"},
+		{"a schedule=@daily max-defer=30d durability=memory", "a schedule=off", "despite max-defer"},
 		{"a durability=disk max-defer=10m", "a durability=memory", ""},
 		{"a replicas=3 max-defer=30d", "a replicas=1 durability=disk", ""},
 	} {

@@ -78,7 +78,7 @@ func TestMostSpecificPolicyWins(t *testing.T) {
 		{"orders.us", Policy{"future-setting": "7", "auto-create": "true", "max-attempts": "0"}, Mesh},
 		{"not a pattern", Policy{"max-depth": "9"}, Mesh},
 	})
-	base := Limits{MaxDepth: 1, MessageTTL: time.Hour, NoAutoCreate: true, DeadLetter: "dead", MaxAttempts: 3}
+	base := Limits{Durability: Synced, MaxDepth: 1, MessageTTL: time.Hour, NoAutoCreate: true, DeadLetter: "dead", MaxAttempts: 3}
 	orders := base
 	orders.MaxDepth, orders.DropOldest, orders.MaxDefer = 3, true, time.Minute
 	eu, us, dead := orders, orders, base
@@ -86,12 +86,12 @@ func TestMostSpecificPolicyWins(t *testing.T) {
 	us.NoAutoCreate, us.MaxAttempts = false, 0
 	dead.MaxAttempts, dead.DeadLetter, dead.MessageTTL = 0, "", 0
 	for topic, want := range map[string]Limits{"other": base, "orders.x": orders, "orders.eu": eu, "orders.us": us, "dead": dead} {
-		if got := rules.For(topic); got != want {
+		if got := onlySettings(rules.For(topic)); got != want {
 			t.Errorf("%s has %+v, want %+v", topic, got, want)
 		}
 	}
-	if got := NewRules(nil).For("t"); got != (Limits{}) {
-		t.Errorf("without rules: got %+v, want no limits", got)
+	if got := onlySettings(NewRules(nil).For("t")); got != (Limits{Durability: Synced}) {
+		t.Errorf("without rules: got %+v, want only the default", got)
 	}
 }
 
@@ -146,6 +146,7 @@ func TestEffectiveNamesTheSourceOfEachSetting(t *testing.T) {
 		"else":        {{"max-attempts", "9", "*", File}, {"max-depth", "100", "*", File}},
 	} {
 		t.Run(topic, func(t *testing.T) {
+			want = append(want, Effective{"durability", "fsync", "*", Default})
 			if got := rules.Effective(topic); !slices.Equal(got, want) {
 				t.Errorf("got  %v\nwant %v", got, want)
 			}
@@ -153,12 +154,12 @@ func TestEffectiveNamesTheSourceOfEachSetting(t *testing.T) {
 			for _, h := range rules.Effective(topic) {
 				again[0].Policy[h.Setting] = h.Value
 			}
-			if again.For(topic) != rules.For(topic) {
+			if onlySettings(again.For(topic)) != onlySettings(rules.For(topic)) {
 				t.Errorf("the effective settings add up to %v, want %v", again.For(topic), rules.For(topic))
 			}
 		})
 	}
-	if got := NewRules(nil).Effective("t"); got != nil {
-		t.Errorf("without rules: got %v, want nil", got)
+	if got := NewRules(nil).Effective("t#ephemeral"); got != nil {
+		t.Errorf("an ephemeral topic without rules: got %v, want nil", got)
 	}
 }

@@ -33,7 +33,7 @@ func TestEachSettingAloneReachesTheQueues(t *testing.T) {
 			return checkSetting("orders", s.Name, value) != nil
 		})
 		reaches := slices.ContainsFunc(values, func(value string) bool {
-			return Rules{{Pattern: "orders", Policy: Policy{s.Name: value}}}.For("orders").Queues()
+			return Rules{{Pattern: "orders", Policy: Policy{s.Name: value}}}.For("orders").WithoutDefault().Queues()
 		})
 		switch reason, excused := notForQueues[s.Name]; {
 		case len(values) == 0:

@@ -46,7 +46,7 @@ func (t *Topic) Check(batch []message.Message) error {
 	if err := cmp.Or(requireFields(r.policy, batch, true), t.checkDelays(r.policy, batch)); err != nil {
 		return err
 	}
-	return t.admit(r, r.sink, batch, client)
+	return t.admit(r, r.sink, batch, &request{from: client})
 }
 
 // SetIncomplete makes the topic act as if it had failed to create a channel, with the error why. Nil

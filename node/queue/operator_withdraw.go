@@ -88,16 +88,20 @@ func (w Withdrawal) named() filter {
 	return func(m *message.Message) bool { return chosen[name{m.ID, m.Timestamp}] }
 }
 
+// byIDs selects the messages that IDs and Timestamps name, unless they are in flight. IDs is not empty.
+func (w Withdrawal) byIDs() selection {
+	limit := len(w.IDs) // if messages share an id, w.IDs repeats it
+	return selection{states: notInFlight, wants: w.named(), lowestID: slices.Min(w.IDs), limit: limit}
+}
+
 // selectionOf returns which messages a user's move or drop applies to: those with the given ids, or
 // else all that wait. It leaves out dead letters that w spares, or that are to be sent back and
 // cannot be.
 func (b *Broker) selectionOf(w Withdrawal) selection {
 	sel := allWaiting
 	if len(w.IDs) > 0 {
-		sel = selection{states: notInFlight, wants: w.named()}
-		sel.lowestID = slices.Min(w.IDs)
-		sel.limit = len(w.IDs) // if messages share an id, w.IDs repeats it
-		if w.drops() {         // a message that keeps failing may be in flight just now
+		sel = w.byIDs()
+		if w.drops() { // a message that keeps failing may be in flight just now
 			sel.states = anyState
 		}
 	}

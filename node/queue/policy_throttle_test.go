@@ -22,7 +22,7 @@ func limitsOf(t *testing.T, settings ...string) policy.Limits {
 	if err := policy.Check("t", p); err != nil {
 		t.Fatal(err)
 	}
-	return policy.Rules{{Pattern: "t", Policy: p}}.For("t")
+	return policy.Rules{{Pattern: "t", Policy: p}}.For("t").WithoutDefault() // each test names the journal that it needs
 }
 
 // inEveryStore runs a test on virtual time, with a channel whose messages wait in memory, in its disk queue or in a journal.

@@ -40,7 +40,7 @@ func (t *Topic) Cancel(typed string) (message.Cancellation, error) {
 	t.publishing.RLock()
 	defer t.publishing.RUnlock()
 	r := t.route.Load()
-	if err := t.checkState(r, r.sink, client); err != nil {
+	if err := t.checkState(r, r.sink, &request{from: client}); err != nil {
 		return message.NotFound, err
 	}
 	sink, isDurable := r.sink.(Canceller)

@@ -35,7 +35,8 @@ func (t *Topic) beginGrowth(count int) (end func()) {
 	resume := t.AwaitFirstChannels()
 	return func() {
 		defer resume()
-		if len(t.route.Load().consuming) > 0 { // even a provisional one, which the mesh may be about to confirm
+		// Even a provisional channel counts, because the mesh may be about to confirm it.
+		if r := t.route.Load(); len(r.consuming) > 0 || len(r.listeners) > 0 {
 			_ = t.addEach(cached) // after a failure, the topic refuses messages until it has the channel
 		}
 	}

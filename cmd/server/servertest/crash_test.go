@@ -19,10 +19,11 @@ func meshFile(t *testing.T, text string) string {
 	return path
 }
 
-func TestACrashOfASingleNodeKeepsOnlyWhatTheMeshFileReplicates(t *testing.T) {
+func TestACrashOfASingleNodeLosesOnlyMemoryTopics(t *testing.T) {
 	n := servertest.Start(t)
-	n.Apply(meshFile(t, "[policy.orders]\nreplicas = 3\n[topic.orders]\nchannels = ['c']\n[topic.clicks]\nchannels = ['c']\n"))
-	survives := map[string]bool{"orders": true, "clicks": false}
+	n.Apply(meshFile(t, "[policy.orders]\nreplicas = 3\n[policy.clicks]\ndurability = 'memory'\n"+
+		"[topic.orders]\nchannels = ['c']\n[topic.clicks]\nchannels = ['c']\n[topic.mails]\nchannels = ['c']\n"))
+	survives := map[string]bool{"orders": true, "mails": true, "clicks": false}
 	for topic := range survives {
 		if status, answer := ask(t, "POST", n.HTTP, "/pub?topic="+topic, "x"); status != http.StatusOK {
 			t.Fatal(answer)

@@ -108,6 +108,9 @@ func (p *process) Open(path string, flags int) (files.Handle, error) {
 	return f, nil
 }
 
+// SyncDir does nothing, like file.Sync.
+func (p *process) SyncDir(string) error { return nil }
+
 type file struct {
 	files.Handle
 	process *process
@@ -120,6 +123,10 @@ func (f file) WriteAt(b []byte, offset int64) (n int, err error) {
 	})
 	return n, err
 }
+
+// Sync does nothing. No test cuts the power, and on some systems each sync would hold up a publish for
+// many milliseconds.
+func (f file) Sync() error { return nil }
 
 func (f file) Truncate(size int64) error {
 	return f.process.write(func() error { return f.Handle.Truncate(size) })

@@ -71,7 +71,7 @@ func TestRestoredMeshEqualsTheOriginal(t *testing.T) {
 	m := startMesh(t, 2)
 	m.create("orders", `{"durability":"fsync","retain":"1h","max-attempts":2,"dead-letter-topic":"dead"}`, "audit", "billing")
 	m.create("held", `{"durability":"disk"}`, "c")
-	m.create("clicks", `{"max-depth":100}`, "c", "gone%23ephemeral")
+	m.create("clicks", `{"durability":"memory","max-depth":100}`, "c", "gone%23ephemeral")
 	m.post(0, "/channel/pause?topic=orders&channel=audit", "")
 	m.post(0, "/mpub?topic=orders", "done\nfailing\nretried")
 	m.post(1, "/pub?topic=orders&defer=3600000", "deferred")

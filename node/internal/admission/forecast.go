@@ -27,7 +27,7 @@ func (in *Intake) forecast(ctx context.Context) map[string]error {
 			continue
 		}
 		l := in.limits(topic)
-		to := transfer.Destination{Safety: l.Safety(), Home: in.o.Homes.Of(topic)}
+		to := transfer.Destination{Safety: l.Safety(), WithoutDefault: l.WithoutDefault().Safety(), Home: in.o.Homes.Of(topic)}
 		if l.Homed() && to.Home.IsZero() { // the first publish will make the mesh choose a home
 			continue
 		}
@@ -62,6 +62,9 @@ func (in *Intake) topics() (all []string) {
 // obstacle returns why this node would not store a message itself, or nil.
 func (in *Intake) obstacle(topic string) error {
 	if t := in.o.Broker.FindTopic(topic); t != nil {
+		if t.PassesThrough() { // it needs no journal
+			return t.Obstacle()
+		}
 		return cmp.Or(t.Obstacle(), durable.Of(t).Obstacle())
 	}
 	l := in.limits(topic)

@@ -79,7 +79,8 @@ func (l Log) Misplaced() bool {
 	state := l.topic.state.Load()
 	switch sink := state.sinkJournal; {
 	case state.hasJobIDs() && l.topic.js.isAway(state.policy, l.host):
-		return l.host.safety <= state.policy.HomeSafety && l.Movable()
+		// A home with durability=disk also takes the older jobs, which the default has synced.
+		return (l.host.safety <= state.policy.HomeSafety || !l.host.safety.Replicated()) && l.Movable()
 	case !state.durable() || sink == l.host:
 		return false
 	case l.host.name == state.policy.Home.ID: // only a handover keeps the order, and the sink lags behind a new leadership

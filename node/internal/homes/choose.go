@@ -86,7 +86,7 @@ func (h *Homes) pinned(limits policy.Limits, members peers.Members) location {
 	for _, m := range members {
 		named := m.ID == limits.Home.ID || limits.NamesNode(m.Name)
 		if named && !m.Sidecar && (!isUp(m) || (m.Stopping && !m.Self) || h.stays(m)) {
-			return location{limits.Safety(), m.ID}
+			return location{h.o.Peers.SafetyOn(m.ID, limits), m.ID}
 		}
 	}
 	return location{}
@@ -144,7 +144,7 @@ func (h *Homes) locationOn(ctx context.Context, nodes peers.Members, l policy.Li
 	}
 	node := nodes[max(0, slices.IndexFunc(nodes, func(m peers.Member) bool { return l.NamesNode(m.Name) }))]
 	if !l.Safety().Replicated() {
-		return location{l.Safety(), node.ID}, nil
+		return location{h.o.Peers.SafetyOn(node.ID, l), node.ID}, nil
 	}
 	id, err := h.o.OwnJournal(ctx, node.ID, l.Replicas)
 	if err != nil {

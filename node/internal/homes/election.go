@@ -101,7 +101,7 @@ func (h *Homes) answerVote(_ context.Context, q voteRequest) (voteReply, error) 
 		a.Vote = h.stateOf(q.Topic).voteFor(parseRecord(q.Proposal), r).String()
 	}
 	if l := h.o.PolicyOf(q.Topic); l.Homed() && !h.o.Sidecar {
-		a.Safety = l.Safety()
+		a.Safety = h.o.Peers.SafetyOnAll(l)
 	}
 	if t := h.o.Broker.FindTopic(q.Topic); t != nil {
 		a.Messages = t.Holding()
@@ -262,8 +262,9 @@ func (h *Homes) chooseFirst(ctx context.Context, topic string, limits policy.Lim
 		byShortage := cmp.Compare(min(b.Value.Room, 0), min(a.Value.Room, 0)) // all nodes with enough room are equal
 		return cmp.Or(cmp.Compare(b.Value.Messages, a.Value.Messages), byShortage)
 	}
+	safety := h.o.Peers.SafetyOnAll(limits)
 	replies = slices.DeleteFunc(replies, func(a peers.Answer[voteReply]) bool {
-		samePolicy := a.Value.Safety == limits.Safety() || a.From.Self
+		samePolicy := a.Value.Safety == safety || a.From.Self
 		return !samePolicy || !h.canTake(a.From)
 	})
 	slices.SortStableFunc(replies, byMerit)

@@ -320,7 +320,7 @@ func (k *ChannelKeeper) ForRelay(topic, channel string) (*queue.Channel, error) 
 		return nil, queue.ErrTopicNotFound
 	}
 	if names.Ephemeral(channel) {
-		if !t.Flowing() { // the ephemeral one must not take the waiting messages away from the others
+		if !t.Flowing() && !t.PassesThrough() { // the ephemeral one must not take the waiting messages away from the others
 			k.catchUpBeforeFirstChannel(t)
 			k.match(topic)
 		}

@@ -59,6 +59,10 @@ func (k *ChannelKeeper) OpenForMove(topic string, channels ...string) (*queue.To
 	if seeded.Sometimes(seeded.RestampInMoves, 1) {
 		_ = k.broker.Ensure(queue.Names{Topic: topic, Channels: channels})
 	}
+	if t := k.broker.FindTopic(topic); t != nil && len(channels) > 0 {
+		defer t.AwaitFirstChannels()() // or the first would take the topic's own backlog alone
+		k.AddFirstChannels(t)
+	}
 	return k.copyQueues(topic, channels, func(channel string) bool {
 		if channel == "" {
 			return !k.registry.StillDeleted(topic)

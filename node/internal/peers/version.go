@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -23,6 +24,33 @@ func (p *Peers) Protocol() int {
 		return mesh.LowestProtocol()
 	}
 	return gossip.OldestProtocol
+}
+
+// durableDefaultProtocol is the first version whose nodes make a topic durable without a policy.
+const durableDefaultProtocol = 18
+
+// LacksDurableDefault reports whether a member keeps a topic in memory unless a policy says otherwise,
+// as a node of release 1.2 does.
+func (p *Peers) LacksDurableDefault(id string) bool {
+	g := p.memberFinder()(id)
+	return g != nil && g.Protocol != 0 && g.Protocol < durableDefaultProtocol
+}
+
+// SafetyOn returns the safety that a topic with this node's limits l has on a member. To ask more of a
+// member would make it decline the topic's messages.
+func (p *Peers) SafetyOn(id string, l policy.Limits) policy.Safety {
+	if p.LacksDurableDefault(id) {
+		l = l.WithoutDefault()
+	}
+	return l.Safety()
+}
+
+// SafetyOnAll is like SafetyOn for the oldest member. Nodes compare their policies by it.
+func (p *Peers) SafetyOnAll(l policy.Limits) policy.Safety {
+	if p.Protocol() < durableDefaultProtocol {
+		l = l.WithoutDefault()
+	}
+	return l.Safety()
 }
 
 // localJournal is the AbilityNote of a node that has an unreplicated journal. Other nodes look for it with its space.

@@ -33,6 +33,9 @@ const (
 type Destination struct {
 	Safety policy.Safety
 
+	// WithoutDefault is the safety that a node of release 1.2 is asked for instead.
+	WithoutDefault policy.Safety
+
 	// Home is the only place that may take the publish. It is zero if the topic has no home.
 	Home policy.Home
 }
@@ -97,7 +100,11 @@ func (s *Sender) declinedByAll(ctx context.Context, d Destination, topics []stri
 		if len(declined) == 0 || asked == forecastNodes {
 			return nil
 		}
-		answers, err := forecastCall.Ask(ctx, s.o.Peers, m.ID, forecastQuestion{d.Safety, slices.Sorted(maps.Keys(declined))})
+		q := forecastQuestion{d.Safety, slices.Sorted(maps.Keys(declined))}
+		if s.o.Peers.LacksDurableDefault(m.ID) {
+			q.Safety = d.WithoutDefault
+		}
+		answers, err := forecastCall.Ask(ctx, s.o.Peers, m.ID, q)
 		if err != nil {
 			return nil
 		}

@@ -39,7 +39,7 @@ func stopDuring(settings, job string) string {
 // controls are listed by the subjects of the guarantees.
 var controls = map[string][]control{
 	"durability=memory": {
-		{"`durability=memory`, the default", seeded.SkipFlush, missing, "mesh; create; publish; stop"},
+		{"`durability=memory` | all survive", seeded.SkipFlush, missing, "mesh; create; publish; stop"},
 		{"requeued and deferred", seeded.DropDeferred, missing, "mesh; create; publish defer=8s; stop"},
 		{"channels keep nothing", seeded.KeepEphemeral, "names", "mesh; create; consume channel=peek#ephemeral; close; wait for=31s"},
 		{"waiting, in flight", stopUnsaved, missing, "mesh; create; publish; consume answer=ignore; wait for=1s; close; stop"},

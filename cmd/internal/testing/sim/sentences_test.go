@@ -12,11 +12,11 @@ import (
 
 // promises has the headings under which the manual gives its guarantees, by page.
 var promises = map[string][]string{
-	"guarantees.md":           {"Guarantees", "What else holds"},
-	"keys.md":                 {"What holds", "When an id is forgotten"},
-	"appendix/mesh.md":        {"What holds across nodes"},
-	"appendix/replication.md": {"When a delivery ends early"},
-	"appendix/storage.md":     {"Where the storage shows"},
+	"guarantees.md":             {"Guarantees", "What else holds"},
+	"keys.md":                   {"What holds", "When an id is forgotten"},
+	"appendix/mesh.md":          {"What holds across nodes"},
+	"appendix/replication.md":   {"When a delivery ends early"},
+	"appendix/memory-topics.md": {"Where the storage shows"},
 }
 
 // withoutControl has words of the other sentences of the guarantees, by the reason why they have no control.
@@ -25,7 +25,7 @@ var withoutControl = map[string][]string{
 		"The exceptions to", "For replicated topics, see"},
 	"it says what is not promised": {"may or may not be stored", "has a different id", "There is no order between", "may restore a deleted topic",
 		"is also redelivered if", "only when that journal has a leader",
-		"At most 64 MB", "a key has no order", "An id is forgotten early",
+		"At most 64 MB", "stores nothing either", "a key has no order", "An id is forgotten early",
 		"The publish does not wait for that", "In a mesh of more than 31 nodes"},
 	"the model allows any time; deliveries_test.go and the tests of packages set these cases up": {"While a node does not answer", "the node is silent",
 		"until its last known timeout", "this was its last attempt"},

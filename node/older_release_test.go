@@ -1,0 +1,71 @@
+package node
+
+import (
+	"testing"
+	"testing/synctest"
+
+	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+// actAsLastRelease makes old keep topics in memory without a policy, and n take it for a node of release 1.2.
+func (n *testNode) actAsLastRelease(old *testNode) {
+	old.configure(inMemory)
+	n.mesh.crowd.set([]gossip.Member{{ID: old.registry.ID(), Status: gossip.Alive, Protocol: gossip.OldestProtocol}})
+}
+
+func TestDefaultDemandsNothingOfTheLastRelease(t *testing.T) {
+	passOn := map[string]func(*testing.T, []*testNode){
+		"a forward": func(t *testing.T, all []*testNode) {
+			all[0].broker.Refuse(queue.ErrDraining)
+			all[0].put(t, "t", "x")
+		},
+		"a drain": func(t *testing.T, all []*testNode) {
+			all[0].put(t, "t", "x")
+			d, _ := startDrainer(t, all...)
+			wantToLeave(t, d)
+		},
+	}
+	for name, pass := range passOn {
+		runInBubble(t, name+" to an old node", func(t *testing.T) {
+			all := meshOf(t, nil, with("a"), with("a"))
+			all[0].actAsLastRelease(all[1])
+			pass(t, all)
+			all[1].wantContents(t, "t:a 1+0")
+		})
+		for _, old := range []int{1, 2} {
+			runInBubble(t, name+" prefers a new node", func(t *testing.T) {
+				all := meshOf(t, nil, with("a"), with("a"), with("a"))
+				all[0].actAsLastRelease(all[old])
+				pass(t, all)
+				all[old].wantContents(t)
+				all[3-old].wantContents(t, "t:a 1+0")
+			})
+		}
+	}
+}
+
+func TestNamedDurabilityIsStillDemandedOfTheLastRelease(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := meshOf(t, fsynced, with("a"), with("a"))
+		all[0].actAsLastRelease(all[1])
+		all[0].put(t, "t", "x")
+		d, _ := startDrainer(t, all...)
+		wantToStay(t, d, "the target would keep the message in memory")
+	})
+}
+
+func TestHomeOnTheLastReleaseHasItsDurability(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, home := newNode(t, 1), newNode(t, 2)
+		link(t, away, home)
+		away.actAsLastRelease(home)
+		setPolicy(t, away, home, "t", policy.Policy{"key": "topic", "home": "2"})
+		away.put(t, "t", "x")
+		home.wantContents(t, "t 1")
+		if p, move := away.broker.FindTopic("t").Policy(), away.Stats("t", "")[0].Move; p.HomeSafety != policy.Safety(policy.OnDisk) || move != nil {
+			t.Errorf("the home has %v, and the topic waits for the move %+v", p.HomeSafety, move)
+		}
+	})
+}
