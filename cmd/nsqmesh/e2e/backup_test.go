@@ -29,6 +29,7 @@ func TestBackupAndRestoreByCommand(t *testing.T) {
 		return out
 	}
 	expect(old, "", cli.ExitOK, "retain=168h", "policy", "set", "orders", "retain=7d", admin)
+	expect(old, "", cli.ExitOK, "durability=memory", "policy", "set", "clicks", "durability=memory", admin)
 	want := postBodies(t, old, "orders", "order", 3)
 	postBodies(t, old, "clicks", "click", 2)
 

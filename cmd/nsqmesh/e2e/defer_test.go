@@ -13,7 +13,7 @@ func TestOnlyDurableTopicsMayDeferForWeeks(t *testing.T) {
 	const day = 24 * time.Hour
 	node := startNode(t, t.TempDir())
 	post(t, node.lookupd("/policy/change?pattern=*"), `{"max-defer":"30d"}`)
-	post(t, node.lookupd("/policy/change?pattern=orders"), `{"durability":"disk"}`)
+	post(t, node.lookupd("/policy/change?pattern=clicks"), `{"durability":"memory"}`)
 	for _, c := range []struct {
 		topic string
 		delay time.Duration

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -38,7 +39,15 @@ func (p *process) drainStatus() (a drainAnswer) {
 
 func TestDrainTransfersAllMessages(t *testing.T) {
 	long(t)
-	nodes := startMesh(t, 3, "--mem-queue-size=500")
+	for name, flags := range durabilities(t, "--mem-queue-size=500") {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			drainAllMessages(t, startMesh(t, 3, flags...))
+		})
+	}
+}
+
+func drainAllMessages(t *testing.T, nodes []*process) {
 	source := nodes[2]
 	for _, names := range []string{"topic=orders&channel=c", "topic=orders&channel=paused"} {
 		post(t, source.nsqd("/topic/create?topic=orders"), "")
@@ -130,53 +139,58 @@ func TestDrainForwardsPublishesAndCanBeUndone(t *testing.T) {
 
 func TestKillDuringTransferLosesNothing(t *testing.T) {
 	long(t)
-	const n = 20000
-	for _, victim := range []string{"source", "target"} {
-		t.Run(victim, func(t *testing.T) {
-			t.Parallel()
-			nodes := []*process{startNode(t, t.TempDir(), append(fixedPorts(t), "--mem-queue-size=0")...)}
-			for range 2 {
-				nodes = append(nodes, startNode(t, t.TempDir(),
-					append(fixedPorts(t), "--mem-queue-size=0", "--gossip-seed="+nodes[0].addr.Gossip)...))
-			}
-			waitForNodes(t, 3, nodes...)
-			source := nodes[1]
-			post(t, source.nsqd("/topic/create?topic=orders"), "")
-			post(t, source.nsqd("/channel/create?topic=orders&channel=c"), "")
-			if err := publishBatches(newProducer(t, source.addr.TCP), "orders", span{0, n}); err != nil {
-				t.Fatal(err)
-			}
-			post(t, source.nsqd("/drain?wait=0s&stay=true"), "")
-			testkit.Wait(t, "some that moved", func() bool { return source.drainStatus().Moved > 0 })
-			killed := source
-			if victim == "target" {
-				for _, other := range []*process{nodes[0], nodes[2]} {
-					if other.topic("orders").channel("c").Depth > 0 {
-						killed = other
-					}
-				}
-			}
-			before := source.drainStatus()
-			killed.Kill()
-			killed.start()
-			if killed == source {
-				post(t, source.nsqd("/drain?wait=0s&stay=true"), "")
-			}
-			testkit.Wait(t, "a drained node", func() bool { return source.drainStatus().State == "drained" })
+	for name, flags := range durabilities(t, "--mem-queue-size=0") {
+		for _, victim := range []string{"source", "target"} {
+			t.Run(name+", "+victim, func(t *testing.T) {
+				t.Parallel()
+				killDuringTransfer(t, victim, flags)
+			})
+		}
+	}
+}
 
-			all := newTally(n)
-			c := newConsumer(t, "orders", "c", 1000, all.handle)
-			for _, p := range nodes {
-				if err := c.ConnectToNSQD(p.addr.TCP); err != nil {
-					t.Fatal(err)
-				}
+func killDuringTransfer(t *testing.T, victim string, flags []string) {
+	const n = 20000
+	nodes := []*process{startNode(t, t.TempDir(), append(fixedPorts(t), flags...)...)}
+	for range 2 {
+		nodes = append(nodes, startNode(t, t.TempDir(), slices.Concat(fixedPorts(t), flags, []string{"--gossip-seed=" + nodes[0].addr.Gossip})...))
+	}
+	waitForNodes(t, 3, nodes...)
+	source := nodes[1]
+	post(t, source.nsqd("/topic/create?topic=orders"), "")
+	post(t, source.nsqd("/channel/create?topic=orders&channel=c"), "")
+	if err := publishBatches(newProducer(t, source.addr.TCP), "orders", span{0, n}); err != nil {
+		t.Fatal(err)
+	}
+	post(t, source.nsqd("/drain?wait=0s&stay=true"), "")
+	testkit.Wait(t, "some that moved", func() bool { return source.drainStatus().Moved > 0 })
+	killed := source
+	if victim == "target" {
+		for _, other := range []*process{nodes[0], nodes[2]} {
+			if other.topic("orders").channel("c").Depth > 0 {
+				killed = other
 			}
-			testkit.Wait(t, "every message", func() bool { return all.distinct.Load() == n })
-			t.Logf("killed when %d of %d had moved; %d duplicates", before.Moved, n, all.duplicates.Load())
-			if all.duplicates.Load() > 3000 {
-				t.Errorf("got %d duplicates, want at most the 3000 that can be in transit", all.duplicates.Load())
-			}
-		})
+		}
+	}
+	before := source.drainStatus()
+	killed.Kill()
+	killed.start()
+	if killed == source {
+		post(t, source.nsqd("/drain?wait=0s&stay=true"), "")
+	}
+	testkit.Wait(t, "a drained node", func() bool { return source.drainStatus().State == "drained" })
+
+	all := newTally(n)
+	c := newConsumer(t, "orders", "c", 1000, all.handle)
+	for _, p := range nodes {
+		if err := c.ConnectToNSQD(p.addr.TCP); err != nil {
+			t.Fatal(err)
+		}
+	}
+	testkit.Wait(t, "every message", func() bool { return all.distinct.Load() == n })
+	t.Logf("killed when %d of %d had moved; %d duplicates", before.Moved, n, all.duplicates.Load())
+	if all.duplicates.Load() > 3000 {
+		t.Errorf("got %d duplicates, want at most the 3000 that can be in transit", all.duplicates.Load())
 	}
 }
 
@@ -357,7 +371,7 @@ func TestStopLetsConsumersFinish(t *testing.T) {
 
 func TestKillDuringStopGraceLosesNothing(t *testing.T) {
 	t.Parallel()
-	p := startNode(t, t.TempDir(), "--stop-grace=1h", "--log-level=info")
+	p := startNode(t, t.TempDir(), inMemory(t), "--stop-grace=1h", "--log-level=info")
 	post(t, p.nsqd("/mpub?topic=orders"), "1\n2\n3")
 	w := testkit.Dial(t, p.addr.TCP)
 	w.Send("SUB orders c\nRDY 2\n")
@@ -373,7 +387,7 @@ func TestKillDuringStopGraceLosesNothing(t *testing.T) {
 
 func TestSecondSignalSkipsStopGrace(t *testing.T) {
 	t.Parallel()
-	p := startNode(t, t.TempDir(), "--stop-grace=1h")
+	p := startNode(t, t.TempDir(), inMemory(t), "--stop-grace=1h")
 	post(t, p.nsqd("/topic/create?topic=orders"), "")
 	post(t, p.nsqd("/channel/create?topic=orders&channel=c"), "")
 	post(t, p.nsqd("/mpub?topic=orders"), "1\n2\n3")

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -56,27 +57,43 @@ func consumeByLookups(t *testing.T, at *process, acknowledged map[string]bool) {
 
 func TestBacklogThatFillsAllDisksSurvivesARestart(t *testing.T) {
 	long(t)
-	nodes := startOnSmallDisks(t, "--mem-queue-size=200")
-	const size, fitsOneDisk = 10_000, 1600
+	fitsOneDisk := map[string]int{"memory": 1600, "default": 1200} // a journal leaves a reserve of 4 MB
+	for name, flags := range durabilities(t, "--mem-queue-size=200") {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			restartOnFullDisks(t, startOnSmallDisks(t, flags...), fitsOneDisk[name])
+		})
+	}
+}
+
+func restartOnFullDisks(t *testing.T, nodes []*process, fitsOneDisk int) {
+	const size = 10_000
 	acknowledged := map[string]bool{}
-	for _, node := range nodes {
+	fill := func(node *process) {
 		for producer := newProducer(t, node.addr.TCP); ; {
 			name := fmt.Sprint(node.addr.TCP, "-", len(acknowledged))
 			if producer.Publish("jobs", fmt.Appendf(nil, "%-*s", size, name)) != nil {
-				break
+				return
 			}
 			acknowledged[name] = true
 		}
 	}
+	for _, node := range nodes {
+		fill(node)
+	}
 	if len(acknowledged) < 2*fitsOneDisk {
 		t.Fatalf("three disks have taken only %d messages", len(acknowledged))
 	}
-	if status, out, _ := runTool(t, nodes[0], "", "status"); status == 0 || !strings.Contains(out, "so it refuses the topic jobs") {
-		t.Errorf("status ends with %d:\n%s", status, out)
-	}
-	if metrics := get(t, nodes[0].nsqd("/metrics")); !strings.Contains(metrics, `nsqmesh_disk_refusing{topic="jobs"} 1`) {
-		t.Error("no gauge names the refused topic")
-	}
+	testkit.Retry(t, func() error {
+		fill(nodes[0]) // a journal may have freed some room since
+		if status, out, _ := runTool(t, nodes[0], "", "status"); status == 0 || !strings.Contains(out, "so it refuses the topic jobs") {
+			return fmt.Errorf("status ends with %d:\n%s", status, out)
+		}
+		if metrics := get(t, nodes[0].nsqd("/metrics")); !strings.Contains(metrics, `nsqmesh_disk_refusing{topic="jobs"} 1`) {
+			return errors.New("no gauge names the refused topic")
+		}
+		return nil
+	})
 
 	for _, node := range nodes {
 		node.stop()
@@ -94,7 +111,7 @@ func TestBacklogThatFillsAllDisksSurvivesARestart(t *testing.T) {
 
 func TestStopOnAFilledDiskMovesItsMessagesToTheOtherNodes(t *testing.T) {
 	long(t)
-	nodes := startOnSmallDisks(t)
+	nodes := startOnSmallDisks(t, inMemory(t))
 	acknowledged := map[string]bool{}
 	for _, node := range nodes {
 		var batch [][]byte
@@ -130,7 +147,7 @@ func TestStopOnAFilledDiskMovesItsMessagesToTheOtherNodes(t *testing.T) {
 
 func TestStatusWarnsOfAStopWithoutRoom(t *testing.T) {
 	long(t)
-	node := startNode(t, smallDisk(t, "2m"))
+	node := startNode(t, smallDisk(t, "2m"), inMemory(t))
 	post(t, node.nsqd("/mpub?topic=jobs"), strings.Repeat(strings.Repeat("x", 10_000)+"\n", 300))
 	const warning = "a stop would lose messages"
 	if status, out, _ := runTool(t, node, "", "status"); status != 0 || !strings.Contains(out, warning) {

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -20,9 +21,17 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// durablePolicy is the flag for a node on which every topic is durable.
+// durablePolicy is the flag for a node on which every topic has that durability.
 func durablePolicy(t testing.TB, durability string) string {
 	return "--config=" + tempFile(t, "[policy.\"*\"]\ndurability = \""+durability+"\"\n")
+}
+
+// inMemory is the flag for a node that has only memory topics.
+func inMemory(t testing.TB) string { return durablePolicy(t, "memory") }
+
+// durabilities returns by name the flags for the default, and those for memory topics with more flags.
+func durabilities(t testing.TB, forMemory ...string) map[string][]string {
+	return map[string][]string{"default": nil, "memory": slices.Concat([]string{inMemory(t)}, forMemory)}
 }
 
 func TestDurableMessagesSurviveStopAndKill(t *testing.T) {

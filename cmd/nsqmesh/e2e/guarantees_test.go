@@ -21,8 +21,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// These tests check the rows of docs/guarantees.md that need no power cut. Each begins with a hundred acknowledged messages on topic orders,
-// channel c.
+// These tests check what the manual says of memory topics, without a power cut. Each begins with a hundred acknowledged messages on topic
+// orders, channel c.
 
 const (
 	hundred   = 100
@@ -73,13 +73,14 @@ var survivalCases = map[string]survivalCase{
 	"an ephemeral channel, disk only":              {unsynced, "c#ephemeral", waiting, remaining{}, remaining{}},
 }
 
-func TestMessagesSurviveStopAndKillAsDocumented(t *testing.T) {
+func TestMemoryTopicsSurviveStopAndKillAsDocumented(t *testing.T) {
 	t.Parallel()
 	for name, f := range survivalCases {
 		for end, want := range map[string]remaining{"SIGTERM": f.stopped, "kill -9": f.killed} {
 			t.Run(name+", "+end, func(t *testing.T) {
 				t.Parallel()
-				n := &survivalRun{t: t, survivalCase: f, node: startNode(t, t.TempDir(), strings.Fields(f.flags+" --gossip-address=")...)}
+				flags := append(strings.Fields(f.flags), inMemory(t), "--gossip-address=")
+				n := &survivalRun{t: t, survivalCase: f, node: startNode(t, t.TempDir(), flags...)}
 				f.before(n)
 				n.awaitPersisted()
 				if end == "SIGTERM" {
@@ -237,12 +238,12 @@ func (p *process) awaitDistribution(topic string) {
 	testkit.Wait(p.t, "messages in the channel", func() bool { return p.topic(topic).Depth == 0 })
 }
 
-// The lines of docs/guarantees.md beside its table: names and pauses, order, a full disk, deletes by gossip.
+// The statements beside that table: names and pauses, order, a full disk, deletes by gossip.
 
 // A pause is on disk before it is answered, a name some milliseconds after it was made.
 func TestPausesAndNamesSurviveAKill(t *testing.T) {
 	t.Parallel()
-	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=0", "--gossip-address=")}
+	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), "--gossip-address=")}
 	f.create()
 	f.awaitPersisted()
 	post(t, f.node.nsqd("/topic/pause?topic=orders"), "")
@@ -260,10 +261,10 @@ func TestPausesAndNamesSurviveAKill(t *testing.T) {
 	}
 }
 
-// A topic that was created too late to be in nsqd.dat gets its messages back when it is used again.
+// A memory topic that was created too late to be in nsqd.dat gets its messages back when it is used again.
 func TestTopicMissingFromMetadataKeepsItsMessages(t *testing.T) {
 	t.Parallel()
-	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=0", "--gossip-address=")}
+	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), inMemory(t), "--mem-queue-size=0", "--gossip-address=")}
 	waiting(f)
 	f.awaitPersisted()
 	f.node.Kill()
@@ -283,7 +284,7 @@ func TestTopicMissingFromMetadataKeepsItsMessages(t *testing.T) {
 // appends the memory queue to the disk queue.
 func TestMessagesArriveInPublishOrder(t *testing.T) {
 	t.Parallel()
-	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), "--mem-queue-size=10", "--gossip-address=")}
+	f := &survivalRun{t: t, survivalCase: survivalCase{channel: "c"}, node: startNode(t, t.TempDir(), inMemory(t), "--mem-queue-size=10", "--gossip-address=")}
 	waiting(f)
 	w := testkit.Dial(t, f.node.addr.TCP)
 	w.Send("SUB orders c\nRDY 1\n")
@@ -330,7 +331,7 @@ func published(from, to int) (bodies []string) {
 // On a full disk publishers get an error, all acknowledged messages are delivered, and publishing resumes when there is space.
 func TestFullDiskLosesNothing(t *testing.T) {
 	t.Parallel()
-	node := startNode(t, smallDisk(t, "1m"), "--mem-queue-size=10", "--gossip-address=", "--keep-stop-room=false")
+	node := startNode(t, smallDisk(t, "1m"), inMemory(t), "--mem-queue-size=10", "--gossip-address=", "--keep-stop-room=false")
 	post(t, node.nsqd("/topic/create?topic=orders"), "")
 	post(t, node.nsqd("/channel/create?topic=orders&channel=c"), "")
 	padding := strings.Repeat(" ", 5000)
@@ -381,7 +382,7 @@ func TestFullDiskLosesNothing(t *testing.T) {
 // issued. A topic that is created again later stays.
 func TestLateDeleteRemovesNewerMessagesToo(t *testing.T) {
 	t.Parallel()
-	nodes := startMesh(t, 2, "--mem-queue-size=0")
+	nodes := startMesh(t, 2)
 	for _, n := range nodes {
 		post(t, n.nsqd("/pub?topic=orders"), "x")
 	}
@@ -413,7 +414,7 @@ func TestStopOnFullDiskReportsFailure(t *testing.T) {
 	if err := os.WriteFile(others, make([]byte, 100_000), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	node := startNode(t, disk, "--mem-queue-size=10", "--gossip-address=", "--keep-stop-room=false")
+	node := startNode(t, disk, inMemory(t), "--mem-queue-size=10", "--gossip-address=", "--keep-stop-room=false")
 	post(t, node.nsqd("/topic/create?topic=orders"), "")
 	post(t, node.nsqd("/channel/create?topic=orders&channel=c"), "")
 	testkit.Wait(t, "the channel in nsqd.dat, while there is room", func() bool { return node.hasPersisted("c") })

@@ -133,6 +133,7 @@ func TestCommandsSayWhatTheyTakeAway(t *testing.T) {
 	if status, got, _ := runTool(t, first, "", "tail", "kept", "--from=start", "--until=0s"); status != 0 || strings.Count(got, "\n") != 6 {
 		t.Errorf("after previews the history is %q, want all six messages", got)
 	}
+	setPolicy(t, nodes, "k*", `{"durability": "memory"}`) // which applies once the other policy is gone
 	nodes[1].Kill()
 	wantWords(t, succeed(t, first, "policy", "delete", "kept*"), "3 messages retained", "get only durability=memory", "could not be counted", "after:  none")
 }

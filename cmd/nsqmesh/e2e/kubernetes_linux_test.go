@@ -86,7 +86,7 @@ type kubernetes struct {
 	endTraffic func()
 	acked      int // orders; read it after endTraffic
 	consumed   *tally
-	clicks     int64 // messages of a memory topic that nobody consumes
+	clicks     int64 // messages of a topic without replicas that nobody consumes
 }
 
 func newKubernetes(t *testing.T) *kubernetes {

@@ -97,7 +97,8 @@ func TestAnyOnePortIsEnoughForCommands(t *testing.T) {
 		o.must("journal status")
 		o.must("health", "ready")
 		o.must("config show", `node_name = "`+port.node)
-		o.must("backup --overwrite "+file, "2 messages")
+		o.must("backup --overwrite " + file)
+		o.must("restore --topic=kept --as=copy --dry-run "+file, "would restore 2 messages")
 		o.must("pub sent --message=hello")
 
 		var tail *toolProcess

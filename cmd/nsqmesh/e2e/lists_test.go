@@ -81,7 +81,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 		}
 		_, out, _ := runTool(t, nodes[0], "", "stat", "--count=2", "--interval=50ms", "--topic=orders", "--channel=billing")
 		lines := strings.Split(out, "\n")
-		want := "      0       0 |       7       7       0     0     0 |       0       0            7       0"
+		want := "      0       0 |       7       0       7     0     0 |       0       0            7       0"
 		if len(lines) != 5 || !strings.HasPrefix(lines[0], "------rate------+") || lines[2] != want || lines[3] != want {
 			t.Errorf("got\n%s\nwant a header and two rows with depth 7", out)
 		}

@@ -96,7 +96,7 @@ func (o *onCall) await(want int, command string, words ...string) {
 func (o *onCall) setPolicies() {
 	o.must("policy change orders replicas=3 retain=7d max-attempts=2 dead-letter-topic=failed", "after:", "replicas=3")
 	o.must("policy change payments replicas=3")
-	o.must("policy change invoices durability=fsync")
+	o.must("policy change clicks durability=memory")
 	o.must("policy list", "failed inherited replicas=3 (it gets the dead letters of orders)")
 	o.await(cli.ExitOK, "journal status", "anna", "bert", "carl")
 }

@@ -20,9 +20,10 @@ import (
 func TestCleanRestartKeepsEverything(t *testing.T) {
 	t.Parallel()
 	for name, flags := range map[string][]string{
-		"messages in memory":     nil,
-		"nearly all on disk":     {"--mem-queue-size=10"},
-		"nothing kept in memory": {"--mem-queue-size=0"},
+		"the default":            nil,
+		"messages in memory":     {inMemory(t)},
+		"nearly all on disk":     {inMemory(t), "--mem-queue-size=10"},
+		"nothing kept in memory": {inMemory(t), "--mem-queue-size=0"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -212,8 +213,14 @@ func (r *restart) checkOtherChannels() {
 //
 // It does not run beside other tests: its thousands of round trips are cheap, but each would wait for a core.
 func TestRestartUnderLoadLosesNothing(t *testing.T) {
+	for name, flags := range durabilities(t, "--mem-queue-size=500") {
+		t.Run(name, func(t *testing.T) { restartUnderLoad(t, flags) })
+	}
+}
+
+func restartUnderLoad(t *testing.T, flags []string) {
 	const topic, total = "numbers", 30_000
-	node := startNode(t, t.TempDir(), append(fixedPorts(t), "--mem-queue-size=500")...)
+	node := startNode(t, t.TempDir(), append(fixedPorts(t), flags...)...)
 	tally := newTally(total)
 	t.Cleanup(func() { t.Logf("%d duplicates, missing %v", tally.duplicates.Load(), tally.missing()) })
 	consumer := newConsumer(t, topic, "c", 200, tally.handle)

@@ -93,7 +93,7 @@ var strayFiles = map[string]string{
 func TestDataDirectoryIsCompatibleWithStockNsqd(t *testing.T) {
 	t.Parallel()
 	dir := stockDirectory(t)
-	node := startNode(t, dir, "--gossip-address=")
+	node := startNode(t, dir, "--gossip-address=", inMemory(t))
 	if got, want := contents(node.stats()), `topic alone: 3 messages, paused false
 topic held: 4 messages, paused true
   channel c: 0 messages, paused false

@@ -16,6 +16,7 @@ func TestCommandsNameAnUnreadableQueue(t *testing.T) {
 	long(t)
 	dir, backup := t.TempDir(), filepath.Join(t.TempDir(), "backup")
 	n := startNode(t, dir)
+	succeed(t, n, "policy", "change", "jobs", "durability=memory") // so that it has a disk queue
 	succeed(t, n, "channel", "create", "jobs/c")
 	succeed(t, n, "backup", "create", backup)
 	post(t, n.nsqd("/pub?topic=jobs"), "x")
