@@ -29,11 +29,11 @@ var everydayRates = []int{0, 10, 100, 1000}
 
 var everydaySystems = []system{
 	variant("nsqd", "nsqd with nsqlookupd", nodeCount(clusterNodes).startNsqdWithLookup),
-	variant("nsqmesh", "nsqmesh, in memory", nodeCount(clusterNodes).startMeshWithoutPolicy),
+	variant("nsqmesh", "nsqmesh, in memory", nodeCount(clusterNodes).startMeshInMemory),
 	variant("nats-server", "NATS JetStream, 3 replicas, no fsync", jetStream{}.start),
 	variant("nsqmesh", "nsqmesh, 3 replicas, fsync", startNsqmesh),
 	variant("nsqd", "a lone nsqd with nsqlookupd", nodeCount(1).startNsqdWithLookup),
-	variant("nsqmesh", "a lone node of nsqmesh, in memory", nodeCount(1).startMeshWithoutPolicy),
+	variant("nsqmesh", "a lone node of nsqmesh, in memory", nodeCount(1).startMeshInMemory),
 }
 
 // measureEveryday prints what the servers of each system cost at each rate, and returns those systems.

@@ -59,7 +59,7 @@ var workerSystems = []struct {
 	systems    []system
 }{
 	{"memory of one node", []system{
-		variant("nsqmesh", "nsqmesh", nodeCount(clusterNodes).startMeshWithoutPolicy),
+		variant("nsqmesh", "nsqmesh", nodeCount(clusterNodes).startMeshInMemory),
 		variant("nsqd", "nsqd with nsqlookupd", nodeCount(clusterNodes).startNsqdWithLookup),
 		variant("nats-server", "NATS JetStream", jetStream{transient: true}.start),
 		variant("rabbitmq-server", "RabbitMQ, classic queue", startRabbitTransient),

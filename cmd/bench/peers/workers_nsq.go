@@ -3,6 +3,8 @@ package main
 import (
 	"cmp"
 	"fmt"
+	"os"
+	"path/filepath"
 
 	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -11,13 +13,17 @@ import (
 // nodeCount starts systems with that number of nodes.
 type nodeCount int
 
-// startMeshWithoutPolicy starts nodes with the default settings.
-func (count nodeCount) startMeshWithoutPolicy(v *server, _ level) (broker, error) {
+// startMeshInMemory starts nodes that have only memory topics, and otherwise the default settings.
+func (count nodeCount) startMeshInMemory(v *server, _ level) (broker, error) {
+	config := filepath.Join(v.dir, "memory.toml")
+	if err := os.WriteFile(config, []byte("[policy.\"*\"]\ndurability = \"memory\"\n"), 0o600); err != nil {
+		return nil, err
+	}
 	seed, _ := freeAddress()
 	var c cluster
 	var lookups []string
 	for i := range int(count) {
-		n, err := startMeshNode(v, i, seed)
+		n, err := startMeshNode(v, i, seed, "--config="+config)
 		if err == nil {
 			err = createChannels(n.web, v.setup)
 		}

@@ -23,9 +23,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// costLimits bounds a node's CPU time per message as a multiple of that of the bare broker, both measured in turn on the same
-// machine. The ratio depends little on the machine or its load, since only the server's own CPU time counts. The limits are 1.5
-// times what a node needs, so that noise passes and a regression fails.
+// costLimits bounds a node's CPU time per message of a memory topic as a multiple of that of the bare broker, both measured in turn on
+// the same machine. The ratio depends little on the machine or its load, since only the server's own CPU time counts. The limits are
+// 1.5 times what a node needs, so that noise passes and a regression fails.
 //
 // Scenarios that publish a lot get a fresh server. Half of a message's cost there is first-touch page faults, and whether a used
 // server has memory to reuse is down to chance.
@@ -90,7 +90,7 @@ func median(rounds []float64) float64 {
 
 func costsOfNode(t *testing.T, token string, flags []string) []float64 {
 	return costsOf(t, token, func(t testing.TB) (string, int) {
-		node := startNode(t, t.TempDir(), append(flags, "--mem-queue-size=10000000")...)
+		node := startNode(t, t.TempDir(), append(flags, inMemory(t), "--mem-queue-size=10000000")...)
 		return node.addr.TCP, node.Cmd.Process.Pid
 	})
 }

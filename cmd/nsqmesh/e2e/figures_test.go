@@ -72,7 +72,7 @@ func TestRelayFigures(t *testing.T) {
 	t.Run("CPU", measureRelayCost)
 	for name, byLookup := range map[string]bool{"lookup": true, "one address": false} {
 		t.Run(name, func(t *testing.T) {
-			nodes := startMesh(t, 3)
+			nodes := startMesh(t, 3, inMemory(t)) // as the stock nsqds below
 			connect := func(c *nsq.Consumer) error { return c.ConnectToNSQD(nodes[0].addr.TCP) }
 			if byLookup {
 				connect = func(c *nsq.Consumer) error { return c.ConnectToNSQLookupd(nodes[0].addr.LookupHTTP) }
@@ -121,7 +121,7 @@ func measureDefaultConsumer(t *testing.T, connect func(*nsq.Consumer) error, nsq
 // Both ways take turns, because the speed of a machine changes within seconds.
 func measureRelayCost(t *testing.T) {
 	const rounds, messages = 21, 500_000
-	nodes := startMesh(t, 2, "--mem-queue-size=10000000")
+	nodes := startMesh(t, 2, inMemory(t), "--mem-queue-size=10000000")
 	costs := [2][]float64{}
 	for range rounds {
 		for where, n := range nodes {

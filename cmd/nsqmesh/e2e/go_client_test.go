@@ -114,7 +114,7 @@ func TestClientFigures(t *testing.T) {
 	var figures [2][4][]float64 // by client: messages a second and CPU us a message, publishing and consuming
 	for range 5 {
 		for i, c := range clients {
-			node := startNode(t, t.TempDir(), "--mem-queue-size=10000000")
+			node := startNode(t, t.TempDir(), inMemory(t), "--mem-queue-size=10000000")
 			post(t, node.nsqd("/topic/create?topic=t"), "")
 			post(t, node.nsqd("/channel/create?topic=t&channel=c"), "")
 			publishing := publishFor(t, node, c, 2*time.Second)

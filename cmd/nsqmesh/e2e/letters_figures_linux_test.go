@@ -19,7 +19,7 @@ func TestLetterFigures(t *testing.T) {
 		t.Skip("only with -letter-figures")
 	}
 	const rounds, batch = 3, 1000
-	nodes := startMesh(t, 3, "--log-level=warn")
+	nodes := startMesh(t, 3, inMemory(t), "--log-level=warn")
 	runToolJSON(t, nodes[0], "", new(any), "policy", "change", "t", "max-attempts=1", "dead-letter-topic=dead")
 	commands := []string{"errors", "list --newest"}
 	stored := 0

@@ -20,7 +20,7 @@ import (
 
 var (
 	memoryFigures = flag.Int("memory-figures", 0, "give the node of TestMemoryFigures this many MB, and ten times as much in messages")
-	memoryPolicy  = flag.String("memory-policy", "", "the policy of the topics of TestMemoryFigures, in JSON")
+	memoryPolicy  = flag.String("memory-policy", `{"durability":"memory"}`, "the policy of the topics of TestMemoryFigures, in JSON; empty for none")
 	memoryNodes   = flag.Int("memory-nodes", 1, "the nodes of TestMemoryFigures; it publishes to the first, and its workers use the last")
 	memoryRetry   = flag.Duration("memory-retry", 30*time.Second, "the delay with which the workers of TestMemoryFigures requeue")
 )

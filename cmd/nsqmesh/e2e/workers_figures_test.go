@@ -80,7 +80,7 @@ func (r receiver) finish(receipts []string) int64 {
 func measureReceiveRate(t *testing.T) {
 	const rounds, turn = 3, 1500 * time.Millisecond
 	withBacklog := func(consume func(*process) []float64) []float64 {
-		node := startNode(t, t.TempDir(), "--mem-queue-size=10000000")
+		node := startNode(t, t.TempDir(), inMemory(t), "--mem-queue-size=10000000")
 		defer node.Kill()
 		post(t, node.nsqd("/topic/create?topic=t"), "")
 		post(t, node.nsqd("/channel/create?topic=t&channel=c"), "")
@@ -129,7 +129,7 @@ func receiveFor(t *testing.T, node *process, d time.Duration) []float64 {
 // measureReceiveLatency measures the time from a publish until a waiting worker has the message.
 func measureReceiveLatency(t *testing.T) {
 	const messages = 300
-	nodes := startMesh(t, 2)
+	nodes := startMesh(t, 2, inMemory(t)) // an fsync would hide the difference
 	arrived := make(chan time.Time, 1)
 	consumer := newConsumer(t, "tcp", "c", 1, func(*nsq.Message) error {
 		arrived <- time.Now()
