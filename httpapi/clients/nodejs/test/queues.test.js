@@ -18,7 +18,8 @@ function incomplete(status) {
 }
 
 async function policyOf(rig) {
-  return Object.assign({}, ...(await rig.call('GET', '/policy')).rules.map(rule => rule.policy))
+  const rules = (await rig.call('GET', '/policy')).rules.filter(rule => rule.source !== 'default')
+  return Object.assign({}, ...rules.map(rule => rule.policy))
 }
 
 test('jobs are counted, listed and dropped by their state', async t => {
@@ -137,10 +138,23 @@ test('neither a read nor an unsent change is in doubt', async t => {
   await assert.rejects(client().pause('t', 'c'), {unconfirmed: false, message: /pause was not sent/})
 })
 
-test('a node of the last release is to be upgraded', async t => {
-  const rig = await Rig.withNode(t, [], process.env.NSQMESH_TEST_LAST_RELEASE)
-  const mesh = rig.client()
+test('a node without these routes is to be upgraded', async t => {
+  const rig = await Rig.withNode(t)
+  const proxy = await rig.proxy()
+  const mesh = rig.client(proxy.address)
+  for (const verb of ['counts', 'jobs', 'pause', 'resume', 'drop-waiting', 'send-back']) {
+    proxy.faults[`/api/v1/queue/${verb}`] = ({respond}) => respond(404, '{"message":"NOT_FOUND"}')
+  }
   for (const name of ['counts', 'jobs', 'pause', 'resume', 'dropWaiting', 'sendBack']) {
     await assert.rejects(mesh[name]('t', 'c'), {unconfirmed: false, message: /upgrade the node to 1\.2/})
   }
+})
+
+test('a node of the last release manages a queue', async t => {
+  const rig = await Rig.withNode(t, [], process.env.NSQMESH_TEST_LAST_RELEASE)
+  const mesh = rig.client()
+  await rig.put('a', 'b')
+  await mesh.pause('t', 'c')
+  assert.deepEqual(await mesh.counts('t', 'c'), {waiting: 2, delayed: 0, running: 0, paused: true})
+  assert.equal(await mesh.dropWaiting('t', 'c'), 2)
 })

@@ -42,7 +42,7 @@ def incomplete(status):
 
 
 def policy_of(queue):
-    rules = queue.call("GET", "/policy")["rules"]
+    rules = [rule for rule in queue.call("GET", "/policy")["rules"] if rule["source"] != "default"]
     return {name: value for rule in rules for name, value in rule["policy"].items()}
 
 
@@ -182,13 +182,21 @@ def test_a_change_that_is_cancelled_before_its_try_is_not_sent(proxy, queue):
     assert not proxy.requests("/api/v1/queue/pause")
 
 
-def test_a_node_of_the_last_release_is_to_be_upgraded(tmp_path):
+@pytest.mark.parametrize("verb", ["counts", "jobs", "pause", "resume", "drop-waiting", "send-back"])
+def test_a_node_without_these_routes_is_to_be_upgraded(proxied, proxy, verb):
+    proxy.faults[f"/api/v1/queue/{verb}"] = lambda exchange: exchange.respond(404, b'{"message":"NOT_FOUND"}')
+    with pytest.raises(RequestError, match=r"upgrade the node to 1\.2") as raised:
+        getattr(proxied, verb.replace("-", "_"))("jobs", "c")
+    assert not raised.value.unconfirmed
+
+
+def test_a_node_of_the_last_release_manages_a_queue(tmp_path):
     with start_node(tmp_path, program=LAST_RELEASE) as node, Client(node.address, timeout=600) as mesh:
         queue = Queue(node, "jobs")
-        for call in mesh.counts, mesh.jobs, mesh.pause, mesh.resume, mesh.drop_waiting, mesh.send_back:
-            with pytest.raises(RequestError, match=r"upgrade the node to 1\.2") as raised:
-                call("jobs", "c")
-            assert not raised.value.unconfirmed
+        queue.put("a", "b")
+        mesh.pause("jobs", "c")
+        assert mesh.counts("jobs", "c") == Counts(waiting=2, delayed=0, running=0, paused=True)
+        assert mesh.drop_waiting("jobs", "c") == 2
         mesh.change_policy("jobs", {"max-attempts": 5})
         assert policy_of(queue) == {"max-attempts": "5"}
 

@@ -21,7 +21,7 @@ from nsqmesh import Client, RequestError
 
 
 def follow_advice(project, text):
-    commands = re.findall(r"^  nsqmesh (.*)", text.replace("replicas=3", "durability=disk"), re.MULTILINE)
+    commands = re.findall(r"^  nsqmesh (.*)", text, re.MULTILINE)
     assert commands
     for command in commands:
         project.tool(*shlex.split(command))
@@ -33,8 +33,8 @@ def test_the_advice_at_the_start_leads_to_a_silent_one(bare):
         bare.start_worker()
     follow_advice(bare, str(refusal.value))
     warnings = bare.start_worker()
-    assert all(words in warnings for words in ("in memory", "retried forever", "results never expire"))
-    assert warnings.count("in memory") == 1 and f"{bare.prefix}.default, {bare.prefix}.mail" in warnings
+    assert "results never expire" in warnings and "memory" not in warnings
+    assert warnings.count("retried forever") == 1 and f"{bare.prefix}.default, {bare.prefix}.mail" in warnings
     bare.stop_worker()
     follow_advice(bare, warnings)
     assert bare.start_worker() == ""
@@ -90,9 +90,9 @@ def test_results_must_not_be_unique(project):
     assert project.start_worker("default") == ""
 
 
-def test_unique_makes_a_queue_durable(bare):
-    bare.set_policy(".default", "unique=/task")
-    assert "in memory" not in bare.start_worker("default")
+def test_memory_by_choice_gets_no_warning(project):
+    project.set_policy(".default", "durability=memory")
+    assert project.start_worker("default") == ""
 
 
 def test_results_need_replace_on_the_dead_letters_too(project):
@@ -230,11 +230,27 @@ def test_reload_outlasts_a_syntax_error(bare):
     wait((bare.folder / "ran").exists)
 
 
-def test_the_last_release_runs_tasks(tmp_path):
+@pytest.fixture
+def old(tmp_path):
+    """A project on a node of the last release, which keeps a topic in memory unless it has a policy."""
     with start_node(tmp_path, program=LAST_RELEASE) as node, Project(node, "old", tmp_path) as project:
         project.set_up()
-        assert project.start_worker("default") == ""
-        reach(tasks.flaky.enqueue(1), "SUCCESSFUL")
+        yield project
+
+
+def test_the_last_release_runs_tasks_and_keeps_them_on_disk_as_advised(old):
+    warnings = old.start_worker()
+    assert warnings.count("in memory") == 1 and "in old.default, old.mail, tasks are kept" in warnings
+    old.stop_worker()
+    follow_advice(old, warnings)
+    assert old.start_worker("default") == ""
+    reach(tasks.flaky.enqueue(1), "SUCCESSFUL")
+    assert "fsync" in old.tool("topic", "list", "old.default")
+
+
+def test_unique_makes_a_queue_of_the_last_release_durable(old):
+    old.set_policy(".default", "unique=/task")
+    assert old.start_worker("default") == ""
 
 
 def test_results_need_a_node_that_can_find_jobs(bare, proxy):

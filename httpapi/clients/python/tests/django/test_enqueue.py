@@ -123,10 +123,10 @@ def test_a_run_after_in_the_past_runs_now(project):
 
 def test_a_run_after_beyond_the_limit_names_the_command(bare):
     later = tasks.echo.using(run_after=timezone.now() + timedelta(days=2))
-    with pytest.raises(RequestError, match=r"durability=disk.*policy change 'p\d+x\.\*' max-defer="):
+    with pytest.raises(RequestError, match=r"higher limit.*policy change 'p\d+x\.\*' max-defer="):
         later.enqueue()
     assert bare.signals == []
-    bare.set_policy(".*", "durability=disk max-defer=30d")
+    bare.set_policy(".*", "max-defer=30d")
     later.enqueue()
 
 
