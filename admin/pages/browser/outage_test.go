@@ -44,7 +44,7 @@ func startOutage(t *testing.T) *process {
 
 func testActionsSucceedBesideADeadNode(t *testing.T, b *browser) {
 	page := b.open("http://"+startOutage(t).addr.AdminHTTP, 1280, 900)
-	page.says("/topics", "carl has been dead", "ordered refuses publishes", "plain memory")
+	page.says("/topics", "carl has been dead", "ordered refuses publishes", "plain fsync")
 	act := func(path, verb, button string) {
 		t.Helper()
 		page.awaitOffer(path, verb)
