@@ -20,32 +20,41 @@ import (
 
 // These tests treat a node as a supervisor, a shell or a container does.
 
-// make run starts a node and prints commands that show it at work. Here the node takes any ports, and the commands those.
-func TestMakeRunExampleWorks(t *testing.T) {
-	t.Parallel()
-	cmd := exec.Command("../../../deploy/run-one", program)
-	cmd.SysProcAttr = testkit.DiesWithParent()
-	var log testkit.Log
-	cmd.Stdout, cmd.Stderr = &log, &log
+// makeRun starts the script of make run in a directory. The node takes any ports, which replace the usual ones in a URL.
+func makeRun(t *testing.T, dir string) (log *testkit.Log, ports *strings.Replacer, kill func()) {
+	t.Helper()
+	script, err := filepath.Abs("../../../deploy/run-one")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd, log := exec.Command(script, program), new(testkit.Log)
+	cmd.Dir, cmd.Env, cmd.SysProcAttr = dir, os.Environ(), testkit.DiesWithParent()
+	cmd.Stdout, cmd.Stderr = log, log
 	for _, flag := range testkit.AnyPorts {
 		name, address, _ := strings.Cut(strings.TrimPrefix(flag, "--"), "=")
 		cmd.Env = append(cmd.Env, "NSQMESH_"+strings.ToUpper(strings.ReplaceAll(name, "-", "_"))+"="+address)
 	}
-	cmd.Env = append(os.Environ(), append(cmd.Env, "TMPDIR="+t.TempDir())...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	stop := sync.OnceFunc(func() {
-		_ = cmd.Process.Signal(syscall.SIGTERM)
+	kill = sync.OnceFunc(func() {
+		_ = cmd.Process.Kill()
 		_ = cmd.Wait()
 	})
-	t.Cleanup(stop)
+	t.Cleanup(kill)
 	var ready []string
 	testkit.Wait(t, "a node that is ready", func() bool {
 		ready = regexp.MustCompile(` http=(\S+) .* lookup-http=(\S+)`).FindStringSubmatch(log.String())
 		return ready != nil
 	})
-	ports := strings.NewReplacer("127.0.0.1:4151", ready[1], "127.0.0.1:4161", ready[2])
+	return log, strings.NewReplacer("127.0.0.1:4151", ready[1], "127.0.0.1:4161", ready[2]), kill
+}
+
+// make run starts a node and prints commands that show it at work. Their message outlasts a kill.
+func TestMakeRunExampleWorks(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	log, ports, kill := makeRun(t, dir)
 	curl := regexp.MustCompile(`(?m)^ +curl (?:-d '(.+)' )?'(.+)'$`)
 	answers := ""
 	for _, command := range curl.FindAllStringSubmatch(log.String(), -1) {
@@ -64,7 +73,11 @@ func TestMakeRunExampleWorks(t *testing.T) {
 	if !strings.Contains(answers, "OK") || !strings.Contains(answers, "[test ") || !strings.Contains(answers, `"producers":[{`) {
 		t.Errorf("the commands show %q in\n%s", answers, log.String())
 	}
-	stop()
+	kill()
+	_, ports, _ = makeRun(t, dir)
+	if _, stats := request("GET", ports.Replace("http://127.0.0.1:4151/stats?format=json"), strings.NewReader("")); !strings.Contains(stats, `"depth":1,`) {
+		t.Errorf("after a kill the node has %s", stats)
+	}
 }
 
 // Only a stop ends a node: not a reload without anything to reload, a closed terminal or a reader of the log that is gone.
