@@ -59,6 +59,12 @@ func (s *Sender) Republish(a queue.Again, reason error) error {
 	return nil
 }
 
+// SendsBacklog reports whether older messages of a topic wait to go to another node, from memory or from a
+// journal, so that one which is forwarded now would overtake them.
+func (s *Sender) SendsBacklog(t *queue.Topic) bool {
+	return t.SendsBacklog() || (s.o.SendsLogs != nil && s.o.SendsLogs(t))
+}
+
 // isSidecarBacklog reports whether a shipment is for sendBacklog. A stop has no time for that.
 func (s *Sender) isSidecarBacklog(sh *shipment) bool {
 	return s.o.Sidecar && sh.kind == Moved && !s.o.Broker.Stopping()
