@@ -108,7 +108,7 @@ func (m *Model) StrictCheck() (passed func()) {
 			continue
 		}
 		latest := t.policy[len(t.policy)-1]
-		if isInForce := len(latest.knownTo) > 0 && !latest.mayBeOverruled; isInForce && effective(nil, *latest.value).survives == Wipe {
+		if isInForce := len(latest.knownTo) > 0 && !latest.mayBeOverruled; isInForce && effective(*latest.value).survives == Wipe {
 			backlog = append(backlog, t.messages...)
 		}
 	}

@@ -187,7 +187,7 @@ func (m *Model) Finished(c Consumer, body string) {
 		msg.paid = msg.paid || d.isOwed() || msg.owes(anyChannel)
 		m.finish(d)
 		d.paid = true
-		if first := msg.debts[anyChannel]; first != nil && msg.isTakenBy(c.Channel) {
+		if first := msg.debts[anyChannel]; first != nil && (msg.isTakenBy(c.Channel) || m.leavesWhenHeard(msg, c.Channel)) {
 			first.paid = true
 			delete(msg.trimmable, anyChannel)
 		}

@@ -27,6 +27,8 @@ var excuses = []*excuse{
 		"guarantees.md", "Ephemeral topics and channels keep nothing."},
 	{"an ephemeral channel took it from the topic", ephemeralOpened, loss.waitsForAnyChannelInMemory,
 		"appendix/memory-topics.md", "| a topic with only ephemeral channels | gives them its messages |"},
+	{"its topic was a broadcast", published, loss.wasBroadcast,
+		"guarantees.md", "A topic with only ephemeral channels passes new messages to them and stores nothing"},
 	{"its node had missed a delete", published, loss.missedDelete,
 		"guarantees.md", "A node that has missed a delete loses what its own clients publish to that topic or channel until it learns of the delete"},
 	{"its node lacked the channel", published, loss.lackedChannel,
@@ -100,6 +102,8 @@ func (l loss) isEphemeral() bool { return ephemeral(l.owedTo) }
 func (l loss) waitsForAnyChannelInMemory() bool {
 	return l.owedTo == anyChannel && l.msg.survives == Stop && !l.isKeptFromChannels()
 }
+
+func (l loss) wasBroadcast() bool { return l.owedTo == anyChannel && l.msg.mayBeBroadcast }
 
 func (l loss) missedDelete() bool {
 	t := l.msg.topic

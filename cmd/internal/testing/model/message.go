@@ -87,6 +87,12 @@ type message struct {
 	// mayBeInTopicQueue is set if it may wait in the topic, and so reach a channel that is created later.
 	mayBeInTopicQueue bool
 
+	// mayBeBroadcast is set if its node may have passed it to ephemeral channels without storing it.
+	mayBeBroadcast bool
+
+	// predatesDefault is set if a release has stored it whose default durability was lower.
+	predatesDefault bool
+
 	// mayBeLost is set after a crash that its durability does not cover. It may then come again, or early.
 	mayBeLost bool
 
@@ -262,7 +268,9 @@ func (m *Model) isStoredOnce(msg *message) bool {
 }
 
 // hasKeptPolicy reports whether the policy of a message's topic has not changed since the publish.
-func (m *Model) hasKeptPolicy(msg *message) bool { return msg.topic.policy.age(m) > m.now()-msg.began }
+func (m *Model) hasKeptPolicy(msg *message) bool {
+	return !msg.predatesDefault && msg.topic.policy.age(m) > m.now()-msg.began
+}
 
 // markInexact makes the debts of a message inexact.
 func (msg *message) markInexact() {

@@ -19,6 +19,7 @@
 //	channels.go  policies of channels
 //	limits.go    max-rate and max-in-flight
 //	publish.go   what an answer to a publish means, and when it has to be OK
+//	broadcast.go topics that have only ephemeral channels
 //	deliver.go   when a message may be delivered
 //	reports.go   what nodes say that they send and drop, and whether they may
 //	workers.go   which worker gets a job, and that no node's jobs starve
@@ -154,6 +155,9 @@ type Model struct {
 
 	topics map[string]*topic
 	rules  rules
+
+	// everyTopic holds the settings of ConfigureDurability.
+	everyTopic Settings
 
 	// messages holds all messages by their bodies, and byName by the Name of those.
 	messages, byName map[string]*message

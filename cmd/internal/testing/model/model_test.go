@@ -8,7 +8,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// story tells a model about a mesh of three nodes, with the topic orders and its channel billing.
+// story tells a model about a mesh of three nodes, with the topic orders and its channel billing. Its config files
+// choose memory, where most can be lost.
 type story struct {
 	*Model
 	clock     time.Duration
@@ -20,6 +21,7 @@ var billing = Consumer{1, "orders", "billing"}
 func newStory(policy Settings) *story {
 	s := &story{}
 	s.Model = New([]int{1, 2, 3}, 10*time.Second, func() time.Duration { s.clock++; return s.clock })
+	s.ConfigureDurability("memory")
 	s.SetPolicy(1, "orders", policy)(OK)
 	for node := 1; node <= 3; node++ {
 		s.Create(node, "orders", "billing")(OK)

@@ -38,6 +38,9 @@ type topic struct {
 	policy setting[*Settings]
 	config map[int]Settings
 
+	// general holds the settings that it has unless one of those names them.
+	general Settings
+
 	// parsed caches the results of effective for the present config files. allPolicies holds all that it
 	// has ever returned.
 	parsed      map[policyKey]policy
@@ -119,7 +122,11 @@ type channel struct {
 func (m *Model) topic(name string) *topic {
 	if m.topics[name] == nil {
 		m.topics[name] = &topic{channels: map[string]*channel{}, config: map[int]Settings{}, parsed: map[policyKey]policy{},
-			ids: map[string][]*message{}, trimmed: map[string]int{}, jobs: map[string][]*message{}, removals: map[string][]*removal{}}
+			ids: map[string][]*message{}, trimmed: map[string]int{}, jobs: map[string][]*message{}, removals: map[string][]*removal{},
+			general: m.everyTopic}
+		if ephemeral(name) {
+			m.topics[name].general = Settings{"durability": "memory"}
+		}
 	}
 	return m.topics[name]
 }

@@ -18,6 +18,10 @@ type policy struct {
 	// survives is the worst blow that its messages outlive.
 	survives Blow
 
+	// survivesByDefault is set if survives is PowerCut only because no setting names the durability. needsJournal
+	// is set if another setting rules memory out.
+	survivesByDefault, needsJournal bool
+
 	// retains is set if finished messages stay, by age or by size. retain is the least time for which they do.
 	retains bool
 	retain  time.Duration
@@ -35,11 +39,12 @@ type policy struct {
 	dropOldest, noRelay, requiresFields, idleDelete, newChannelFromPast, noCreate bool
 }
 
-// effective returns the policy that results from a config file and the mesh, which wins.
-func effective(config, mesh Settings) policy {
+// effective returns the policy that results from several, of which the later ones win.
+func effective(layers ...Settings) policy {
 	s := Settings{}
-	maps.Copy(s, config)
-	maps.Copy(s, mesh)
+	for _, layer := range layers {
+		maps.Copy(s, layer)
+	}
 	number := func(name string) int { n, _ := strconv.Atoi(s[name]); return n }
 	duration := func(name string) time.Duration { d, _ := time.ParseDuration(s[name]); return d }
 	p := policy{
@@ -58,15 +63,18 @@ func effective(config, mesh Settings) policy {
 		p.retain = max(p.retain, p.window)
 	}
 	p.retainsBySize = s["retain-bytes"] != "" && s["retain-bytes"] != "0"
+	p.retains = p.retain > 0 || p.retainsBySize
+	p.needsJournal = p.retains || p.homed() || s["home"] != "" || s["schedule"] != ""
 	switch {
 	case p.replicas > 1:
 		p.survives = Wipe
+	case s["durability"] == "":
+		p.survives, p.survivesByDefault = PowerCut, true
 	case s["durability"] == "fsync":
 		p.survives = PowerCut
-	case s["durability"] == "disk" || p.retain > 0 || p.retainsBySize || p.homed():
+	case s["durability"] == "disk" || p.retains || p.homed():
 		p.survives = Kill
 	}
-	p.retains = p.retain > 0 || p.retainsBySize
 	if p.retainsBySize {
 		p.retain = 0
 	}
@@ -96,6 +104,12 @@ func (m *Model) SlowDiskMayLead() bool {
 // EveryNode stands for all nodes that have no config file of their own.
 const EveryNode = -1
 
+// ConfigureDurability says that all config files name a durability for all topics. With "" they name none.
+// It holds for the topics that no call has named yet.
+func (m *Model) ConfigureDurability(durability string) {
+	m.everyTopic = Settings{"durability": durability}
+}
+
 // Configure says that a node has a policy for a topic in its config file. Call it before the first message.
 func (m *Model) Configure(node int, topic string, s Settings) {
 	t := m.topic(topic)
@@ -111,7 +125,7 @@ func (m *Model) Configure(node int, topic string, s Settings) {
 func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	t := m.topic(topic)
 	c, end := m.begin(node)
-	next := effective(t.config[EveryNode], s)
+	next := effective(t.general, t.config[EveryNode], s)
 	earlierHomeChange := t.lastHomeChange
 	if m.mayMoveHome(t, s) {
 		t.lastHomeChange = m.now()
@@ -121,7 +135,7 @@ func (m *Model) SetPolicy(node int, topic string, s Settings) func(Outcome) {
 	t.policy.add(m, node, c, &s)
 	m.noteDeadLetterTopic(s)
 	m.setTerms(t, node, s, c)
-	if effective(nil, s).noRelay {
+	if effective(s).noRelay {
 		for _, c := range t.channels {
 			c.spreading = nil
 		}
@@ -202,7 +216,7 @@ func (m *Model) policiesOn(t *topic, node int) (all []policy) {
 	for _, s := range t.policy.possible(m) {
 		key := policyKey{node, s}
 		if _, known := t.parsed[key]; !known {
-			t.parsed[key] = effective(t.configOf(node), *cmp.Or(s, new(Settings)))
+			t.parsed[key] = effective(t.general, t.configOf(node), *cmp.Or(s, new(Settings)))
 			t.allPolicies = append(t.allPolicies, t.parsed[key])
 		}
 		all = append(all, t.parsed[key])
@@ -242,7 +256,7 @@ func (t *topic) mayChangeNodes() bool {
 }
 
 func (t *topic) everIdleDeleted() bool {
-	return slices.ContainsFunc(t.policy, func(v version[*Settings]) bool { return effective(nil, *v.value).idleDelete })
+	return slices.ContainsFunc(t.policy, func(v version[*Settings]) bool { return effective(*v.value).idleDelete })
 }
 
 // applyPolicies lowers what is promised to what the policies that may be in force keep.
@@ -300,3 +314,5 @@ func (m *Model) copiesWaiting(msg *message, node int) int {
 }
 
 func (p policy) isDurable() bool { return p.survives > Stop }
+
+func (p policy) mayBroadcast() bool { return p.survivesByDefault && !p.needsJournal }

@@ -10,11 +10,15 @@ import (
 )
 
 // Reenacted says that the disks are swapped for those of another run, in which the same calls were made at other times since then.
+// That run may have had release 1.2, which keeps a topic in memory unless a policy asks for more.
 func (m *Model) Reenacted(since time.Duration) {
 	for _, msg := range m.messages {
 		msg.began, msg.ended, msg.messageID = since, m.now(), ""
 		clear(msg.spooled)
 		msg.markInexact()
+		if slices.ContainsFunc(m.policiesOn(msg.topic, msg.node), policy.mayBroadcast) {
+			msg.survives, msg.durable, msg.synced, msg.predatesDefault = Stop, false, false, true
+		}
 	}
 }
 
@@ -120,6 +124,7 @@ func (m *Model) lowerPromises(msg *message) {
 	if len(m.shortOfSpace) > 0 {
 		msg.retained = 0
 	}
+	m.noteBroadcast(msg)
 	m.forgive(msg, event{kind: published})
 
 	mayBeHeld := t.mayBePaused(m) || m.mayMeetStop(msg)

@@ -295,7 +295,7 @@ func (m *Model) Synced(body string, disks func(body string) int) {
 // disksFor returns how many disks have to sync a message before its OK.
 func (m *Model) disksFor(msg *message) int {
 	switch {
-	case msg.survives < PowerCut:
+	case msg.survives < PowerCut || msg.mayBeBroadcast:
 		return 0
 	case msg.survives == Wipe && m.fewestMembers >= msg.replicas: // a mesh that is drained takes its journals down with it
 		return msg.replicas/2 + 1

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"io/fs"
 	"path/filepath"
@@ -172,10 +173,15 @@ func (w *world) registryEntries() (n int) {
 
 // fileCount counts the files and directories of all nodes.
 func (w *world) fileCount() (n int) {
+	const keptSnapshots = 2 // a young journal has fewer, so only further ones count
 	for _, node := range w.running() {
-		must(filepath.WalkDir(node.disk.dir, func(string, fs.DirEntry, error) error {
-			n++
-			return nil
+		must(filepath.WalkDir(node.disk.dir, func(path string, _ fs.DirEntry, _ error) error {
+			if n++; filepath.Base(path) != "snapshots" {
+				return nil
+			}
+			snapshots, err := node.disk.List(path)
+			n += max(len(snapshots)-keptSnapshots, 0)
+			return cmp.Or(err, fs.SkipDir)
 		}))
 	}
 	return n

@@ -88,10 +88,10 @@ func (w *world) mayFailToStop(n *node, err error) (may bool) {
 	return may
 }
 
-// fillDisks is a whole plan, in which backlogs fill the disks while their workers are away.
+// fillDisks is a whole plan, in which the backlogs of memory topics fill the disks while their workers are away.
 func (p *planner) fillDisks() {
 	p.nodes = pick(p, 1, 1, 2, 3)
-	p.add("mesh nodes=%d disk-size={1500000,2500000} mem-queue-size={0,3,6,6,12,30} batch={1,2} {,,delay=5ms} {,,lag=2ms} seed=%d",
+	p.add("mesh nodes=%d durability=memory disk-size={1500000,2500000} mem-queue-size={0,3,6,6,12,30} batch={1,2} {,,delay=5ms} {,,lag=2ms} seed=%d",
 		p.nodes, p.IntN(1000))
 	for _, topic := range p.topics {
 		for _, channel := range p.channels {

@@ -33,7 +33,8 @@ func TestSlowDiskLeadsOnlyWhileItsMessagesBelongThere(t *testing.T) {
 
 func TestSlowDiskMayLeadOnlyWhileItIsIdle(t *testing.T) {
 	long(t)
-	byHand(t, "mesh nodes=3\npolicy replicas=3\ncreate\ncreate topic=events\nwait for=12s", func(w *world, take func(string)) {
+	// obstacleToProgress publishes to events, which leaves a disk idle only if that topic is in memory.
+	byHand(t, "mesh nodes=3 durability=memory\npolicy replicas=3\ncreate\ncreate topic=events\nwait for=12s", func(w *world, take func(string)) {
 		wantObstacle := func(when, want string) {
 			t.Helper()
 			if got, _, _ := strings.Cut(w.obstacleToProgress("events"), " journal "); got != want {

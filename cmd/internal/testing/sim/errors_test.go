@@ -160,7 +160,7 @@ type errorRun struct {
 // try takes the step once, with an error at its nth operation.
 func (s errorSweep) try(t *testing.T, e extent, n int) *errorRun {
 	r := &errorRun{bodies: map[string][]string{}, logged: map[string]map[string]bool{}}
-	stalled := inWorld(t, Script{stepf("mesh nodes=3 mem-queue-size=2")}, &r.trace, func(w *world) {
+	stalled := inWorld(t, Script{stepf("mesh nodes=3 mem-queue-size=2 durability=memory")}, &r.trace, func(w *world) {
 		defer invariants.Handle(func(what string) { r.broken("invariant", "%s", what) })()
 		if r.w = w; *traced {
 			w.trace = os.Stdout

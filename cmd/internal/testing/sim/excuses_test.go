@@ -11,20 +11,21 @@ import (
 var lossesByExcuse = map[string]string{
 	"the publish got no OK":                       "mesh; create; stop; publish",
 	"the channel is ephemeral":                    "mesh; create; consume channel=peek#ephemeral answer=ignore; publish; close",
-	"an ephemeral channel took it from the topic": "mesh; publish; consume channel=peek#ephemeral answer=ignore; wait for=1s; close",
+	"an ephemeral channel took it from the topic": "mesh durability=memory; publish; consume channel=peek#ephemeral answer=ignore; wait for=1s; close",
+	"its topic was a broadcast":                   "mesh; consume channel=peek#ephemeral answer=ignore; publish; close",
 	"its node had missed a delete":                "mesh nodes=2; create; wait; cut; delete node=2; publish; heal",
 	"its node lacked the channel":                 "mesh nodes=2; create channel=audit; create scope=local; publish node=2",
 	"a restart made the mesh forget a subscription": "mesh nodes=3; create channel=audit; probe; stop node=1; consume node=3; wait for=6s; " +
 		"close; stop node=3; stop node=2; start node=2; start node=1; wait for=7s; publish node=1",
 
-	"it was in memory at a crash":      "mesh; create; wait; publish; stop how=kill",
+	"it was in memory at a crash":      "mesh durability=memory; create; wait; publish; stop how=kill",
 	"it was not synced at a power cut": "mesh; policy durability=disk; create; wait; publish count=20 size=2000; stop how=power-cut",
-	"its only disk was lost":           "mesh nodes=3; policy durability=fsync; create; wait; publish; lose how=wipe for=1s",
+	"its only disk was lost":           "mesh nodes=3; create; wait; publish; lose how=wipe for=1s",
 
-	"memory exceeded a quarter of the disk at a stop": "mesh disk-size=1000000 mem-queue-size=30; create; pile-up bytes=2000000; stop",
-	"memory grew after the refusals began": "mesh disk-size=2000000 mem-queue-size=3; create; create topic=refunds; pile-up; " +
+	"memory exceeded a quarter of the disk at a stop": "mesh durability=memory disk-size=1000000 mem-queue-size=30; create; pile-up bytes=2000000; stop",
+	"memory grew after the refusals began": "mesh durability=memory disk-size=2000000 mem-queue-size=3; create; create topic=refunds; pile-up; " +
 		"publish topic=refunds count=3 size=100000; stop",
-	"others took the room for a stop": "mesh disk-size=1000000 mem-queue-size=3; create; wait; pile-up bytes=200000; crowd-out; stop",
+	"others took the room for a stop": "mesh durability=memory disk-size=1000000 mem-queue-size=3; create; wait; pile-up bytes=200000; crowd-out; stop",
 
 	"its queue was deleted":             "mesh; create; publish; delete",
 	"its queue was deleted on its node": "mesh nodes=2; create; publish; delete scope=local",

@@ -115,7 +115,7 @@ func (p *planner) moveHome() {
 	topic := "topic=" + pick(p, p.topics...)
 	for range 1 + p.IntN(2) {
 		storage := pick(p, p.storage, p.drawStorage())
-		p.lazy = p.lazy || storage == "" || storage == "durability=disk"
+		p.lazy = p.lazy || !p.syncs(storage)
 		p.add("policy node=NODE %s %s %s %s {,home=auto,home=nodeNODE,home=nodeNODE}", topic, storage, p.keying, p.settings)
 		p.add("wait for={1ms,5ms,30ms,100ms,300ms}")
 	}

@@ -212,9 +212,10 @@ func (w *world) waitingJobs() (sum int64) {
 func TestDrainDropsNothingWithDropOldest(t *testing.T) {
 	const channels = "create topic=orders channel=jobs\ncreate topic=orders channel=audit"
 	for name, c := range map[string]struct{ storage, before, after string }{
-		"memory":                {"", channels, "wait"},
-		"memory, restarted":     {"", channels, "stop node=1\nstart node=1\nstop node=2\nstart node=2\nwait"},
-		"before any channel":    {"", "wait", "create topic=orders channel=jobs\nwait"},
+		"memory":                {inMemory, channels, "wait"},
+		"memory, restarted":     {inMemory, channels, "stop node=1\nstart node=1\nstop node=2\nstart node=2\nwait"},
+		"before any channel":    {inMemory, "wait", "create topic=orders channel=jobs\nwait"},
+		"durable, no channel":   {"", "wait", "create topic=orders channel=jobs\nwait"},
 		"durable, killed":       {"durability=fsync", channels, "stop node=1 how=kill\nstart node=1\nstop node=2 how=kill\nstart node=2\nwait"},
 		"durable, paused":       {"durability=disk", channels + "\npause topic=orders", "unpause topic=orders\nwait"},
 		"replicated":            {"replicas=3", channels, "wait"},

@@ -176,6 +176,12 @@ func TestNewNodeCarriesNoPolicyOfAnotherIntoTheMesh(t *testing.T) {
 }
 
 func TestSidecarSendsItsBacklogBeforeNewerMessagesOfAKey(t *testing.T) {
+	t.Run("from its journal", func(t *testing.T) { sidecarKeepsOrder(t, "mesh") })
+	t.Run("from memory", func(t *testing.T) { sidecarKeepsOrder(t, "mesh durability=memory") })
+}
+
+// sidecarKeepsOrder starts a sidecar with the config file of a mesh line, and publishes there through its first join.
+func sidecarKeepsOrder(t *testing.T, mesh string) {
 	meet(t, func(m meeting) {
 		first := m.group(3, 0, nil)
 		m.setPolicy(first, "orders", `{"replicas":"3","key":"/k"}`)
@@ -200,6 +206,7 @@ func TestSidecarSendsItsBacklogBeforeNewerMessagesOfAKey(t *testing.T) {
 				consumer.send(nil, "FIN", string(message[10:26]))
 			}
 		}()
+		m.script[0] = stepf("%s", mesh)
 		n := m.startApart(true)
 		time.Sleep(16 * time.Second)
 		m.call(n.number, nsqdPort, "POST /mpub", strings.Repeat("filler\n", 3000), "topic", "orders") // the backlog takes several batches

@@ -34,7 +34,7 @@ func (p *planner) renewDisks() {
 	p.add("restore")
 	raises := after == "check" && p.IntN(3) == 0
 	if raises {
-		p.beginTopic("renewed", "{,durability=fsync}")
+		p.beginTopic("renewed", "{,durability=memory}")
 	} else {
 		p.beginTopic("renewed", p.storage+anyOrder)
 	}

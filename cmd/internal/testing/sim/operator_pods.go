@@ -21,7 +21,7 @@ const (
 
 // endPods lets two sidecars leave while the mesh is well. The second needs no --drain-timeout, because no worker hangs.
 func (p *planner) endPods() {
-	topic := p.beginTopic("pods", pick(p, "", "", "durability=disk", p.storage+anyOrder))
+	topic := p.beginTopic("pods", pick(p, "", inMemory, inMemory, "durability=disk", p.storage+anyOrder))
 	p.add("end-pod node=NODE %s count={3,20} {,killed=node,killed=sidecar} hung={node,sidecar}", topic)
 	p.add("end-pod node=NODE %s count={3,20} killed={node,sidecar} timeout=5m", topic)
 }

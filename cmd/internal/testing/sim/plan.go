@@ -54,6 +54,9 @@ func Plan(seed uint64) Script {
 	if p.IntN(4) == 0 {
 		p.employPollers()
 	}
+	if p.nodes <= 5 && p.IntN(6) == 0 {
+		p.listen()
+	}
 	if p.nodes <= 5 && p.IntN(20) == 0 {
 		p.abandonTwice()
 	}
@@ -215,7 +218,7 @@ var features = []feature{
 
 // lossyFeatures remove messages, of which the rest of a run then shows nothing. So fewer plans have one.
 var lossyFeatures = []feature{
-	{"max-attempts={1,2,3} {,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={disk,fsync}")}},
+	{"max-attempts={1,2,3} {,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={memory,disk,fsync}")}},
 	{"max-depth={3,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring, looking}},
 	{"message-ttl={5s,60s}", []move{deferring, failing, closing, looking}},
 	{"channel-idle-delete={8s,30s}", []move{creating, closing, one("{pause,unpause} node=NODE TOPIC {,CHANNEL}"), one("wait for={6s,25s}")}},
@@ -308,6 +311,9 @@ func (p *planner) setUp(keys bool, jobs string, channelPolicies bool) {
 	if p.nodes >= 3 && !upgraded {
 		group = "{,,,raft-bootstrap-expect=3} {,,zones=2,zones=3} {,replica-grace=20s} {,stop-grace=20s}"
 	}
+	if p.storage != "" && p.IntN(3) == 0 { // for the topics without a policy, such as that of moved messages
+		group += " " + inMemory
+	}
 	if p.nonVoters > 0 {
 		group += fmt.Sprint(" raft-bootstrap-expect=3 non-voters=", p.nonVoters)
 	}
@@ -331,13 +337,15 @@ func (p *planner) setUp(keys bool, jobs string, channelPolicies bool) {
 	}
 	for _, topic := range p.topics {
 		verb, settings := pick(p, verbs...), p.choose(fmt.Sprintln("topic="+topic, p.storage, p.keying, p.settings))
-		if verb == "configure" && homed { // order and job ids need the policy on every node
+		switch {
+		case len(strings.Fields(settings)) == 1 && !upgraded: // it has no policy at all
+		case verb == "configure" && homed: // order and job ids need the policy on every node
 			p.add("configure node=0 %s", settings)
-		} else if verb == "configure" && p.IntN(6) > 0 {
+		case verb == "configure" && p.IntN(6) > 0:
 			onEveryNode("configure node=%d " + settings)(p)
-		} else if verb == "policy" && !upgraded && p.IntN(5) == 0 { // later policies for the exact name add to it
+		case verb == "policy" && !upgraded && p.IntN(5) == 0: // later policies for the exact name add to it
 			p.add("policy node=NODE topic={%s*,*%s} %s", topic[:4], topic[1:], settings)
-		} else {
+		default:
 			p.weakened = p.weakened || (verb == "configure" && p.nodes > 1)
 			p.add("%s node=NODE %s", verb, settings)
 		}
@@ -354,6 +362,9 @@ func (p *planner) setUp(keys bool, jobs string, channelPolicies bool) {
 	p.add("wait for=%s", pick(p, "5s", "5s", "5s", "{5s,5s,5s,5s,5s,5s,5s,1ms}"))
 }
 
+const inMemory = "durability=memory"
+
+// drawStorage returns settings that say how safe messages are. Without any, they have the default.
 func (p *planner) drawStorage() string {
 	switch {
 	case p.nodes >= maxNodes: // so many raft groups would take the time of dozens of plans
@@ -362,7 +373,7 @@ func (p *planner) drawStorage() string {
 	case p.nodes >= 3 && p.IntN(4) > 0:
 		return "replicas=3"
 	}
-	return pick(p, "", "durability=disk", "durability=fsync")
+	return pick(p, inMemory, "durability=disk", pick(p, "", "", "", "durability=fsync"))
 }
 
 // safest returns the safest storage that the plan's mesh can afford.

@@ -145,7 +145,7 @@ func (p *planner) startOrder() []int {
 func (p *planner) passOnUnevenly() {
 	const topic = "topic=uneven"
 	node := p.node()
-	p.add("policy node=NODE %s %s {,,relay=false}", topic, pick(p, "", "durability=disk", p.storage))
+	p.add("policy node=NODE %s %s {,,relay=false}", topic, pick(p, "", inMemory, "durability=disk", p.storage))
 	p.add("create node=NODE %s channel=audit {,,scope=local}", topic)
 	for _, holder := range []int{node, pick(p, node, p.node())} {
 		p.add("create node=%d %s channel=billing scope=local", holder, topic)
@@ -221,7 +221,7 @@ func (p *planner) overlapCalls() {
 
 // changeDuringDrain changes a topic while its backlog moves, and sometimes cancels and repeats the drain meanwhile.
 func (p *planner) changeDuringDrain() {
-	topic, node := p.beginTopic("drained", pick(p, "", "", "durability=disk", p.storage+anyOrder)), p.node()
+	topic, node := p.beginTopic("drained", pick(p, "", inMemory, inMemory, "durability=disk", p.storage+anyOrder)), p.node()
 	p.add("publish node=%d %s count=40 by=tcp-batch", node, topic)
 	p.add("drain node=%d then=go-on", node)
 	p.add("wait for={0s,970ms,990ms,1s,1s}") // a drain moves nothing but homes in its first second

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 )
@@ -55,13 +56,19 @@ func (p *planner) longFaults() []move {
 
 func (p *planner) hasGroup() bool   { return p.script[0].number("raft-bootstrap-expect", 0) > 0 }
 func (p *planner) replicated() bool { return strings.HasPrefix(p.storage, "replicas") }
-func (p *planner) durable() bool    { return p.storage+p.keying != "" }
+func (p *planner) durable() bool    { return p.storage != inMemory || p.keying != "" }
+
+// syncs reports whether a topic with some storage syncs each message before its OK.
+func (p *planner) syncs(storage string) bool {
+	storage = cmp.Or(storage, "durability="+p.script.durability())
+	return storage != inMemory && storage != "durability=disk"
+}
 
 // blow returns a way to end a node: mostly one that the plan's messages have to survive.
 func (p *planner) blow() string {
 	switch {
 	case p.weakened && p.IntN(6) > 0:
-	case p.IntN(30) == 0 || (!p.lazy && (p.replicated() || p.storage == "durability=fsync")):
+	case p.IntN(30) == 0 || (!p.lazy && p.syncs(p.storage)):
 		return p.choose("how={cleanly,kill,kill,power-cut,power-cut}")
 	case p.durable():
 		return p.choose("how={cleanly,cleanly,kill,kill,kill,kill,kill,power-cut}")
@@ -245,7 +252,7 @@ func (p *planner) leaveInDoubt(node int, step string) {
 // raiseBesideAFault makes a backlog safer. It has a topic of its own, because those of the plan may be at their safest.
 func (p *planner) raiseBesideAFault() {
 	node, settings := p.node(), p.choose("{,,retain=24h,key=topic}")
-	p.add("policy node=NODE topic=raised {,durability=disk} %s", settings)
+	p.add("policy node=NODE topic=raised durability={memory,disk} %s", settings)
 	p.add("create topic=raised channel=billing")
 	p.add("create topic=raised channel=audit")
 	p.add("wait for=5s")

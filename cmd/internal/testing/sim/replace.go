@@ -73,7 +73,10 @@ func (p *planner) addJobs(settings string) string {
 // toggleJobs unsets replace or unique and sets it again, while publishes go on.
 func (p *planner) toggleJobs() {
 	topic := "topic=" + pick(p, p.topics...)
-	storage := cmp.Or(p.storage, "durability=disk")
+	storage := p.storage
+	if storage == inMemory { // the topic keeps its journal
+		storage = "durability=disk"
+	}
 	p.add("traffic node=NODE %s count=30 every={30ms,300ms}", topic)
 	p.add("policy node=NODE %s %s %s", topic, storage, p.settings)
 	p.wait()

@@ -116,6 +116,9 @@ func (s Step) channel() string { return s.text("channel", "") }
 // seed is that of the network and the disks.
 func (s Script) seed() uint64 { return uint64(s[0].number("seed", 1)) }
 
+// durability is what all config files name for the pattern "*", or empty if topics have the default.
+func (s Script) durability() string { return s[0].text("durability", "") }
+
 // topics returns the topics that the steps are about, without patterns.
 func (s Script) topics() (all []string) {
 	for _, step := range s {

@@ -39,11 +39,11 @@ func stopDuring(settings, job string) string {
 // controls are listed by the subjects of the guarantees.
 var controls = map[string][]control{
 	"durability=memory": {
-		{"`durability=memory` | all survive", seeded.SkipFlush, missing, "mesh; create; publish; stop"},
-		{"requeued and deferred", seeded.DropDeferred, missing, "mesh; create; publish defer=8s; stop"},
+		{"`durability=memory` | all survive", seeded.SkipFlush, missing, "mesh durability=memory; create; publish; stop"},
+		{"requeued and deferred", seeded.DropDeferred, missing, "mesh durability=memory; create; publish defer=8s; stop"},
 		{"channels keep nothing", seeded.KeepEphemeral, "names", "mesh; create; consume channel=peek#ephemeral; close; wait for=31s"},
-		{"waiting, in flight", stopUnsaved, missing, "mesh; create; publish; consume answer=ignore; wait for=1s; close; stop"},
-		{"messages in memory are lost", loseQueueFiles, missing, "mesh mem-queue-size=3; create; wait; publish count=5; stop how=kill"},
+		{"waiting, in flight", stopUnsaved, missing, "mesh durability=memory; create; publish; consume answer=ignore; wait for=1s; close; stop"},
+		{"messages in memory are lost", loseQueueFiles, missing, "mesh durability=memory mem-queue-size=3; create; wait; publish count=5; stop how=kill"},
 	},
 	"durability=disk": {
 		{"`durability=disk` | all survive | all survive", seeded.AckBeforeAppend, missing, "mesh; policy durability=disk; create; wait; publish count=5; stop how=kill"},
@@ -51,7 +51,19 @@ var controls = map[string][]control{
 			"mesh; policy durability=disk; create; wait; publish count=20 size=2000; wait for=2s; stop how=power-cut"},
 		{"A full disk loses no", ignoreNoSpace, missing, "mesh; policy durability=disk; create; wait; disk fault=full; wait; publish size=200000"},
 	},
-	"durability=fsync": {{"`durability=fsync` | all survive", seeded.SkipSync, "unsafe", "mesh; policy durability=fsync; create; wait; publish count=3"}},
+	"durability=fsync": {
+		{"the default:", seeded.SkipSync, "unsafe", "mesh; create; wait; publish count=3"},
+		{"the default:", seeded.SkipSync, "unsafe", "mesh; policy key=topic; create; wait for=7s; publish count=3"},
+		{"`durability=fsync` | all survive", seeded.SkipSync, "unsafe", "mesh durability=memory; policy durability=fsync; create; wait; publish count=3"},
+	},
+	"Broadcasts": {
+		{"It is the one case", seeded.SkipSync, "unsafe", "mesh; create; consume channel=live#ephemeral; wait; publish"},
+		{"stores the messages in these cases", seeded.SkipSync, "unsafe", "mesh; consume channel=tail123456#ephemeral; wait; publish"},
+		{"stores the messages in these cases", ignoring("POST /policy/set"), "unsafe",
+			"mesh; policy durability=fsync; consume channel=live#ephemeral; wait for=6s; publish"},
+		{"stores the messages in these cases", ignoring("POST /topic/pause"), "unsafe|paused", "mesh; consume channel=live#ephemeral; pause; wait for=6s; publish"},
+		{"only when a listener has finished it", finishRequeued, missing, "mesh; publish; consume channel=live#ephemeral answer=requeue; wait for=1s; close"},
+	},
 	"replicas=3": {
 		{"`replicas=3` | all survive", seeded.FinishRelayed, missing,
 			"mesh nodes=3; policy replicas=3; create; wait; publish; consume node=2 answer=ignore; lose node=2 how=wipe for=1s"},
@@ -66,11 +78,11 @@ var controls = map[string][]control{
 		{"or a node is down", seeded.DeleteUnasked, "dropped", "mesh nodes=2; policy channel-idle-delete=20s; create; wait; stop node=2; wait for=1m"},
 	},
 	"OK to a publish": {
-		{"is in every channel", seeded.SkipChannel, missing, "mesh; create; create channel=audit; publish"},
+		{"is in every channel", seeded.SkipChannel, missing, "mesh durability=memory; create; create channel=audit; publish"},
 		{"If that node passes the message on", seeded.LeaveChannels, missing,
 			"mesh nodes=2; create channel=audit; create scope=local; drain then=go-on; wait for=100ms; publish count=3"},
 		{"it reaches the same channels there", seeded.LeaveChannels, missing,
-			"mesh nodes=2; policy relay=false; create channel=audit; create scope=local; pause; wait; publish count=3; drain; unpause node=2"},
+			"mesh nodes=2 durability=memory; policy relay=false; create channel=audit; create scope=local; pause; wait; publish count=3; drain; unpause node=2"},
 	},
 	"Replicas": {
 		{"two of three nodes have it on disk", seeded.OneCopy, "unsafe", "mesh nodes=3; policy replicas=3; create; wait; publish"},
@@ -127,7 +139,7 @@ var controls = map[string][]control{
 			"mesh nodes=2; create; publish node=2; stop node=2; pause channel=billing; wait for=6s; start node=2; consume node=2; wait for=4s"},
 		{"until it has the channels", startUnaware, missing,
 			"mesh nodes=2; create; stop node=2; create channel=missed port=lookupd; wait for=6s; start node=2; publish node=2"},
-		{"a node accepts", startUnaware, "unsafe", "mesh nodes=2; create; stop node=2; policy durability=fsync; wait for=6s; start node=2; publish node=2"},
+		{"a node accepts", startUnaware, "unsafe", "mesh durability=memory nodes=2; create; stop node=2; policy durability=fsync; wait for=6s; start node=2; publish node=2"},
 	},
 	"Delete": {
 		{"applies the delete as soon as", stayLocal, "deleted", "mesh nodes=2; create; publish node=2; delete channel=billing; wait for=6s; consume node=2; wait for=1s"},
@@ -171,10 +183,10 @@ var controls = map[string][]control{
 		{"changes of different settings hold", seeded.SkipPolicyLock, "policy", "mesh nodes=3; change-settings"},
 		{"changes of different settings hold in a group", seeded.SkipPolicyLock, "policy", "mesh nodes=3 raft-bootstrap-expect=3; change-settings"},
 		{"changes of different settings hold in a large mesh", seeded.SkipPolicyLock, "policy", "mesh nodes=12 delay=20ms; change-settings"},
-		{"a backlog leaves room for a stop", fillStopRoom, "stop", "mesh disk-size=1000000 mem-queue-size=5; create; wait; pile-up; stop"},
+		{"a backlog leaves room for a stop", fillStopRoom, "stop", "mesh durability=memory disk-size=1000000 mem-queue-size=5; create; wait; pile-up; stop"},
 		{"a stop moves what its disk refuses", seeded.SkipRescue, missing, "stop-moves-what-its-disk-refuses"},
 		{"a full channel repeats no job of another", fillStopRoom, "again",
-			"mesh nodes=2 disk-size=1000000 mem-queue-size=3; create; create channel=audit; consume work=1ms; wait; pile-up"},
+			"mesh durability=memory nodes=2 disk-size=1000000 mem-queue-size=3; create; create channel=audit; consume work=1ms; wait; pile-up"},
 		{"a find is current", ignoring("POST /find"), "find", "mesh keys=2 jobs=1; policy replace=/job; create; wait for=6s; publish count=2; find count=2"},
 		{"max-depth", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-depth=2; wait for=6s; publish count=3"},
 		{"max-attempts", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-attempts=1; wait for=6s; publish; consume answer=requeue; wait for=1s"},
@@ -205,7 +217,8 @@ var controls = map[string][]control{
 		{"entries", ignoring("POST /policy/change"), "lost", "mesh; schedule entries=a:3s+b:2s:off replace=yes; wait"},
 		{"RDY", exceedReady, "limit", "mesh; create; publish count=3; consume; wait for=1s"},
 		{"timestamps", restamp, "timestamp", requeueOne},
-		{"setting the clock hastens nothing", seeded.DeferByWall, "early", "mesh; create; consume; publish defer=20s; clock ahead=15s; publish; wait for=9s"},
+		{"setting the clock hastens nothing", seeded.DeferByWall, "early",
+			"mesh durability=memory; create; consume; publish defer=20s; clock ahead=15s; publish; wait for=9s"},
 	},
 	"Keys and duplicates": {
 		{"an acknowledged reschedule or cancel", ignoring("POST /cancel"), "replaced",

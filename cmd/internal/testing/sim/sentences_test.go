@@ -12,7 +12,7 @@ import (
 
 // promises has the headings under which the manual gives its guarantees, by page.
 var promises = map[string][]string{
-	"guarantees.md":             {"Guarantees", "What else holds"},
+	"guarantees.md":             {"Guarantees", "Broadcasts", "What else holds"},
 	"keys.md":                   {"What holds", "When an id is forgotten"},
 	"appendix/mesh.md":          {"What holds across nodes"},
 	"appendix/replication.md":   {"When a delivery ends early"},
@@ -22,16 +22,17 @@ var promises = map[string][]string{
 // withoutControl has words of the other sentences of the guarantees, by the reason why they have no control.
 var withoutControl = map[string][]string{
 	"it leads to other sentences": {"What survives a node failure", "A new leader asks", "The price is",
-		"The exceptions to", "For replicated topics, see"},
+		"The exceptions to", "We call it a", "Keep the settings above off", "It would keep every message", "For replicated topics, see"},
 	"it says what is not promised": {"may or may not be stored", "has a different id", "There is no order between", "may restore a deleted topic",
 		"is also redelivered if", "only when that journal has a leader",
 		"At most 64 MB", "stores nothing either", "a key has no order", "An id is forgotten early",
-		"The publish does not wait for that", "In a mesh of more than 31 nodes"},
+		"passes new messages to them", "The publish does not wait for that", "In a mesh of more than 31 nodes"},
 	"the model allows any time; deliveries_test.go and the tests of packages set these cases up": {"While a node does not answer", "the node is silent",
 		"until its last known timeout", "this was its last attempt"},
 	"plans do not restart a node that buffers before its first join; newcomers_test.go does": {"gets all channels that the mesh has"},
 	"the model misses these losses; doomed_test.go counts the messages":                      {"only a second for a node whose disk stalls", "Until that node has applied the delete"},
 	"the model allows either way; cmd/server/leaders_test.go checks it":                      {"also names the nodes that drain"},
+	"the model owes an ephemeral channel nothing; listeners_test.go counts its messages":     {"The first listener of a broadcast"},
 	"plans pause no ephemeral queue; creates_test.go does":                                   {"The pause of an ephemeral"},
 	"the model does not know where homes are; spread_test.go checks it":                      {"their homes on different nodes"},
 	"the model allows either way; node/relay/return_test.go checks it":                       {"fetched for a consumer and never sent"},

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -22,7 +21,8 @@ type verb struct {
 
 const (
 	meshArgs = "nodes=N zones=N mem-queue-size=N memory-limit=N raft-bootstrap-expect=N replica-grace=D stop-grace=D users=yes keys=N retries=N " +
-		"jobs=N seed=N disk-scale=N disk-size=N batch=N sync=D delay=D lag=D finish=relayed reconnect=at-once non-voters=N"
+		"jobs=N seed=N disk-scale=N disk-size=N batch=N sync=D delay=D lag=D finish=relayed reconnect=at-once non-voters=N " +
+		"durability=memory"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	crashArgs   = "crash=N how=kill|power-cut skip=N down=D"
 	consumeArgs = "id=N ready=N work=D answer=finish|requeue|ignore|touch|reject|postpone|late every=N delay=D until=subscribed"
@@ -325,16 +325,10 @@ func settingsOf(s Step) model.Settings {
 	return settings
 }
 
-// setPolicy replaces the policy of a topic or pattern. It names all settings about storage, because a node may keep those that are left out.
+// setPolicy replaces the policy of a topic or pattern. It sets or unsets each setting, because a node may keep those that are left out.
 func (w *world) setPolicy(s Step) {
-	named := settingsOf(s)
-	settings := model.Settings{"durability": "memory", "replicas": "1", "retain": "0", "retain-bytes": "0"}
-	if cmp.Or(named["replicas"], "1") != "1" {
-		settings["durability"] = "fsync"
-	} else if named["retain"]+named["retain-bytes"]+named["key"]+named["dedupe"]+named["replace"]+named["unique"] != "" {
-		settings["durability"] = "disk"
-	}
-	maps.Copy(settings, named)
+	settings := model.Settings{"replicas": "1", "retain": "0", "retain-bytes": "0"}
+	maps.Copy(settings, settingsOf(s))
 	body, action := map[string]any{}, s.text("by", "set")
 	for _, one := range policy.Settings() {
 		if value, ok := settings[one.Name]; ok {

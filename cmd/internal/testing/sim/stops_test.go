@@ -340,7 +340,7 @@ func TestLastWaitOfAStopEndsWithoutTheLeader(t *testing.T) {
 
 func TestStoppingNodeTakesPublishesOfEveryKind(t *testing.T) {
 	byHand(t, "mesh nodes=3 delay=2ms sync=2ms stop-grace=1m keys=3", func(w *world, take func(string)) {
-		policies := []string{"", "durability=disk", "replicas=3", "key=/key home=node2", "key=/key dedupe=/id replicas=3 home=node1"}
+		policies := []string{"", inMemory, "durability=disk", "replicas=3", "key=/key home=node2", "key=/key dedupe=/id replicas=3 home=node1"}
 		forEach := func(step string) {
 			for i := range policies {
 				take(fmt.Sprint(step, " topic=t", i))

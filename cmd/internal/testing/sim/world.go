@@ -168,6 +168,9 @@ func newWorld(dir string, script Script, trace io.Writer) *world {
 	}
 	w.model = model.New(first, msgTimeout, func() time.Duration { return time.Since(w.began) })
 	w.model.ExpectReports()
+	if durability := script.durability(); durability != "" {
+		w.model.ConfigureDurability(durability)
+	}
 	w.layOut()
 	if script[0].number("raft-bootstrap-expect", 0) > 0 {
 		w.model.CatalogGroup(script[0].number("non-voters", 0))
@@ -290,6 +293,9 @@ func (w *world) options(n *node) server.Options {
 	}
 	if zones := mesh.number("zones", 0); zones > 0 {
 		o.TopologyZone = fmt.Sprint("zone", n.number%zones)
+	}
+	if durability := w.script.durability(); durability != "" {
+		o.Policies = append(o.Policies, policy.Rule{Pattern: "*", Policy: policy.Policy{"durability": durability}, Source: policy.File})
 	}
 	for _, s := range w.script {
 		if s.Verb == "configure" && (s.node() == n.number || s.node() == 0) { // 0 is every node
