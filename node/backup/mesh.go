@@ -66,6 +66,9 @@ type State struct {
 	// Loads is set if POST /restore knows the argument log, as it does since release 0.4.0.
 	Loads bool `json:"loads,omitempty"`
 
+	// HasDefaults is set if the node makes topics durable without a policy, as it does since release 1.3.
+	HasDefaults bool `json:"has_defaults,omitempty"`
+
 	// Target is present only if the request asks for no snapshot, as in a restore.
 	Target *Target `json:"target,omitempty"`
 }

@@ -119,9 +119,13 @@ func (p *plan) fitRules(original policy.Rules, s *survey) policy.Rules {
 	return policy.NewRules(all)
 }
 
-// inForce returns the rules of the plan together with those of the nodes' config files.
+// inForce returns the rules of the plan together with those of the nodes' config files. If a node has no
+// durable default, no topic may count on it.
 func (p *plan) inForce(s *survey) policy.Rules {
 	files := slices.DeleteFunc(s.policies(), func(r policy.Rule) bool { return r.Source != policy.File })
+	if slices.ContainsFunc(s.nodes, func(node surveyed) bool { return !node.HasDefaults }) {
+		files = append(files, policy.Rule{Pattern: "*", Policy: policy.Policy{"durability": "memory"}, Source: policy.Default})
+	}
 	return policy.NewRules(append(files, p.rules...))
 }
 

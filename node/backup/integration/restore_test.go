@@ -228,6 +228,25 @@ func TestRestoreRefusesANodeThatCannotCloseTopics(t *testing.T) {
 	}
 }
 
+func TestRestoreCountsOnNoDefaultThatANodeLacks(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 1)
+	m.post(0, "/topic/create?topic=jobs", "")
+	m.post(0, "/channel/create?topic=jobs&channel=c", "")
+	m.post(0, "/mpub?topic=jobs", "1\n2")
+	m.post(0, "/pub?topic=early", "3")
+	inMemory := func(o *server.Options) {
+		o.Policies = []policy.Rule{{Pattern: "*", Policy: policy.Policy{"durability": "memory"}, Source: policy.File}}
+	}
+	old := meddler{mesh: startMesh(t, 1, inMemory), state: func(s *backup.State) { // as a node of release 1.2 answers
+		s.HasDefaults = false
+		s.Policies = slices.DeleteFunc(s.Policies, func(r policy.Rule) bool { return r.Source == policy.File })
+	}}
+	old.finish(m.take(), nil)
+	old.expect("jobs", "c", "1", "2")
+	old.expect("early", "c", "3")
+}
+
 func TestRestoreThatLeftOnlyAMarkerStartsOver(t *testing.T) {
 	t.Parallel()
 	file, m := inBatches(t), startMesh(t, 1)

@@ -18,7 +18,7 @@ func (in *Inspector) HoldForBackup(name string) backup.State {
 	journals := in.o.Journals
 	s := backup.State{
 		ID: in.o.Registry.ID(), Moves: journals.Moves() + in.o.Broker.Moves(),
-		Draining: in.o.Broker.Refusal() != nil, MaxMsgSize: in.o.MaxMsgSize, Policies: in.o.Policies(), Loads: true,
+		Draining: in.o.Broker.Refusal() != nil, MaxMsgSize: in.o.MaxMsgSize, Policies: in.o.Policies(), Loads: true, HasDefaults: true,
 	}
 	for _, m := range in.o.Peers.Members() {
 		if m.Remembered {
