@@ -27,8 +27,12 @@ func (l Limits) WithoutDefault() Limits {
 	return l
 }
 
-// MayBroadcast reports whether a durable topic passes its messages on without storing them while all
-// its channels are ephemeral. It does not if a policy asks for a journal, or sends dead letters there.
+// MayBroadcast reports whether a topic passes its messages on without storing them while all its
+// channels are ephemeral. It does not if a policy asks for a journal, or sends dead letters there.
 func (l *Limits) MayBroadcast() bool {
-	return l.hasDefaultDurability && l.askedDurability == InMemory && l.Replicas <= 1 && !l.takesLetters
+	asksForJournal := l.Durable()
+	if l.hasDefaultDurability {
+		asksForJournal = l.askedDurability != InMemory || l.Replicas > 1
+	}
+	return !asksForJournal && !l.takesLetters
 }

@@ -16,9 +16,10 @@ func TestTopicHasFsyncUnlessAPolicyNamesADurability(t *testing.T) {
 		{"jobs dead-letter-topic=t", "t", Synced, InMemory, false},
 		{"t durability=fsync", "t", Synced, Synced, false},
 		{"* durability=disk", "t", OnDisk, OnDisk, false},
-		{"* durability=memory", "t", InMemory, InMemory, false},
+		{"* durability=memory", "t", InMemory, InMemory, true},
+		{"* durability=memory dead-letter-topic=t", "t", InMemory, InMemory, false},
 		{"* durability=memory key=/id", "t", OnDisk, OnDisk, false},
-		{"* max-depth=5", "t#ephemeral", InMemory, InMemory, false},
+		{"* max-depth=5", "t#ephemeral", InMemory, InMemory, true},
 	} {
 		rules := rulesOf(c.rules)
 		index := NewIndex(rules)

@@ -14,12 +14,15 @@ import (
 // gives them to its listeners and stores nothing, as a stock nsqd does. A listener is an ephemeral
 // channel that is not a tail's.
 //
+// A memory topic is one too while a journal still has messages from its durable past, because its
+// ephemeral channels cannot take those away.
+//
 // The messages that wait in the topic, from before its first listener or from a pause, have been
 // promised to survive. Listeners get copies, and the original leaves only when a copy is finished.
 
 // listens reports whether a channel of that name would be a listener of a broadcast.
 func (r *route) listens(channel string) bool {
-	return r.policy != nil && r.policy.MayBroadcast() && names.Ephemeral(channel) && !names.Tail(channel)
+	return (r.policy == nil || r.policy.MayBroadcast()) && r.isObserver(channel) && !names.Tail(channel)
 }
 
 // findListeners sets listeners and onlyListeners.

@@ -85,6 +85,17 @@ func TestPausedBroadcastStoresUntilItsListenersHaveFinished(t *testing.T) {
 	})
 }
 
+func TestMemoryTopicWithStoredMessagesStaysABroadcast(t *testing.T) {
+	inDefaultScene(t, nil, func(t *testing.T, s *scene) {
+		publish(t, s.topic(), "stored")
+		s.setPolicy("durability=memory")
+		listener := s.listener("a#ephemeral")
+		publish(t, s.topic(), "new")
+		hear(t, listener, "new", "stored")
+		s.wantLeft()
+	})
+}
+
 func TestTopicStoresBesideAListenerIfOthersMayWantItsMessages(t *testing.T) {
 	for name, c := range map[string]struct {
 		own     policy.Policy
