@@ -57,6 +57,7 @@ func TestCloseWaitsForAPublishThatIsBeingStored(t *testing.T) {
 func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 	rules := policy.NewRules([]policy.Rule{
 		{Pattern: "d*", Policy: policy.Policy{"durability": "fsync"}},
+		{Pattern: "memory", Policy: policy.Policy{"durability": "memory"}},
 		{Pattern: "far", Policy: policy.Policy{"replicas": "3"}}, // this node leads no journal
 	})
 	withRules := func(o *queue.Options) {

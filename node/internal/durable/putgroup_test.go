@@ -29,6 +29,7 @@ func withGroup(t *testing.T, test func(*testing.T, *groupTest)) {
 	synctest.Test(t, func(t *testing.T) {
 		rules := policy.NewRules([]policy.Rule{
 			{Pattern: "r*", Policy: policy.Policy{"replicas": "3"}},
+			{Pattern: "memory", Policy: policy.Policy{"durability": "memory"}},
 			{Pattern: "local", Policy: policy.Policy{"durability": "fsync"}},
 			{Pattern: "small", Policy: policy.Policy{"durability": "fsync", "max-depth": "1"}},
 		})
