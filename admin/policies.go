@@ -17,7 +17,7 @@ import (
 type policyAnswer struct {
 	Rules policy.Rules `json:"rules"`
 
-	// Defaults is empty if the node has release 1.2, which keeps topics in memory by default.
+	// Defaults is empty for an ephemeral topic, and if the node has release 1.2.
 	Defaults policy.Policy `json:"defaults"`
 
 	// Homes has the status of each topic's home, by topic.

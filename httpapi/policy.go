@@ -28,16 +28,13 @@ func addPolicies(r *router, n *node.Node) {
 
 // list returns all policies, or those of a topic and its channels, or those of one channel, the most general first.
 func (a policyAPI) list(_ *http.Request, q *params) (any, error) {
-	answer := api.Policies{Rules: []api.PolicyRule{}, Abilities: policy.Abilities(), Defaults: policy.DefaultsOf("*"), Ignored: map[string][]string{}}
+	answer := api.Policies{Rules: []api.PolicyRule{}, Abilities: policy.Abilities(), Ignored: map[string][]string{}}
 	topic, hasTopic := q.lookup("topic")
 	channel := q.Get("channel")
-	answer.Homes = a.Homes(topic)
+	answer.Defaults, answer.Homes = policy.DefaultsOf(topic), a.Homes(topic)
 	answer.Schedules = Schedules(a.Node, topic)
 	for _, e := range a.ScheduleEntries(topic) {
 		answer.ScheduleEntries = append(answer.ScheduleEntries, api.ScheduleEntry{Times: e.Times, Body: e.Body, Off: e.Off, NextTick: e.Next, LastTick: e.Last})
-	}
-	if defaults := policy.DefaultsOf(topic); hasTopic && len(defaults) > 0 { // a list of all rules may become an export or backup
-		answer.Rules = append(answer.Rules, api.PolicyRule{Pattern: "*", Policy: defaults, Source: policy.Default})
 	}
 	for _, rule := range a.Policies() {
 		if !hasTopic || (policy.Concerns(rule.Pattern, topic) && (channel == "" || policy.Applies(rule.Pattern, topic, channel))) {

@@ -38,13 +38,13 @@ func TestNodeBroadcastsOnlyOnceItKnowsItsMesh(t *testing.T) {
 	})
 }
 
-func TestOnlyTheRulesOfATopicListItsDefaults(t *testing.T) {
+func TestDefaultsAreListedBesideTheRules(t *testing.T) {
 	t.Parallel()
-	const rule = `{"pattern":"*","policy":{"durability":"fsync"},"source":"default"}`
+	const listed = `{"rules":[],"defaults":{"durability":"fsync"},`
 	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
 		n := m.start(1)
-		for path, want := range map[string]bool{"/policy?topic=t&channel=c": true, "/policy?topic=t%23ephemeral": false, "/policy": false} {
-			if _, text := n.call("GET", path, ""); strings.Contains(text, rule) != want {
+		for path, want := range map[string]bool{"/policy?topic=t&channel=c": true, "/policy?topic=t%23ephemeral": false, "/policy": true} {
+			if _, text := n.call("GET", path, ""); strings.Contains(text, listed) != want {
 				t.Errorf("%s answers %s", path, text)
 			}
 		}

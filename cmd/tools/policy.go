@@ -289,6 +289,9 @@ func listPolicies(ctx context.Context, c *cluster.Cluster, topic string, std cli
 		return err
 	}
 	table := &cli.Table{Head: []string{"PATTERN", "SOURCE", "SETTINGS"}}
+	if topic != "" && len(answer.Defaults) > 0 {
+		table.Add("*", policy.Default, policy.Policy(answer.Defaults).String())
+	}
 	for _, r := range answer.Rules {
 		table.Add(r.Pattern, r.Source, policy.Policy(r.Policy).String())
 	}

@@ -52,8 +52,8 @@ type Health struct {
 type Policies struct {
 	Rules []PolicyRule `json:"rules"`
 
-	// Defaults holds the settings that a topic has unless a rule names them or it is ephemeral. A node
-	// of release 1.2 has none.
+	// Defaults holds the settings that a topic has unless a rule names them. An ephemeral topic has
+	// none, and nor has a node of release 1.2.
 	Defaults map[string]string `json:"defaults,omitempty"`
 
 	// Abilities is a fixed list of policy features, which every member supports.
@@ -94,7 +94,6 @@ type PolicyRule struct {
 	Policy map[string]string `json:"policy"`
 
 	// Source is "mesh" for a policy that all nodes share, or "file" for one in this node's config file.
-	// The rules of a topic begin with its defaults, whose source is "default".
 	Source string `json:"source"`
 }
 

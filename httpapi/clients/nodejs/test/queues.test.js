@@ -18,8 +18,7 @@ function incomplete(status) {
 }
 
 async function policyOf(rig) {
-  const rules = (await rig.call('GET', '/policy')).rules.filter(rule => rule.source !== 'default')
-  return Object.assign({}, ...rules.map(rule => rule.policy))
+  return Object.assign({}, ...(await rig.call('GET', '/policy')).rules.map(rule => rule.policy))
 }
 
 test('jobs are counted, listed and dropped by their state', async t => {

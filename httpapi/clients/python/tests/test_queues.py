@@ -42,7 +42,7 @@ def incomplete(status):
 
 
 def policy_of(queue):
-    rules = [rule for rule in queue.call("GET", "/policy")["rules"] if rule["source"] != "default"]
+    rules = queue.call("GET", "/policy")["rules"]
     return {name: value for rule in rules for name, value in rule["policy"].items()}
 
 
