@@ -1,6 +1,9 @@
 package queue
 
 import (
+	"errors"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -63,6 +66,40 @@ func TestGroupTellsEachPublisherWhetherItsBatchIsStored(t *testing.T) {
 		s.disk.Fail(testdisk.Sync, "*")
 		if unsynced := publishEach("e", "f"); healthy != 0 || refused != 2 || unsynced != 2 {
 			t.Errorf("%d, %d and %d publishes have failed, want 0, 2 and 2", healthy, refused, unsynced)
+		}
+	})
+}
+
+func TestPublishersThatShareAWriteKeepToMaxDepth(t *testing.T) {
+	inScene(t, "durability=fsync max-depth=10", func(t *testing.T, s *scene) {
+		c := s.channel()
+		s.disk.Before(func(op testdisk.Op, _ string) error {
+			if op == testdisk.Sync {
+				time.Sleep(time.Millisecond)
+			}
+			return nil
+		})
+		var publishers sync.WaitGroup
+		var stored atomic.Int64
+		count := func(err error) {
+			if err == nil {
+				stored.Add(1)
+			} else if !errors.Is(err, ErrFull) {
+				t.Error(err)
+			}
+		}
+		for i := range 40 {
+			publishers.Go(func() {
+				var g PutGroup
+				if batch := bodies(0, "x"); i%2 == 0 || !g.Start(s.topic(), batch, count) {
+					count(s.topic().Put(batch))
+				}
+				g.Wait()
+			})
+		}
+		publishers.Wait()
+		if stored.Load() != 10 || c.Depth() != 10 {
+			t.Errorf("%d publishes have succeeded, and the depth is %d; want 10", stored.Load(), c.Depth())
 		}
 	})
 }
