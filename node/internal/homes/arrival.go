@@ -98,8 +98,12 @@ func (a arrival) checkOffer() error {
 		return err
 	}
 	limits, members := h.policyOf(a.Topic), h.o.Peers.Members()
+	settled := to
+	if to.safety == h.o.Peers.SafetyOnAll(limits) { // a node of release 1.2 offers less than the default, so the home is raised here
+		settled.safety = limits.Safety()
+	}
 	// A home that its policy pins elsewhere is taken all the same while that place is down.
-	wouldPassOn := !h.mayStay(to, limits) || (!h.isWellPlaced(to, limits, members) && !h.isDown(h.pinned(limits, members), members))
+	wouldPassOn := !h.mayStay(settled, limits) || (!h.isWellPlaced(settled, limits, members) && !h.isDown(h.pinned(limits, members), members))
 	if wouldPassOn {
 		return errors.New("it drains, or has another policy for the topic")
 	}
