@@ -12,6 +12,38 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
+// runOnShare runs a node, which takes its directory for a share, until ctx is done. ended gets the result of Run.
+func runOnShare(ctx context.Context, t *testing.T, opts Options) (n testNode, ended chan error) {
+	t.Helper()
+	n, ended = testNode{Server: New(opts)}, make(chan error, 1)
+	n.isLocal = func(string) bool { return false }
+	go func() { ended <- n.Run(ctx) }()
+	select {
+	case <-n.Ready():
+	case err := <-ended:
+		t.Fatal(err)
+	}
+	return n, ended
+}
+
+// A late write of another machine may land on any file of an earlier run.
+func TestJournalOnAShareBeginsANewFileInEachRun(t *testing.T) {
+	t.Parallel()
+	opts := loopback(t)
+	for run := 1; run <= 2; run++ {
+		ctx, stop := context.WithCancel(t.Context())
+		n, ended := runOnShare(ctx, t, opts)
+		n.post(t, "/pub?topic=orders")
+		if logs, _ := filepath.Glob(filepath.Join(opts.DataPath, "journal", "fsync", "log", "*.log")); len(logs) != run {
+			t.Errorf("run %d has the files %v", run, logs)
+		}
+		stop()
+		if err := <-ended; err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
 func TestNodeStopsWithoutWritingOnceItsDirectoryIsTakenOver(t *testing.T) {
 	t.Parallel()
 	opts := loopback(t)
@@ -20,20 +52,7 @@ func TestNodeStopsWithoutWritingOnceItsDirectoryIsTakenOver(t *testing.T) {
 		{Pattern: "orders", Policy: policy.Policy{"durability": "fsync"}},
 		{Pattern: "clicks", Policy: policy.Policy{"durability": "memory"}},
 	}
-	n := testNode{Server: New(opts)}
-	n.isLocal = func(string) bool { return false }
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	ended := make(chan error, 1)
-	go func() { ended <- n.Run(ctx) }()
-	select {
-	case <-n.Ready():
-	case err := <-ended:
-		t.Fatal(err)
-	}
-	if !files.On(n.volume).IsShare() {
-		t.Error("journals would append to the files of earlier runs")
-	}
+	n, ended := runOnShare(t.Context(), t, opts)
 	n.post(t, "/pub?topic=orders")
 	n.post(t, "/pub?topic=clicks")
 	worker := testkit.Dial(t, n.Addresses().TCP)

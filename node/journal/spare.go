@@ -136,6 +136,9 @@ func (s *spare) retry(bytes int, write func() error) error {
 	return err
 }
 
+// IsShare passes on what the log must know about the disk.
+func (s *spare) IsShare() bool { return files.On(s.System).IsShare() }
+
 func (s *spare) MakeDir(dir string) error {
 	return s.retry(0, func() error { return s.System.MakeDir(dir) })
 }
