@@ -3,9 +3,10 @@
 
 /**
  * What the handler has done. With `none` it has not begun, or the worker no longer waits for it. With `skip`
- * it has returned after it had read job.lost as true, and so may have left its work undone. `error` is
+ * it has returned after it had read job.lost as true, and so may have left its work undone. With `quit` it
+ * has returned after it had taken job.signal, which raises the same doubt if that is aborted. `error` is
  * anything that it throws but Reject and Postpone.
- * @typedef {'none' | 'return' | 'skip' | 'error' | 'reject' | 'postpone'} Ending
+ * @typedef {'none' | 'return' | 'skip' | 'quit' | 'error' | 'reject' | 'postpone'} Ending
  */
 
 /**
@@ -42,6 +43,7 @@ function outcomeOf(state, ending, cause) {
   if (state === 'overdue') return 'fail for limit' // Handlers throw anything to obey the limit, even Postpone.
   if (ending === 'postpone') return 'postpone'
   if (state === 'interrupted' || cause === 'exit') return 'give back'
+  if (ending === 'quit') return 'finish'
   return ending === 'reject' ? 'reject' : 'fail'
 }
 

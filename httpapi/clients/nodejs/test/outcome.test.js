@@ -23,6 +23,7 @@ test('each outcome is that of the table', () => {
       'none',
       'return',
       'skip',
+      'quit',
       ...(state === 'waiting' ? [] : ['error', 'reject', 'postpone']),
     ]) {
       for (const cause of ['job', 'exit']) {

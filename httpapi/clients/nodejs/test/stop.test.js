@@ -66,6 +66,26 @@ test('an interrupted job goes back, and keeps its attempt', async t => {
   assert.equal(await rig.nextAttempt(), 1)
 })
 
+test('a job goes back if its handler leaves its loop for the signal, and only then', async t => {
+  const rig = await Rig.withNode(t)
+  const jobs = {}
+  async function handler(job) {
+    jobs[job.text] = job
+    if (job.text === 'done in time') job.signal.throwIfAborted()
+    else await wait(() => jobs.looping?.signal.aborted)
+  }
+  await rig.put('done in time', 'looping', 'never asking')
+  const worker = await rig.client().work('t', 'c', handler, {stopTimeoutMs: 0, concurrency: 2})
+  await wait(() => Object.keys(jobs).length === 3)
+  await worker.stop()
+  assert.deepEqual(
+    [await rig.count('finish'), await rig.count('postpone'), await rig.nextAttempt()],
+    [2, 1, 1],
+  )
+  assert.equal(rig.logs.length, 1)
+  await rig.awaitLog(`${jobs.looping.id} of t/c was interrupted, and goes back`)
+})
+
 test('a job goes back although the first try meets a frozen node', async t => {
   const rig = await Rig.withNode(t)
   const proxy = await rig.proxy()

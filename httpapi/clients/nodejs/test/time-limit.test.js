@@ -23,10 +23,19 @@ for (const thrown of [new Error('aborted'), new Postpone(0)]) {
   })
 }
 
-test('returning after the limit finishes the job', async t => {
+test('returning after the limit fails the job if the handler has its signal', async t => {
   const rig = await Rig.withNode(t)
   await rig.put('x')
   await rig.client().work('t', 'c', interruption, LIMITED)
+  assert.match(await rig.awaitError(), LIMIT_ERROR)
+  assert.match(await rig.awaitTrace(), /returned after its job.signal was aborted/)
+  assert.equal(await rig.count('finish'), 0)
+})
+
+test('returning after the limit finishes the job if the handler has never asked', async t => {
+  const rig = await Rig.withNode(t)
+  await rig.put('x')
+  await rig.client().work('t', 'c', () => sleep(3 * LIMITED.timeLimitMs), LIMITED)
   await rig.awaitCount('finish', 1)
 })
 

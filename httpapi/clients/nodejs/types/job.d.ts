@@ -42,9 +42,9 @@ export class Job {
      */
     json(): any;
     /**
-     * Is aborted when a stop has waited `stopTimeoutMs` for the job, or when `timeLimitMs` has passed. The
-     * handler should then throw, because returning would finish the job. In a stop the job goes back, and after
-     * the limit it fails.
+     * Is aborted when a stop has waited `stopTimeoutMs` for the job, or when `timeLimitMs` has passed. If
+     * the handler has read this property, returning then no longer finishes the job. In a stop the job goes
+     * back, and after the limit it fails.
      * @returns {AbortSignal}
      */
     get signal(): AbortSignal;

@@ -6,8 +6,9 @@ from ._delivery import State
 
 # What the handler has done. With "none" it has not begun, or the worker no longer waits for it.
 # With "skip" it has returned after it had read job.lost as true, and so may have left its work undone.
+# With "quit" it has returned after it had seen an interruption, with the same doubt.
 # "error" is any exception but Reject and Postpone.
-Ending: TypeAlias = Literal["none", "return", "skip", "error", "reject", "postpone"]
+Ending: TypeAlias = Literal["none", "return", "skip", "quit", "error", "reject", "postpone"]
 
 # What has brought that about:
 #
@@ -40,13 +41,11 @@ def outcome_of(state: State, ending: Ending, cause: Cause) -> Outcome:
     """Return what becomes of a job that was in `state` when its handler ended, or was left behind."""
     if state in ("stuck", "ended"):
         return "nothing"
-    if state == "waiting" and ending in ("none", "return", "skip"):
+    if state == "waiting" and ending in ("none", "return", "skip", "quit"):
         return "give back"
     if ending == "return":
         return "finish"
-    if (
-        ending == "skip"
-    ):  # The mesh might accept a finish. A failure uses up an attempt, so max-attempts holds.
+    if ending == "skip":  # The mesh might accept a finish. A failure uses an attempt, so max-attempts holds.
         return "fail as lost"
     if ending == "none":
         if cause in ("exit", "neighbour"):
@@ -60,4 +59,6 @@ def outcome_of(state: State, ending: Ending, cause: Cause) -> Outcome:
         return "give back"
     if state == "waiting" or cause == "shutdown":  # This process would only take it again, and fail again.
         return "give back later"
+    if ending == "quit":  # It has interrupted itself, as some libraries do for a timeout.
+        return "finish"
     return "reject" if ending == "reject" else "fail"

@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 import textwrap
+import threading
 import time
 from contextlib import closing, contextmanager, suppress
 from copy import copy
@@ -33,6 +34,11 @@ def wait(condition):
         assert time.monotonic() < deadline, "the condition did not come true"
         time.sleep(0.01)
     return result
+
+
+def await_interruption_unseen(job):
+    """Take as long as a handler that never asks, and is done just after its interruption."""
+    assert threading.Event.wait(job.interrupted, PATIENCE)
 
 
 @contextmanager

@@ -122,12 +122,12 @@ def test_only_run_takes_signals(node, queue):
 
 # Its job says when `run` has taken the signals, and when the stop has begun. It ends with its input.
 PROGRAM = """
-    import signal, time
+    import signal, threading, time
     def handler(job):
         while signal.getsignal(signal.SIGTERM).__class__.__name__ != "method":
             time.sleep(0.01)
         print("running")
-        job.interrupted.wait()
+        threading.Event.wait(job.interrupted)  # The job must not count as having seen it.
         print("stopping")
         sys.stdin.read()
     def plain():

@@ -5,7 +5,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import PATIENCE, Queue, start_node, wait
+from harness import PATIENCE, Queue, await_interruption_unseen, start_node, wait
 
 from nsqmesh import AsyncClient, Client, Postpone, _time_limit
 
@@ -69,12 +69,6 @@ def test_any_exception_after_the_limit_fails_the_job(mesh, queue, long_grace, er
     assert queue.await_error()["error"].startswith(LIMIT_ERROR)
     assert all(part in queue.await_trace() for part in ("in call_partner", type(error).__name__))
     assert queue.count("postpone") == 0
-
-
-def test_returning_after_the_limit_finishes_the_job(mesh, queue, long_grace):
-    queue.put("x")
-    mesh.work(queue.topic, "c", lambda job: call_partner(job.interrupted), time_limit=0.5)
-    queue.await_count("finish", 1)
 
 
 async def ask_partner():
@@ -211,7 +205,7 @@ def test_a_job_is_not_to_blame_for_a_loop_that_another_has_blocked(node, queue, 
     async def handler(job):
         jobs.append(job)
         if job.text == "blocks":
-            call_partner(job.interrupted)
+            await_interruption_unseen(job)
             assert not jobs[0].interrupted.is_set()
         else:
             await asyncio.sleep(0)
@@ -239,7 +233,7 @@ def test_one_long_pause_of_the_watch_fails_no_job(mesh, queue, monkeypatch):
 
     monkeypatch.setattr(_time_limit.TimeLimit, "_look_at_loop", look_after_a_pause)
     queue.put("x")
-    mesh.work(queue.topic, "c", lambda job: call_partner(job.interrupted), time_limit=600)
+    mesh.work(queue.topic, "c", await_interruption_unseen, time_limit=600)
     queue.await_count("finish", 1)
     assert len(looks) == 6  # Each pause counts for a quarter, so a job that hangs still ends.
 
