@@ -66,7 +66,7 @@ type Limits struct {
 	// MaxBodySize limits the whole body of /mpub, in bytes.
 	MaxBodySize int64
 
-	// MaxReqTimeout is the longest delay of a deferred publish, unless the topic's policy sets another.
+	// MaxReqTimeout is the longest delay on a topic that is not stored. See policy.Limits.DeferLimit for the others.
 	MaxReqTimeout time.Duration
 }
 
@@ -207,7 +207,7 @@ type Nsqd struct {
 	// warnBinary limits the warning about a deprecated value of the parameter "binary" to one.
 	warnBinary sync.Once
 
-	// ignoredDelays limits the warnings about delays that have no effect.
+	// ignoredDelays limits the warnings about delays that are ignored or shortened.
 	ignoredDelays loglimit.Limiter
 
 	// changes lets /stats?since= list only the topics that have changed.

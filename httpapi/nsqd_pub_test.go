@@ -124,8 +124,8 @@ func (n *testNode) check(t *testing.T, w *httptest.ResponseRecorder, status int,
 }
 
 // delayTooLong is the message of a stock nsqd, and the field that follows it.
-const delayTooLong = `INVALID_DEFER","reason":"the longest delay is 1h0m0s; ` +
-	`the policy setting max-defer raises that on a durable topic`
+const delayTooLong = `INVALID_DEFER","reason":"the longest delay is 1h0m0s, ` +
+	`because the topic has durability=memory, is ephemeral, or has only ephemeral channels`
 
 func TestPublish(t *testing.T) {
 	for name, test := range publishes {

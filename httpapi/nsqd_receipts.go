@@ -73,6 +73,7 @@ func (a *Nsqd) answer(w http.ResponseWriter, req *http.Request, op openapi.Opera
 		if hasTrace && answer.ReadTrace(req.Body) != nil { // the client has left, or was too slow
 			return writeError(w, errInvalidRequest)
 		}
+		a.warnOfShortenedDelay(answer, receipts)
 		result, status := resultOf(receipts, a.Node.Workers.Answer(req.Context(), answer, receipts))
 		if op.ID == opFinish.ID {
 			if status == http.StatusOK && a.sendWithNext(w, req, receipts, result) {

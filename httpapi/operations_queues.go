@@ -24,7 +24,7 @@ var (
 		Details: "Only `defer` delays it, and takes no unit. As in NSQ, `delay` has no effect here; the node logs a warning.",
 		Args: []openapi.Arg{
 			topicArg,
-			openapi.Number("defer", "milliseconds until it is delivered, at most --max-req-timeout or the policy's max-defer, and less than its message-ttl"),
+			openapi.Number("defer", "milliseconds until it is delivered, less than the policy's message-ttl. At most 366 days or its max-defer, and --max-req-timeout on a topic that is not stored"),
 			epochArg,
 		},
 		Body:   openapi.Bytes,

@@ -32,6 +32,8 @@ type testMesh struct {
 
 	// beforeCall runs when a call of another node arrives, unless it is nil.
 	beforeCall shared[func(kind string)]
+
+	lowestProtocol atomic.Int32 // of a member that is older, or 0
 }
 
 // shared holds a value that a test changes while the goroutines of its nodes read it.
@@ -56,7 +58,7 @@ func (m *testMesh) Expect(string, time.Time)           {}
 func (m *testMesh) SilentSince(string, time.Time) bool { return false }
 func (m *testMesh) Members() []gossip.Member           { return m.crowd.get() }
 
-func (m *testMesh) LowestProtocol() int { return gossip.Protocol }
+func (m *testMesh) LowestProtocol() int { return cmp.Or(int(m.lowestProtocol.Load()), gossip.Protocol) }
 
 func (m *testMesh) Names() map[string]string {
 	all := map[string]string{}

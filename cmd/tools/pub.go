@@ -80,7 +80,7 @@ func Pub() cli.Command {
 		f.Lookup("delimiter").DefValue = `\n`
 		f.Add(&t.whole, "whole", "each file, or all of standard input, is one message")
 		f.Add(&t.rate, "rate", "publish at most this `number` of messages a second", cli.NotNegative)
-		f.Add(&t.deferred, "defer", "deliver messages only after this `duration`", cli.NotNegative)
+		f.Add(&t.deferred, "defer", "deliver messages only after this `duration`; beyond 1h the topic needs the policy setting max-defer", cli.NotNegative)
 		f.Add(&t.quiet, "quiet", "print no summary")
 		return t.run
 	})

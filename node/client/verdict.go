@@ -25,7 +25,8 @@ type rejectedError struct{ error }
 func (r rejectedError) Unwrap() []error { return []error{r.error, ErrRejected} }
 
 // Postpone returns the error by which a handler asks to get its message again after a delay. That is neither an attempt
-// nor a failure. The node shortens a delay that is beyond its limit. A stock nsqd and nsqmesh 0.6.0 count an attempt.
+// nor a failure. The node shortens a delay that is beyond its limit, which is 366 days on a durable topic. A stock nsqd
+// and nsqmesh 0.6.0 count an attempt.
 func Postpone(delay time.Duration) error { return PostponedError{Delay: delay} }
 
 // PostponedError is the error of Postpone. A test finds it with errors.As, or with errors.Is(err, Postpone(delay)).

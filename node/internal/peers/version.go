@@ -36,6 +36,9 @@ func (p *Peers) LacksDurableDefault(id string) bool {
 	return g != nil && g.Protocol != 0 && g.Protocol < durableDefaultProtocol
 }
 
+// AllKeepLongDelays reports whether every member keeps a delay beyond --max-req-timeout on a topic without a policy.
+func (p *Peers) AllKeepLongDelays() bool { return p.Protocol() >= durableDefaultProtocol }
+
 // SafetyOn returns the safety that a topic with this node's limits l has on a member. To ask more of a
 // member would make it decline the topic's messages.
 func (p *Peers) SafetyOn(id string, l policy.Limits) policy.Safety {

@@ -1,0 +1,21 @@
+package node
+
+import (
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/names"
+)
+
+// DelayLimit returns the longest delay that all nodes keep for the messages of a topic, given this node's
+// --max-req-timeout. The channel may be empty. While the mesh has a node of release 1.2, a longer one takes max-defer
+// and a durability by policy. Otherwise that node would shorten the delay of a message that it is handed.
+func (n *Node) DelayLimit(topic, channel string, maxReqTimeout time.Duration) time.Duration {
+	l := n.policies.ForChannel(topic, channel)
+	limit := l.DeferLimit(maxReqTimeout)
+	waitsInMemory := names.Ephemeral(topic) || names.Ephemeral(channel)
+	isAskedFor := l.MaxDefer > 0 && l.WithoutDefault().Durable()
+	if waitsInMemory || (!isAskedFor && !n.peers.AllKeepLongDelays()) {
+		return min(limit, maxReqTimeout)
+	}
+	return limit
+}
