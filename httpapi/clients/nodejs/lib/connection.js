@@ -33,8 +33,8 @@ class Connection {
     const host = hostname.replace(/^\[|\]$/g, '')
     const servername = net.isIP(host) ? undefined : host
     const eachInTurn = tryingEachAddress()
-    const callback = (/** @type {number} */ size) => {
-      this.#reader.push(READ_BUFFER.subarray(0, size))
+    const callback = (/** @type {number} */ size, /** @type {Uint8Array} */ filled) => {
+      this.#reader.push(/** @type {Buffer} */ (filled).subarray(0, size)) // Bun passes a buffer of its own.
       return true
     }
     this.#socket =
@@ -89,7 +89,7 @@ class Connection {
     const deadline = setDeadline(this.#expire, timeoutMs)
     try {
       const response = await this.#reader.read()
-      this.#reusableUntil = response.keepAlive ? performance.now() + MAX_IDLE_MS : 0
+      this.#reusableUntil = response.keepAlive ? performance.now() + maxIdleMsAfter(response) : 0
       return response
     } finally {
       clearTimeout(deadline)
@@ -100,6 +100,17 @@ class Connection {
   close() {
     this.#socket.destroy()
   }
+}
+
+/**
+ * A proxy may say when it will hang up. A request that crosses that would be in doubt, so this stays clear.
+ * @param {import('./response.js').HttpResponse} response
+ */
+function maxIdleMsAfter({headers}) {
+  const match = /\btimeout\s*=\s*(\d{1,9})/i.exec(headers.get('keep-alive') ?? '')
+  if (!match) return MAX_IDLE_MS
+  const timeoutMs = 1000 * Number(match[1])
+  return Math.min(Math.max(timeoutMs - 1000, timeoutMs / 2), MAX_IDLE_MS)
 }
 
 /**

@@ -44,8 +44,8 @@ class Retry extends Error {
 }
 
 /**
- * Throw `new Reject(reason)` in a handler to give the job up without a retry. It becomes a dead letter, or
- * is dropped if the policy has no dead-letter-topic.
+ * Throw `new Reject(reason)` in a handler to give the job up without a retry. It becomes a dead letter, in
+ * nsqmesh_dead unless the policy's dead-letter-topic says otherwise.
  */
 class Reject extends Error {}
 

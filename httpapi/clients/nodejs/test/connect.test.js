@@ -124,6 +124,72 @@ test('the success of another server is no publish', async t => {
   await assert.rejects(rig.client(proxy.address).publish('t', 'x'), /does not serve \/pub/)
 })
 
+test('a refusal of a proxy is retried, and that of a node is final', async t => {
+  const rig = await Rig.withNode(t)
+  const proxy = await rig.proxy()
+  const mesh = rig.client(proxy.address, {retryForMs: 600_000})
+  for (const status of [404, 408, 429]) {
+    for (const body of ['', '{"message": "Please try again"}']) {
+      proxy.faults['/pub'] = ({respond}) => respond(status, body)
+      assert.equal((await mesh.publish('t', 'x')).resent, status === 408)
+    }
+  }
+  for (const [code, status] of Object.entries({NOT_FOUND: 404, QUEUE_FULL: 429})) {
+    proxy.faults['/pub'] = ({respond}) => respond(status, `{"message": "${code}: why"}`)
+    await assert.rejects(mesh.publish('t', 'x'), {code})
+  }
+  await rig.awaitCount('message', 6)
+})
+
+test('a connection is left before a proxy would close it', async t => {
+  const proxy = await (await Rig.withNode(t)).proxy()
+  const now = performance.now.bind(performance)
+  let skippedMs = 0
+  t.mock.method(performance, 'now', () => now() + skippedMs)
+  for (const [keepAlive, idleMs, isReused] of [
+    ['timeout=40', 2000, true],
+    ['max=100, Timeout=20', 19_500, false],
+    ['timeout=600', 51_000, false],
+    ['max=5', 10_000, true],
+  ]) {
+    const mesh = new Client(proxy.address, {timeoutMs: 600_000})
+    proxy.faults['/pub'] = ({response}) => response.setHeader('Keep-Alive', keepAlive).end('OK')
+    await mesh.publish('t', 'x')
+    skippedMs += idleMs
+    await mesh.publish('t', 'x')
+    assert.equal(proxy.seen.at(-1).socket === proxy.seen.at(-2).socket, isReused, keepAlive)
+    await mesh.close()
+  }
+})
+
+test('a runtime may read into a buffer of its own, as Bun does', async t => {
+  const rig = await Rig.withNode(t)
+  const {connect} = net
+  t.mock.method(net, 'connect', options => {
+    const {onread} = options
+    return connect(onread ? {...options, onread: {...onread, buffer: Buffer.alloc(1000)}} : options)
+  })
+  assert.equal((await rig.client().publish('t', 'x')).resent, false)
+})
+
+test('a token goes unencrypted only to loopback, or with http://', () => {
+  const token = 'secret'
+  const message = /^(?!.*secret).*token unencrypted.* or http:\/\/\S+:4151 to allow/
+  for (const nodes of [
+    'mq.test',
+    '192.0.2.1:4151',
+    '[2001:db8::1]',
+    '127.0.0.1.test',
+    'https://mq.test,mq.test',
+  ]) {
+    assert.throws(() => new Client(nodes, {token}), {name: 'TypeError', message})
+    assert.throws(() => new Client(nodes, {token, caFile: ''}), {message})
+    new Client(nodes)
+    new Client(nodes, {token, tls: {}})
+  }
+  new Client('localhost,LOCALHOST:1,127.0.0.2,[::1]:4151,0.0.0.0,http://mq.test:4151', {token})
+})
+
 test('invalid options are refused without showing secrets', () => {
   const isDiscreet = error => !error.message.includes('secret')
   for (const nodes of [

@@ -10,8 +10,8 @@ export class Postpone extends Error {
     delayMs: number;
 }
 /**
- * Throw `new Reject(reason)` in a handler to give the job up without a retry. It becomes a dead letter, or
- * is dropped if the policy has no dead-letter-topic.
+ * Throw `new Reject(reason)` in a handler to give the job up without a retry. It becomes a dead letter, in
+ * nsqmesh_dead unless the policy's dead-letter-topic says otherwise.
  */
 export class Reject extends Error {
 }

@@ -1,6 +1,7 @@
 """One HTTP connection, with a deadline for each whole request and a safe way to end a poll."""
 
 import _socket
+import re
 import select
 import socket
 import ssl
@@ -16,6 +17,8 @@ from ._response import HttpResponse, ResponseReader
 
 # Firewalls and load balancers forget idle connections, often after a minute and without a word.
 _MAX_IDLE: Final = 50
+
+_IDLE_TIMEOUT: Final = re.compile(r"\btimeout\s*=\s*([0-9]{1,9})", re.IGNORECASE)
 
 # A connection that has had a response within this number of seconds is very probably still open.
 _FRESH: Final = 0.005
@@ -36,7 +39,7 @@ class Connection:
         self._socket, self.address = addresses.connect(timeout)
         self.local_port = str(self._socket.getsockname()[1])
         self._timeout = timeout
-        self._deadline = self._idle_since = 0.0
+        self._deadline = self._idle_since = self._max_idle = 0.0
         self._half_closed = False
         self._peeked: bytes | OSError = b""
         self._reservation: IOBase | None = None
@@ -78,7 +81,7 @@ class Connection:
         if isinstance(self._peeked, OSError):
             raise self._peeked
         response = ResponseReader(self._read, self._peeked).read()
-        self.end_exchange()
+        self.end_exchange(response)
         return response
 
     def peek(self) -> HttpResponse | None:
@@ -95,9 +98,10 @@ class Connection:
         except OSError:
             return None
 
-    def end_exchange(self) -> None:
+    def end_exchange(self, response: HttpResponse) -> None:
         """Accept the response, and become idle."""
         self._peeked, self._idle_since = b"", monotonic()
+        self._max_idle = _max_idle_after(response)
 
     def fileno(self) -> int:
         return self._socket.fileno()
@@ -115,7 +119,7 @@ class Connection:
     def is_reusable(self, *, must_be_sure: bool) -> bool:
         """Report whether an idle connection is still open. A request on a closed one would be in doubt."""
         idle_time = monotonic() - self._idle_since
-        if self._half_closed or idle_time > _MAX_IDLE:
+        if self._half_closed or idle_time >= self._max_idle:
             return False
         if idle_time < _FRESH and not must_be_sure:
             return True
@@ -163,6 +167,14 @@ class Connection:
         if abs(timeout - self._timeout) > _TIMEOUT_SLACK:
             self._socket.settimeout(timeout)
             self._timeout = timeout
+
+
+def _max_idle_after(response: HttpResponse) -> float:
+    """A proxy may say when it will hang up. A request that crosses that would be in doubt, so stay clear."""
+    if not (match := _IDLE_TIMEOUT.search(response.headers.get("keep-alive", ""))):
+        return _MAX_IDLE
+    timeout = int(match[1])
+    return min(max(timeout - 1, timeout / 2), _MAX_IDLE)
 
 
 def _would_block() -> bytes:

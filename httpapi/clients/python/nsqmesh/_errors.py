@@ -51,7 +51,7 @@ class Retry(Exception):
 class Reject(Exception):
     """Raise this in a handler to give the job up without a retry.
 
-    It becomes a dead letter, or is dropped if the policy has no dead-letter-topic.
+    It becomes a dead letter, in nsqmesh_dead unless the policy's dead-letter-topic says otherwise.
     """
 
     _nsqmesh_verdict = "Reject"

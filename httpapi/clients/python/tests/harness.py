@@ -133,6 +133,7 @@ class Proxy(ThreadingHTTPServer):
         self.faults = {}
         self.seen = []
         self.poses_as_node = True
+        self.headers = {}
 
     def requests(self, route):
         return [exchange for exchange in self.seen if exchange.route == route]
@@ -160,6 +161,8 @@ class Exchange(BaseHTTPRequestHandler):
         self.send_response(status)
         self.send_header("Content-Length", len(body))
         self.send_header("X-Nsqmesh-Client-Port", self.client_address[1] if self.server.poses_as_node else 1)
+        for header in self.server.headers.items():
+            self.send_header(*header)
         self.end_headers()
         self.wfile.write(body)
 

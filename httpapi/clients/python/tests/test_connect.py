@@ -2,11 +2,12 @@ import os
 import socket
 import ssl
 import subprocess
+import time
 
 import pytest
 from harness import Exchange, start_node
 
-from nsqmesh import Client, RequestError
+from nsqmesh import Client, RequestError, _connection
 
 
 def test_the_environment_gives_nodes_and_token_but_no_proxy(secured, refusing, monkeypatch):
@@ -84,6 +85,55 @@ def test_the_success_of_another_server_is_no_publish(proxied, proxy):
     proxy.faults["/pub"] = lambda exchange: exchange.respond(200, b"<html>Welcome</html>")
     with pytest.raises(RequestError, match="does not serve /pub"):
         proxied.publish("t", "x")
+
+
+@pytest.mark.parametrize("status", [404, 408, 429])
+@pytest.mark.parametrize("body", [b"", b'{"message": "Please try again"}'])
+def test_a_refusal_of_a_proxy_is_retried(proxy, queue, status, body):
+    proxy.faults["/pub"] = lambda exchange: exchange.respond(status, body)
+    with Client(proxy.address, timeout=600, retry_for=600) as mesh:
+        assert mesh.publish(queue.topic, "x").resent == (status == 408)
+    queue.await_count("message", 1)
+
+
+@pytest.mark.parametrize(("status", "code"), [(404, "NOT_FOUND"), (429, "QUEUE_FULL")])
+def test_a_refusal_of_a_node_is_final(proxied, proxy, status, code):
+    proxy.faults["/pub"] = lambda exchange: exchange.respond(status, f'{{"message": "{code}: why"}}'.encode())
+    with pytest.raises(RequestError) as raised:
+        proxied.publish("t", "x")
+    assert raised.value.code == code
+
+
+@pytest.mark.parametrize(
+    ("keep_alive", "idle", "connections"),
+    [("timeout=20", 10, 1), ("max=100, Timeout=20", 19.5, 2), ("timeout=600", 51, 2), ("max=5", 40, 1)],
+)
+def test_a_connection_is_left_before_a_proxy_would_close_it(
+    proxied, proxy, queue, monkeypatch, keep_alive, idle, connections
+):
+    proxy.headers["Keep-Alive"], now = keep_alive, time.monotonic()
+    monkeypatch.setattr(_connection, "monotonic", lambda: now)
+    proxied.publish(queue.topic, "x")
+    now += idle
+    proxied.publish(queue.topic, "x")
+    assert len({exchange.client_address for exchange in proxy.seen}) == connections
+
+
+@pytest.mark.parametrize(
+    "nodes", ["mq.test", "192.0.2.1:4151", "[2001:db8::1]", "127.0.0.1.test", "https://mq.test,mq.test"]
+)
+def test_a_token_is_refused_for_a_bare_address_of_another_host(nodes, monkeypatch):
+    Client(nodes)
+    monkeypatch.setenv("NSQMESH_TOKEN", "secret")
+    with pytest.raises(ValueError, match=r"token unencrypted.* or http://\S+:4151 to allow") as raised:
+        Client(nodes)
+    assert "secret" not in str(raised.value)
+    Client(nodes, token="")
+    Client(nodes, tls=ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT))
+
+
+def test_a_token_may_go_unencrypted_to_loopback_or_by_name():
+    Client("localhost,LOCALHOST:1,127.0.0.2,[::1]:4151,0.0.0.0,http://mq.test:4151", token="secret")
 
 
 @pytest.mark.parametrize(
