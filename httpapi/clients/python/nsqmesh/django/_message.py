@@ -16,7 +16,8 @@ def is_result_id(value: object) -> bool:
 
 def message_of(record: Record) -> bytes:
     """Raises TypeError or ValueError if the arguments are not JSON."""
-    return to_json({"task": record.task, "args": record.args, "kwargs": record.kwargs, "id": record.id})
+    body = {"task": record.task, "args": record.args, "kwargs": record.kwargs, "id": record.id}
+    return to_json(body | {"run_after": record.run_after} if record.run_after else body)
 
 
 def record_of(job: Job, queue: str) -> Record:
@@ -34,9 +35,15 @@ def record_of(job: Job, queue: str) -> Record:
             args=_optional(body, "args", list),
             kwargs=_optional(body, "kwargs", dict),
             enqueued_at=(datetime.fromisoformat(tick).astimezone(UTC) if tick else job.timestamp).timestamp(),
+            run_after=_time_of(body.get("run_after")),
         )
     except (ValueError, OverflowError, RecursionError) as error:
         raise Reject(f"this message is no Django task: {error}") from None
+
+
+def _time_of(value: object) -> float | None:
+    """Return seconds since 1970. Another publisher may mean something else by that field."""
+    return value if isinstance(value, int | float) and 0 < value < 2**32 else None
 
 
 def _optional(body: dict[str, Any], name: str, kind: type) -> Any:
