@@ -61,7 +61,7 @@ class Handler(Framework):
 def _set_up_child(alias: str, queue: str, is_verbose: bool, has_checked: bool) -> Handler:
     django.setup()
     if has_checked:  # They import the URLs, and with them the tasks and receivers that only views import.
-        checks.run_checks()
+        checks.run_checks(databases=[])  # Otherwise Django 6.1 connects to each one.
     import_tasks()
     backend = task_backends[alias]
     if backend._results:
