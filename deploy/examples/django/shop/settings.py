@@ -7,7 +7,7 @@ TASKS = {
     "default": {
         "BACKEND": "nsqmesh.django.Backend",
         "QUEUES": ["default", "periodic"],
-        "OPTIONS": {"on_commit": True, "results": True},
+        "OPTIONS": {"results": True},
     }
 }
 

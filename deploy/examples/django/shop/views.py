@@ -17,8 +17,7 @@ def orders(request: HttpRequest) -> HttpResponse:
         return render(request, "orders.html", {"form": form, "orders": Order.objects.order_by("-id")[:20]})
     with transaction.atomic():
         order = form.save()
-        # Before the commit, a worker would not find the order. The option on_commit waits for that.
-        send_receipt.enqueue(order.id)
+        send_receipt.enqueue(order.id)  # It waits for the commit, so a worker finds the order.
     return redirect("orders")
 
 

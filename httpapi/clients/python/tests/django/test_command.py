@@ -1,6 +1,7 @@
 """The worker's start and stop: its arguments, the policies and rights that it needs, and signals."""
 
 import os
+import pickle
 import re
 import select
 import shlex
@@ -8,16 +9,20 @@ import signal
 import subprocess
 import threading
 from concurrent.futures import ThreadPoolExecutor
+from datetime import timedelta
 
 import pytest
 from api import PACKAGE, task_backends
 from django.core.management import CommandError, execute_from_command_line
+from django.db.transaction import atomic
 from django.test import override_settings
 from harness import LAST_RELEASE, PATIENCE, PROGRAM, start_node, wait
 from project import Project, output_of, reach
 from shop import tasks
 
 from nsqmesh import Client, RequestError
+from nsqmesh.django._handler import Handler
+from nsqmesh.django._retries import Retries, marks
 
 
 def follow_advice(project, text):
@@ -38,6 +43,11 @@ def test_the_advice_at_the_start_leads_to_a_silent_one(bare):
     bare.stop_worker()
     follow_advice(bare, warnings)
     assert bare.start_worker() == ""
+
+
+def test_a_schedule_whose_id_is_the_task_gets_a_warning(project):
+    project.tool("policy", "change", f"{project.prefix}.default", "unique=/task", "schedule=off @yearly")
+    assert "set unique=/name" in project.start_worker("default")
 
 
 @pytest.mark.parametrize(
@@ -127,6 +137,14 @@ def test_a_subclass_of_the_command_may_do_without_checks(project, monkeypatch):
     result = tasks.echo.enqueue()
     wait(lambda: worker.done() or result.refresh() or result.status == "SUCCESSFUL")
     assert not worker.done()
+
+
+def test_the_checks_of_a_child_leave_the_databases_alone(bare, monkeypatch):
+    calls = []
+    monkeypatch.setattr("django.core.checks.run_checks", lambda **options: calls.append(options))
+    monkeypatch.setattr("django.setup", lambda: None)
+    pickle.loads(pickle.dumps(Handler(task_backends["default"], "default", None, has_checked=True)))
+    assert calls == [{"databases": []}]
 
 
 def test_the_policies_are_read_at_any_node(project, refusing):
@@ -248,6 +266,17 @@ def test_the_last_release_runs_tasks_and_keeps_them_on_disk_as_advised(old):
     assert "fsync" in old.tool("topic", "list", "old.default")
 
 
+def test_the_last_release_has_no_default_dead_letters_and_no_long_delays(old, monkeypatch):
+    old.configure()
+    old.set_policy("*", "durability=disk")
+    old.tool("policy", "unset", "old.*", "dead-letter-topic", "--yes")
+    old.set_policy(".mail", "dead-letter-topic=off")  # There it is a topic's name.
+    monkeypatch.setitem(marks, "shop.tasks.echo", Retries.of(None, 7200, None))
+    warnings = old.start_worker()
+    assert "in old.default, a task is dropped" in warnings and "allow an hour" in warnings
+    assert "old.mail" not in warnings
+
+
 def test_unique_makes_a_queue_of_the_last_release_durable(old):
     old.set_policy(".default", "unique=/task")
     assert old.start_worker("default") == ""
@@ -281,7 +310,7 @@ def guarded(tmp_path):
     tokens = {name: create(name, *grants) for name, grants in GRANTS.items()}
     with start_node(tmp_path) as node, Project(node, "t", tmp_path) as project:
         project.set_up()
-        project.set_policy(".*", "max-attempts=1")
+        project.set_policy(".*", "max-attempts=1 max-defer=1h")
         project.tool("channel", "create", "t.default/django")
     (tmp_path / "nsqmesh.addr").unlink()
     flags = [f"--auth-file={tmp_path}/users", "--auth-clients"]
@@ -293,6 +322,8 @@ def guarded(tmp_path):
 def test_each_process_needs_only_its_own_grants(guarded):
     guarded.log_in("web", results=False)
     tasks.echo.enqueue()
+    with atomic(), pytest.raises(RequestError, match="max-defer"):
+        tasks.echo.using(run_after=timedelta(hours=2)).enqueue()
     guarded.log_in("web")
     with pytest.raises(RequestError, match="t-results"):
         tasks.echo.enqueue()

@@ -121,13 +121,62 @@ def test_a_run_after_in_the_past_runs_now(project):
     reach(tasks.echo.using(run_after=datetime(2001, 1, 1, tzinfo=UTC)).enqueue(), "SUCCESSFUL")
 
 
+def test_a_run_after_may_be_a_year_ahead(bare):
+    tasks.echo.using(run_after=timedelta(days=366)).enqueue()
+    with pytest.raises(RequestError, match="INVALID_DEFER") as refusal:
+        tasks.echo.using(run_after=timedelta(days=367)).enqueue()
+    assert not hasattr(refusal.value, "__notes__")
+
+
 def test_a_run_after_beyond_the_limit_names_the_command(bare):
+    bare.set_policy(".*", "max-defer=1d")
     later = tasks.echo.using(run_after=timezone.now() + timedelta(days=2))
     with pytest.raises(RequestError, match=r"higher limit.*policy change 'p\d+x\.\*' max-defer="):
         later.enqueue()
     assert bare.signals == []
     bare.set_policy(".*", "max-defer=30d")
     later.enqueue()
+
+
+def schedule(project, id):
+    project.tool("policy", "change", f"{project.prefix}.default", id, "schedule=off @yearly")
+
+
+def test_a_call_that_the_id_of_a_schedule_leaves_out_is_refused(project):
+    schedule(project, "unique=/task")
+    project.set_policy("-results", "max-depth=2")
+    tasks.echo.enqueue("north")
+    for _ in range(2):
+        with pytest.raises(RequestError, match="set unique=/name") as refusal:
+            tasks.echo.enqueue("south")
+    assert project.signals == ["enqueued READY"] and not refusal.value.unconfirmed
+
+
+def test_a_call_that_has_met_its_own_first_try_may_still_run(bare, proxy):
+    def leave_out(exchange):
+        exchange.send_response(200)
+        for name, value in ("Content-Length", 2), ("X-Nsqmesh-Duplicates", 1):
+            exchange.send_header(name, value)
+        exchange.end_headers()
+        exchange.wfile.write(b"OK")
+
+    def lose_response(exchange):
+        proxy.faults["/pub"] = leave_out
+        exchange.lose_response()
+
+    schedule(bare, "unique=/task")
+    proxy.faults["/pub"] = lose_response
+    bare.configure(nodes=[proxy.address], retry_for=PATIENCE)
+    with pytest.raises(RequestError, match="left out") as refusal:
+        tasks.echo.enqueue()
+    assert refusal.value.unconfirmed
+
+
+@pytest.mark.parametrize(("id", "is_scheduled"), [("unique=/task", False), ("unique=/args/0", True)])
+def test_calls_that_are_joined_on_purpose_raise_nothing(bare, id, is_scheduled):
+    schedule(bare, id) if is_scheduled else bare.set_policy(".default", id)
+    tasks.echo.enqueue("north"), tasks.echo.enqueue("north")
+    assert bare.mesh.counts(f"{bare.prefix}.default").waiting == 1
 
 
 def test_a_refused_task_leaves_no_result(project):

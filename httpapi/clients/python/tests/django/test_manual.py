@@ -92,18 +92,14 @@ def test_a_new_project_runs_its_first_task_and_a_periodic_one(shell):
     assert "Warning" not in shell.log.read_text()
 
 
-@pytest.mark.parametrize("is_async", [False, True])
-def test_the_receiver_resets_a_context_variable(bare, monkeypatch, is_async):
-    names, seen = {}, []
-    exec(listing("signals.py, which your tasks.py imports"), names)
-    bare.callback(names["task_started"].disconnect, names["forget_tenant"])
-    tenant = names["tenant"]
-    monkeypatch.setattr(tasks, "_move_abroad", lambda: [seen.append(tenant.get()), bool(tenant.set("ann"))])
-    bare.start_worker("default")
-    for _ in range(2):
-        (tasks.move_abroad_async if is_async else tasks.move_abroad).enqueue()
-    wait(lambda: len(seen) == 2)
-    assert seen == [None, None]
+def test_the_periodic_queue_runs_each_entry_and_each_call(project):
+    *_, id, schedule = shlex.split(next(block for block in blocks(PAGE, "sh") if "schedule=" in block))
+    entries = [entry[entry.index("{") :] for entry in schedule.splitlines() if "greet" in entry]
+    project.set_policy(".default", id)
+    for entry in entries * 2:
+        project.publish(entry.replace("greet", "echo"))
+    tasks.echo.enqueue(name="Ann"), tasks.echo.enqueue(name="Ann")
+    assert len(entries) == 2 and project.mesh.counts(f"{project.prefix}.default").waiting == 4
 
 
 def test_the_settings_for_tests_need_no_node():

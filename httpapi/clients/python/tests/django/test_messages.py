@@ -2,7 +2,9 @@
 
 import importlib.util
 import sys
-from datetime import UTC, datetime
+import time
+from datetime import UTC, datetime, timedelta
+from types import SimpleNamespace
 
 import pytest
 from api import TaskResultDoesNotExist, default_task_backend
@@ -28,7 +30,7 @@ def stranger(tmp_path, monkeypatch):
 
 def test_only_the_path_is_required(bare):
     bare.start_worker("default")
-    for rest in {}, {"args": None, "kwargs": None, "id": 17, "later": "field"}:
+    for rest in {}, {"args": None, "kwargs": None, "id": 17, "later": "field", "run_after": "noon"}:
         bare.publish({"task": "shop.tasks.echo", **rest})
     wait(lambda: tasks.calls == [[(), {}]] * 2)
 
@@ -119,6 +121,21 @@ def test_a_task_that_is_still_being_deployed_costs_no_attempt(project, monkeypat
     wait(lambda: caplog.text.count("waits for a newer worker") > 3)
     monkeypatch.setattr(tasks, "new", tasks.flaky, raising=False)
     assert wait(lambda: tasks.calls) == [1]
+
+
+@pytest.mark.parametrize(
+    ("delay", "hours", "waits"), [(0, 23, True), (0, 25, False), (48, 71, True), (48, 73, False)]
+)
+def test_an_unknown_task_waits_for_a_day_after_it_is_due(bare, monkeypatch, caplog, delay, hours, waits):
+    with monkeypatch.context() as patch:
+        patch.setattr("nsqmesh.django._publisher._delay_of", lambda _: 0)
+        tasks.echo.using(run_after=timedelta(hours=delay) or None).enqueue()
+    monkeypatch.delattr(tasks, "echo")
+    later = SimpleNamespace(time=lambda: time.time() + hours * 3600, monotonic=time.monotonic)
+    monkeypatch.setattr("nsqmesh.django._attempt.time", later)
+    bare.start_worker("default")
+    wait(lambda: "shop.tasks.echo" in caplog.text)
+    assert ("waits for a newer worker" in caplog.text) == waits
 
 
 def test_a_task_that_stays_unknown_says_so_in_its_result(project, monkeypatch):

@@ -74,6 +74,20 @@ def test_the_worker_says_what_the_policy_overrules(project, options, words):
     assert warnings.startswith(expected) and warnings.count("\n") == bool(words) and (words or "") in warnings
 
 
+@pytest.mark.parametrize(
+    ("setting", "days", "words"),
+    [
+        ("max-depth=9", 366, ""),
+        ("durability=memory max-defer=2d", 1, "an hour"),
+    ],
+)
+def test_the_worker_knows_the_longest_delay(project, setting, days, words):
+    project.set_policy(".default", setting)
+    retries(delay=days * 86400)(tasks.echo)
+    warnings = project.start_worker("default")
+    assert words in warnings and bool(warnings) == bool(words)
+
+
 def test_the_worker_names_a_mark_that_does_nothing(project):
     retries(max_attempts=1)(tasks.plain)
     assert "does nothing for shop.tasks.plain" in project.start_worker("default")
