@@ -13,7 +13,7 @@ from datetime import timedelta
 
 import pytest
 from api import PACKAGE, task_backends
-from django.core.management import CommandError, execute_from_command_line
+from django.core.management import CommandError, call_command, execute_from_command_line
 from django.db.transaction import atomic
 from django.test import override_settings
 from harness import LAST_RELEASE, PATIENCE, PROGRAM, start_node, wait
@@ -139,12 +139,16 @@ def test_a_subclass_of_the_command_may_do_without_checks(project, monkeypatch):
     assert not worker.done()
 
 
-def test_the_checks_of_a_child_leave_the_databases_alone(bare, monkeypatch):
+def test_the_checks_of_a_worker_and_a_child_leave_the_databases_alone(bare, monkeypatch):
     calls = []
-    monkeypatch.setattr("django.core.checks.run_checks", lambda **options: calls.append(options))
+    monkeypatch.setattr(
+        "django.core.checks.run_checks", lambda **options: calls.append(options["databases"]) or []
+    )
     monkeypatch.setattr("django.setup", lambda: None)
     pickle.loads(pickle.dumps(Handler(task_backends["default"], "default", None, has_checked=True)))
-    assert calls == [{"databases": []}]
+    with pytest.raises(CommandError, match="QUEUES has"):
+        call_command("nsqmesh_worker", "unknown", skip_checks=False)
+    assert calls == [[], []]
 
 
 def test_the_policies_are_read_at_any_node(project, refusing):

@@ -97,7 +97,7 @@ def test_a_hook_that_raises_loses_no_task(waiting, caplog):
         with atomic():
             undone = tasks.echo.enqueue()
             set_rollback(True)
-    assert count_in(waiting, "default") == 2 and caplog.messages == lines_about(undone, caplog)
+    assert count_in(waiting, "default") == 2 and len(lines_about(undone, caplog)) == 1
 
 
 def test_a_receiver_that_raises_loses_no_task_or_hook(waiting, monkeypatch):
