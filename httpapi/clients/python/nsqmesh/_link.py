@@ -1,6 +1,7 @@
 """The messages between a worker and its child process.
 
 Only the handler is pickled as it is. All else crosses as plain values, so no exception can fail to arrive.
+Log records have a pipe of their own.
 """
 
 import pickle
@@ -8,10 +9,9 @@ import traceback
 from contextlib import suppress
 from dataclasses import replace
 from threading import Event
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeAlias
 
 from ._failures import Failure
-from ._log_setup import LogSetup
 from ._stacks import Place, traceback_at
 from ._traces import causes_of
 
@@ -31,12 +31,27 @@ def pack(message: object) -> bytes:
     return len(body).to_bytes(HEADER_BYTES) + body
 
 
+class Loggers(NamedTuple):
+    """What a child must know of its parent's logging, in order to make the same records.
+
+    `named` has for each logger its level, whether it propagates, and its numbers of handlers and filters.
+    """
+
+    named: dict[str, tuple[int, bool, int, int]]
+    disabled_level: int
+    captures_warnings: bool
+
+
+# A job's number, its fields, and the parent's loggers if those have changed.
+Order: TypeAlias = tuple[int, dict[str, Any], Loggers | None]
+
+
 class Greeting(NamedTuple):
     """The parent's first message. The child replies with an Ended, once it has imported the handler."""
 
     argv: list[str]
     pickled_handler: bytes
-    logs: LogSetup | None
+    loggers: Loggers
     measures_memory: bool
 
 
@@ -48,48 +63,63 @@ class Notice(NamedTuple):
     is_lost: bool
 
 
-class _Cause(NamedTuple):
+class Cause(NamedTuple):
+    """Describes an exception, without those that have led to it."""
+
     module: str
     name: str
     text: str
     notes: list[str]
     places: list[Place]
 
+    def kind(self, base: type[BaseException]) -> type[BaseException]:
+        """Return a class with the name of the exception's, which this process may not have."""
+        return type(self.name, (base,), {"__module__": self.module})
+
+    def dress(self, error: BaseException) -> BaseException:
+        """Give an exception these notes and frames."""
+        if self.notes:
+            vars(error)["__notes__"] = self.notes
+        return error.with_traceback(traceback_at(self.places))
+
 
 class Report(NamedTuple):
     """A failure whose exception is described, from its innermost cause on. A framework sends it to decide."""
 
     without_error: Failure
-    causes: list[_Cause]
+    causes: list[Cause]
 
     def failure(self) -> Failure:
         """Its error has the names, texts and frames of the child's, for the parent's log and for Sentry."""
         error = None
         for cause in self.causes:
-            inner, error = error, type(cause.name, (Exception,), {"__module__": cause.module})(cause.text)
-            error.__cause__, error.__traceback__ = inner, traceback_at(cause.places)
-            for note in cause.notes:
-                error.add_note(note)
+            inner, error = error, cause.dress(cause.kind(Exception)(cause.text))
+            error.__cause__ = inner
         return replace(self.without_error, error=error or Exception())
 
 
 class Ended(NamedTuple):
-    """Says that a handler has returned or raised. A child that `is_spent` should get no further job."""
+    """Says that a handler has returned or raised. A child that `is_spent` should get no further job.
+
+    If jobs have worn it out, `wear` says how.
+    """
 
     report: Report | None
     has_told_loss: bool = False
+    has_told_interruption: bool = False
     megabytes: float = 0
     is_spent: bool = False
+    wear: str = ""
 
 
 def report_of(failure: Failure) -> Report:
     causes = [failure.error]
     with suppress(Exception):
         causes = causes_of(failure.error)[-_MAX_CAUSES:]
-    return Report(replace(failure, error=Exception()), list(map(_described, causes)))
+    return Report(replace(failure, error=Exception()), list(map(described, causes)))
 
 
-def _described(error: Any) -> _Cause:
+def described(error: Any) -> Cause:
     text, notes = "", []
     with suppress(Exception):  # Its class may be broken in any way.
         text = str(error)[:_MAX_TEXT]
@@ -98,4 +128,4 @@ def _described(error: Any) -> _Cause:
         Place(frame.f_code.co_filename, line or 0, frame.f_code.co_name, str(frame.f_globals.get("__name__")))
         for frame, line in traceback.walk_tb(error.__traceback__)
     ]
-    return _Cause(str(type(error).__module__), type(error).__name__, text, notes, places[::-1][:_MAX_FRAMES])
+    return Cause(str(type(error).__module__), type(error).__name__, text, notes, places[::-1][:_MAX_FRAMES])

@@ -7,17 +7,19 @@ import signal
 import socket
 import subprocess
 import sys
-from collections.abc import Callable, Iterator
+from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from time import monotonic, sleep
 from typing import Any, Final
 
-from . import _child
+from . import _child, _log_pipe
 from . import _log as log
 from ._delivery import Delivery
 from ._failures import SIGNALLED, Failure, failure_of
 from ._framework import Fate
-from ._link import HEADER_BYTES, Ended, Greeting, Notice, Report, pack
+from ._link import HEADER_BYTES, Ended, Greeting, Loggers, Notice, Order, Report, pack
+from ._log_relay import handle_in_parent, present_loggers
+from ._programs import kill_group, kill_programs, names_of_programs, programs_of
 from ._stacks import Place, traceback_at
 from ._version import VERSION
 
@@ -35,7 +37,15 @@ EXIT_TIME: Final = 5
 # The seconds for which the programs of a killed child may take to vanish. They run no code meanwhile.
 _VANISH_TIME: Final = 1
 
+# The seconds in which programs may follow a child that has exited, as many do once their input has ended.
+_FOLLOW_TIME: Final = 0.5
+
+# The seconds for which the answer to an interrupted job waits until its log records are handled.
+_LOG_TIME: Final = 0.3
+
 _IMPORT_WARNING_INTERVAL: Final = 60
+
+_START_OF_CHILD: Final = f"from {_child.__name__} import main; main(*sys.argv[1:])"
 
 _JOB_FIELDS: Final = "body", "id", "attempts", "last_attempt", "timestamp"
 
@@ -63,11 +73,13 @@ class Process:
         jobs: How many jobs it has been given.
         megabytes: Its size after the last job, if the greeting has asked for that.
         is_spent: Whether it must get no further job.
+        wear: What its jobs have done to it, if that is the reason.
     """
 
     def __init__(self, command: list[str], is_closed: Callable[[], bool]) -> None:
         self.jobs, self.megabytes = 0, 0.0
-        self.is_spent = False
+        self.is_spent, self.wear = False, ""
+        self._loggers: Loggers | None = None
         self._is_closed = is_closed
         self._unsent, self._received = memoryview(b""), bytearray()
         self._has_left_input = False
@@ -85,7 +97,9 @@ class Process:
                 os.set_blocking(descriptor, False)
             _lifelines.update((self._notices, our_lifeline))
             ours.callback(_lifelines.difference_update, (self._notices, our_lifeline))
-            passed = far.fileno(), notices, lifeline, stacks
+            self._logs, logs = _log_pipe.open_pipe(handle_in_parent)
+            theirs.callback(os.close, logs)
+            passed = far.fileno(), notices, lifeline, stacks, logs
             self._popen = subprocess.Popen(
                 [*command, *map(str, passed)],
                 stdin=subprocess.DEVNULL,
@@ -108,10 +122,13 @@ class Process:
                 log.warning("process %s is still importing its handler, and takes no job", self._popen.pid)
                 warn_at += _IMPORT_WARNING_INTERVAL
 
+        self._loggers = greeting.loggers
         try:
             ended: Ended = self._exchange(greeting, warn)
         except _Gone:
             raise self._bury("while it was starting") from None
+        finally:
+            self._await_logs(EXIT_TIME)
         if ended.report:
             cause = ended.report.failure().error
             text = f"a process cannot import the handler: {type(cause).__name__}: {cause}"
@@ -125,15 +142,17 @@ class Process:
         """
         self.jobs += 1
         self._raise_at = None
-        request: object = self.jobs, {name: getattr(delivery.job, name) for name in _JOB_FIELDS}
+        request: object = self._order_for(delivery)
         has_spoken = False
         try:
             while isinstance(reply := self._exchange(request, lambda: self._watch(delivery)), Report):
                 has_spoken, request = True, decide(reply.failure())
             ended: Ended = reply
             self.megabytes, self.is_spent = ended.megabytes, ended.is_spent or self._kill_at is not None
+            self.wear = ended.wear
             delivery.job._has_told_loss = ended.has_told_loss
-            if ended.report and delivery.state != "running":
+            delivery.job._has_told_interruption = ended.has_told_interruption
+            if (ended.report or ended.has_told_interruption) and delivery.state != "running":
                 self._kill_programs()
             return ended.report.failure() if ended.report else None
         except _Gone:
@@ -146,6 +165,10 @@ class Process:
         except Exception as error:  # The handler has written into the link.
             self._bury()
             return failure_of(error)
+        finally:  # As on a thread, a job's lines come before its answer, unless it must end.
+            self._logs.catch_up(lambda: delivery.state != "running" or self._is_closed())
+            if delivery.state != "running":
+                self._await_logs(_LOG_TIME)
 
     def has_exited(self) -> bool:
         return self._popen.poll() is not None
@@ -164,13 +187,22 @@ class Process:
             name = signal.Signals(-status).name
         return f"was ended by {name}" + (", perhaps for lack of memory" if name == "SIGKILL" else "")
 
-    def end(self) -> None:
-        """Let the child run its exit handlers, and then kill all that it has started."""
+    def end(self) -> list[str]:
+        """Let the child run its exit handlers, and then kill what is left. Return the names of that."""
+        closed_deadline, names = monotonic() + EXIT_TIME + 1, []
         if self._open:
             with suppress(OSError):
                 self._link.shutdown(socket.SHUT_WR)  # A fork of this process may have the socket too.
             self._await_exit(EXIT_TIME)
+            if self.has_exited():
+                _wait_while(lambda: names_of_programs(self._popen.pid), _FOLLOW_TIME)
+            else:
+                names.append("its own threads or exit handlers")
+            names += names_of_programs(self._popen.pid)
             self.kill()
+        self._logs.catch_up(lambda: self._is_closed() and monotonic() > closed_deadline)
+        self._logs.await_end(_FOLLOW_TIME)
+        return names
 
     def kill(self) -> None:
         """Kill the child and all that it has started in its session, and wait until they are gone."""
@@ -178,17 +210,24 @@ class Process:
             return
         with self._open:
             self._open = None
-            with suppress(OSError):
-                os.killpg(self._popen.pid, signal.SIGKILL)
+            self._popen.kill()
+            kill_group(self._popen.pid)
             self._popen.wait()
             self._kill_programs()
+            _wait_while(lambda: programs_of(self._popen.pid), _FOLLOW_TIME)  # Trackers are cleaning up.
 
     def _kill_programs(self) -> None:
         """None may run beside the job's retry. Later jobs might miss one, so they get a new child."""
-        deadline = monotonic() + _VANISH_TIME
-        while _kill_members(self._popen.pid) and monotonic() < deadline:
-            self.is_spent = True
-            sleep(0.005)
+        self.is_spent |= _wait_while(lambda: kill_programs(self._popen.pid), _VANISH_TIME)
+
+    def _order_for(self, delivery: Delivery) -> Order:
+        before, self._loggers = self._loggers, present_loggers()
+        fields = {name: getattr(delivery.job, name) for name in _JOB_FIELDS}
+        return self.jobs, fields, None if self._loggers == before else self._loggers
+
+    def _await_logs(self, seconds: float) -> None:
+        deadline = monotonic() + seconds
+        self._logs.catch_up(lambda: monotonic() > deadline)
 
     def _exchange(self, message: object, each_tick: Callable[[], None]) -> Any:
         """Send a message, and return the child's next one. Raises _Gone."""
@@ -258,10 +297,15 @@ class Process:
 
 def command_for_children() -> list[str]:
     """Links are resolved once, or a deploy that swaps one would give children half of another release."""
+    # An executable that is no interpreter would run the main script again, and so start children without end.
+    if getattr(sys, "frozen", False) or any(_START_OF_CHILD in word for word in sys.argv):
+        raise ValueError("processes need a Python interpreter, which a frozen program lacks; use concurrency")
     path = [os.path.realpath(one) if os.path.exists(one or ".") else str(one) for one in sys.path]
     prefix, *python = sys.executable.rsplit("/", 2)  # In a virtualenv, the link bin/python must stay.
     flags = subprocess._args_from_interpreter_flags()  # type: ignore[attr-defined]  # As multiprocessing does.
-    program = f"import sys; sys.path[:] = {path!a}; from {_child.__name__} import main; main(*sys.argv[1:])"
+    for name, value in sys._xoptions.items():  # Before Python 3.14, those flags have only some of them.
+        flags += "-X", name if value is True else f"{name}={value}"
+    program = f"import sys; sys.path[:] = {path!a}; {_START_OF_CHILD}"
     return [os.path.join(os.path.realpath(prefix or "/"), *python), *flags, "-c", program, VERSION]
 
 
@@ -272,24 +316,15 @@ def _pipe(of_reader: ExitStack, of_writer: ExitStack) -> tuple[int, int]:
     return reader, writer
 
 
-def _kill_members(session: int) -> bool:
-    """Kill all but the leader, and say if one was alive. Programs such as `timeout` leave its group."""
-    has_found_one = False
-    for pid in _members_of(session):
-        with suppress(OSError), open(f"/proc/{pid}/stat", "rb") as file:
-            has_found_one |= file.read().rpartition(b")")[2].split()[0] != b"Z"
-        with suppress(OSError):
-            os.kill(pid, signal.SIGKILL)
-            os.waitpid(pid, os.WNOHANG)  # The first process of a container inherits all orphans.
-    return has_found_one
-
-
-def _members_of(session: int) -> Iterator[int]:
-    with suppress(OSError):
-        for name in filter(str.isdigit, os.listdir("/proc") if sys.platform == "linux" else ()):
-            with suppress(OSError):
-                if os.getsid(int(name)) == session != int(name):
-                    yield int(name)
+def _wait_while(condition: Callable[[], object], seconds: float) -> bool:
+    """Report whether the condition has held at all."""
+    deadline, has_held = monotonic() + seconds, False
+    while condition():
+        has_held = True
+        if monotonic() > deadline:
+            break
+        sleep(0.01)
+    return has_held
 
 
 def _drop_lifelines() -> None:

@@ -21,7 +21,7 @@ from ._failures import Failure
 from ._framework import Death, Fate, Framework
 from ._handlers import Handler, check_handler, is_async
 from ._link import Greeting
-from ._log_setup import present_log_setup
+from ._log_relay import present_loggers
 from ._places import Places
 from ._process import EXIT_TIME, NotBegun, Process, command_for_children
 
@@ -60,7 +60,7 @@ class Processes:
         if is_async(handler):
             raise TypeError(_child.NEEDS_PLAIN_HANDLER)
         self._greeting = Greeting(
-            list(sys.argv), _pickled(handler), present_log_setup(), recycle_mb is not None
+            list(sys.argv), _pickled(handler), present_loggers(), recycle_mb is not None
         )
         self._command = command_for_children()
         self._framework = handler if isinstance(handler, Framework) else None
@@ -127,7 +127,7 @@ class Processes:
                     try:
                         self._use(child, inbox)
                     finally:
-                        child.end()
+                        self._end(child)
                     jobs = child.jobs
                 pause = 0 if jobs else min(max(2 * pause, 1), _LONGEST_PAUSE)
                 self._places.stopping.wait(began + pause - monotonic())
@@ -138,13 +138,18 @@ class Processes:
         child = None
         try:
             child = Process(self._command, self._closed.is_set)
-            child.greet(self._greeting)
+            child.greet(self._greeting._replace(loggers=present_loggers()))
         except Exception as error:
             if child:
                 child.kill()
             self._report_failed_start(error)
             return None
         return child
+
+    def _end(self, child: Process) -> None:
+        if names := child.end():
+            line = "the end of a process of %s has killed programs that were still running: %s"
+            log.warning(line, self._label, ", ".join(sorted(set(names))))
 
     def _report_failed_start(self, error: Exception) -> None:
         if self._places.stopping.is_set():  # The signal of the stop may have ended the child.
@@ -241,6 +246,8 @@ class Processes:
     def _log_replacement(self, child: Process, delivery: Delivery | None) -> None:
         if self._has_grown(child):
             log.warning("a process of %s has grown to %d MiB, and is replaced", self._label, child.megabytes)
+        elif child.wear:
+            log.warning("a process of %s %s, and is replaced", self._label, child.wear)
         elif not (delivery or self._places.stopping.is_set()):
             log.warning("an idle process of %s %s, and is replaced", self._label, child.fate())
 

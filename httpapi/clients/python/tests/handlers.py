@@ -2,7 +2,11 @@
 
 import atexit
 import ctypes
+import errno
+import io
 import logging
+import mmap
+import multiprocessing
 import os
 import re
 import resource
@@ -12,11 +16,15 @@ import sys
 import threading
 import time
 from contextlib import suppress
+from contextvars import ContextVar
+from multiprocessing import resource_tracker
+from multiprocessing.shared_memory import SharedMemory
 from pathlib import Path
 
 from nsqmesh import Client, Postpone, Reject, Retry
 
 kept = []
+tenant = ContextVar("tenant", default="nobody")
 
 
 def note(name, *words):
@@ -28,7 +36,9 @@ def exists(name):
     return Path(os.environ["NOTES"], name).exists()
 
 
-if sys.orig_argv[-6:-5] and "import main" in sys.orig_argv[-6]:  # This is a child.
+IS_CHILD = any("_child import main" in word for word in sys.orig_argv)
+
+if IS_CHILD:
     resource.setrlimit(resource.RLIMIT_CORE, (0, 0))
     note("children")
     atexit.register(note, "exited")
@@ -169,3 +179,116 @@ def runs_in_c(_):
 def holds_the_lock(_):
     note("ready")
     re.match("(a+)+$", "a" * 60 + "b")
+
+
+def quits(job):
+    note("spawned", subprocess.Popen(["sleep", "600"]).pid)
+    note("ready")
+    job.interrupted.wait()
+
+
+def never_asks(job):
+    note("ready")
+    while not job.interrupted._flag:  # This does not count as asking.
+        time.sleep(0.01)
+
+
+def sets_a_tenant(_):
+    note("tenant", tenant.get())
+    tenant.set("acme")
+
+
+def fails_in_a_generator(_):
+    def rows():
+        try:
+            yield 1
+        finally:
+            note("order", "closed")
+
+    held = rows()
+    next(held)
+    kept.append(error := Reject("a bad row"))
+    raise error
+
+
+def follows(_):
+    note("order", "next")
+
+
+CHANGES = {
+    "working directory": lambda: os.chdir(os.environ["NOTES"]),
+    "environment": lambda: os.environ.update(TENANT="acme"),
+    "umask": lambda: os.umask(0o057),
+    "standard streams": lambda: setattr(sys, "stdout", io.StringIO()),
+    "alarm": lambda: signal.alarm(600),
+    "periodic alarm": lambda: signal.setitimer(signal.ITIMER_REAL, 600, 600),
+    "timer": lambda: (timer := threading.Timer(600, os.abort), setattr(timer, "daemon", True), timer.start()),
+}
+
+
+def changes(_):
+    CHANGES[os.environ["CHANGE"]]()
+
+
+def changes_and_fails(job):
+    changes(job)
+    reject(job)
+
+
+def changes_and_quits(job):
+    changes(job)
+    note("ready")
+    job.interrupted.wait()
+
+
+def leaks_descriptors(_):
+    resource.setrlimit(resource.RLIMIT_NOFILE, (64, 64))
+    with suppress(OSError):
+        while True:
+            os.open(os.devnull, os.O_RDONLY)
+
+
+def lacks_descriptors(_):
+    raise Reject("no file") from OSError(errno.EMFILE, "Too many open files")
+
+
+def maps_a_file(_):
+    with open(Path(os.environ["NOTES"], "large"), "wb+") as file:
+        file.truncate(100 * 2**20)
+        kept.append(mapped := mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ))
+    sum(mapped[::4096])
+
+
+def starts_a_program(_):
+    kept.append(subprocess.Popen(["sleep", "600"]))
+
+
+def starts_a_thread(_):
+    threading.Thread(target=time.sleep, args=(600,)).start()
+
+
+def uses_a_pool(_):
+    with multiprocessing.get_context("forkserver").Pool(1) as pool:
+        pool.apply(abs, [1])
+
+
+def holds_memory(job):
+    kept.append(memory := SharedMemory(create=True, size=1))
+    note("memory", memory.name)
+    if exists("as joblib"):  # Its tracker is in the child's group.
+        reading, writing = os.pipe()
+        kept.append(other := SharedMemory(create=True, size=1))
+        resource_tracker.unregister(other._name, "shared_memory")
+        command = [
+            sys.executable,
+            "-c",
+            f"from multiprocessing.resource_tracker import main; main({reading})",
+        ]
+        kept.append(subprocess.Popen(command, pass_fds=[reading]))
+        os.write(writing, f"REGISTER:{other._name}:shared_memory\n".encode())
+        note("memory", other.name)
+    runs_in_c(job)
+
+
+def describes_itself(_):
+    note("itself", Path("/proc/self/oom_score_adj").read_text().strip(), sys.get_int_max_str_digits())

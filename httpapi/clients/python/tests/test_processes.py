@@ -1,68 +1,21 @@
 """Jobs in child processes."""
 
+# ruff: noqa: F811
+
 import asyncio
 import os
 import signal
 import sys
 import threading
-from pathlib import Path
 
 import handlers
 import pytest
+from children import is_alive, limit_once_ready, notes, run_worker  # noqa: F401
 from harness import PATIENCE, Exchange, wait
 
-from nsqmesh import AsyncClient, _process, _processes, _time_limit
+from nsqmesh import AsyncClient, _process, _processes
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
-
-
-class Notes:
-    def __init__(self, folder):
-        self.folder = folder
-
-    def __call__(self, name):
-        path = self.folder / name
-        return [line.split() for line in path.read_text().splitlines()] if path.exists() else []
-
-    def pids(self, *names):
-        return [int(line[0]) for name in names for line in self(name)]
-
-    def touch(self, name):
-        (self.folder / name).touch()
-
-
-@pytest.fixture(autouse=True)
-def notes(tmp_path, monkeypatch):
-    monkeypatch.setenv("NOTES", str(tmp_path))
-    return Notes(tmp_path)
-
-
-@pytest.fixture
-def limit_once_ready(notes, monkeypatch):
-    """The limit comes for the first job once that is where the test wants it, however long that takes."""
-
-    def has_outlasted(delivery, _):
-        return delivery.state == "running" and delivery.job.text != "good" and notes("ready")
-
-    monkeypatch.setattr(_time_limit, "_has_outlasted", has_outlasted)
-
-
-def is_alive(pid):
-    try:
-        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
-    except OSError:
-        return False
-
-
-def run_worker(queue, options, before=""):
-    source = f"""
-        sys.path.append({str(Path(__file__).parent)!r})
-        import handlers
-        mesh = Client()
-        mesh.work(TOPIC, "c", handlers.handle, {options})
-        mesh.run()
-    """
-    return queue.run_program(source, before)
 
 
 def test_a_job_arrives_whole_and_its_child_is_kept(node, queue, notes):
@@ -180,6 +133,43 @@ def test_a_job_that_obeys_the_limit_leaves_no_program(
     proxied.work(queue.topic, "c", handlers.handle, processes=1, time_limit=1)
     queue.await_count("finish", 1)
     assert (survivors, len(notes("spawned")), len(notes("children"))) == ([], 1, 2)
+
+
+def test_a_return_after_seeing_the_limit_fails_and_leaves_no_program(
+    mesh, queue, notes, limit_once_ready, monkeypatch
+):
+    monkeypatch.setattr(_process, "_RAISE_AFTER", PATIENCE)
+    queue.put("quits")
+    mesh.work(queue.topic, "c", handlers.handle, processes=1, time_limit=1)
+    assert "time limit" in queue.await_error()["error"]
+    assert not (queue.count("finish") or is_alive(notes.pids("spawned")[0]))
+
+
+def test_a_stop_finishes_only_the_job_that_has_not_seen_it(mesh, queue, notes, monkeypatch):
+    monkeypatch.setattr("nsqmesh._worker._INTERRUPT_GRACE", PATIENCE)
+    monkeypatch.setattr(_process, "_RAISE_AFTER", PATIENCE)
+    queue.put("quits", "never_asks")
+    mesh.work(queue.topic, "c", handlers.handle, processes=2, stop_timeout=0)
+    wait(lambda: len(notes("ready")) == 2)
+    mesh.close()
+    assert (queue.count("finish"), queue.count("postpone"), queue.next_attempt()) == (1, 1, 1)
+
+
+def test_a_child_has_all_x_options_and_is_the_first_victim_of_the_kernel(mesh, queue, notes, monkeypatch):
+    monkeypatch.setitem(sys._xoptions, "int_max_str_digits", "5000")
+    queue.put("describes_itself")
+    mesh.work(queue.topic, "c", handlers.handle, processes=1)
+    assert wait(lambda: notes("itself")) == [["1000", "5000"]]
+
+
+@pytest.mark.parametrize("is_marked", [True, False])
+def test_a_frozen_program_starts_no_copies_of_itself(mesh, monkeypatch, is_marked):
+    if is_marked:
+        monkeypatch.setattr(sys, "frozen", True, raising=False)
+    else:  # It has been started as a child, and runs its main script all the same.
+        monkeypatch.setattr(sys, "argv", _process.command_for_children())
+    with pytest.raises(ValueError, match="frozen program"):
+        mesh.work("t", "c", handlers.handle, processes=1)
 
 
 def test_gevent_would_find_one_thread_in_a_child(mesh, queue, notes):
@@ -314,7 +304,7 @@ def test_a_child_logs_as_its_parent_and_loses_no_line(queue):
     )
     queue.put("logs")
     with run_worker(queue, "processes=1", before) as worker:
-        assert [worker.stdout.readline() for _ in range(2)] == ["own billed\n", "printed\n"]
+        assert {worker.stdout.readline() for _ in range(2)} == {"own billed\n", "printed\n"}
 
 
 def test_children_keep_the_release_that_a_link_named_at_the_start(mesh, queue, notes, monkeypatch):
