@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -36,18 +37,21 @@ func (s *MeshState) OverflowWarnings(topic string) []string {
 // their topics may drop messages for them.
 func (p *planner) planSendBack(ctx context.Context) {
 	rules := p.rules(ctx, "")
-	if rules.HasJobsIn(p.act.Topic) {
+	origins := sync.OnceValue(func() []string { // it takes a search
+		topics, areAll := p.findOrigins(ctx)
+		if !areAll {
+			topics = append(topics, p.possibleOrigins(ctx, rules)...)
+		}
+		slices.Sort(topics)
+		return slices.Compact(topics)
+	})
+	hasJobs := func(topic string) bool { return !rules.For(topic).JobField().IsZero() }
+	if rules.HasJobsIn(p.act.Topic) && (p.act.Topic != policy.DefaultDeadLetters || slices.ContainsFunc(origins(), hasJobs)) {
 		p.plan.Ends = append(p.plan.Ends, api.SendBackRevives)
 	}
-	if !slices.ContainsFunc(rules, func(r policy.Rule) bool { return r.Policy["when-full"] != "" }) { // avoid the search
-		return
+	if slices.ContainsFunc(rules, func(r policy.Rule) bool { return r.Policy["when-full"] != "" }) {
+		p.plan.Doubts = append(p.plan.Doubts, OverflowWarnings(rules, origins()...)...)
 	}
-	topics, areAll := p.findOrigins(ctx)
-	if !areAll {
-		topics = append(topics, p.possibleOrigins(ctx, rules)...)
-	}
-	slices.Sort(topics)
-	p.plan.Doubts = append(p.plan.Doubts, OverflowWarnings(rules, slices.Compact(topics)...)...)
 }
 
 // findOrigins returns the topics to which the user's action sends letters back, as far as one page of a search

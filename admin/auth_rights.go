@@ -82,6 +82,8 @@ func (k Kind) Need(topic, channel string) access.Need {
 	switch about := actions[k].about; {
 	case !about.hasTopic():
 		return access.Need{Rights: k.rights()}
+	case k.needsOnlyOrigins(topic):
+		return access.Need{Rights: k.rights(), SomeTopic: true}
 	case about == ofTopic:
 		channel = ""
 	case about == ofChannel:
@@ -103,6 +105,12 @@ func (act *Action) Needs(ofLookups bool) []access.Need {
 		return access.ToSetPolicy(act.Pattern, act.policyChange().Set[policy.DeadLetter])
 	}
 	n := act.Kind.Need(act.Topic, act.Channel)
+	if act.Kind.needsOnlyOrigins(act.Topic) {
+		if len(act.IDs) == 0 && act.origin == "" { // a preview would count the letters of all teams
+			n = access.Need{Rights: n.Rights, Topic: act.Topic, Channel: act.Channel}
+		}
+		return []access.Need{n}
+	}
 	n.SomeTopic = false // rights to some topic are enough to be offered the action, but not to run it
 	n.OnlyLookups = ofLookups && actions[act.Kind].registers
 	if act.Kind == CreateChannel && act.From != "" {

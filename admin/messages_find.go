@@ -38,12 +38,12 @@ func (a *Admin) Find(ctx context.Context, q url.Values) (*api.Found, error) {
 		return nil, asAPIError(err)
 	}
 	user := UserOf(ctx)
-	// A search also finds dead letters in other topics. The user needs rights to both their topic and their origin.
+	// A search also finds dead letters in other topics. The user needs rights to their origin, and to a topic that a policy names.
 	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool {
-		return !slices.Contains(topics, m.Topic) && !user.May(access.Need{Rights: access.Consume, Topic: m.Topic})
+		return !slices.Contains(topics, m.Topic) && m.Topic != policy.DefaultDeadLetters && !user.May(access.Need{Rights: access.Consume, Topic: m.Topic})
 	})
 	all := len(found.Messages)
-	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { return !user.mayRead(m.Letter) })
+	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { return !user.mayRead(m.Topic, m.Letter) })
 	found.Withheld = found.Withheld || len(found.Messages) < all
 	HideAttempts(found, user.May)
 	return found, err

@@ -166,6 +166,9 @@ type Action struct {
 	// asNsqadmin is set for a create through nsqadmin's API. That only registers a new topic with
 	// lookups, and puts it on no node.
 	asNsqadmin bool
+
+	// origin is TOPIC or TOPIC:CHANNEL if a send-back takes only the letters from there.
+	origin string
 }
 
 // DrainOptions holds what only the command can choose for a drain.

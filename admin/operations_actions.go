@@ -56,7 +56,7 @@ func (act *Action) clearUnused() {
 	fields := strings.Fields(anyAction.Variants[i].Required + " " + anyAction.Variants[i].Optional)
 	uses := func(field string) bool { return slices.Contains(fields, field) }
 	*act = Action{
-		Kind: act.Kind, Nodes: act.Nodes, Drain: act.Drain, asNsqadmin: act.asNsqadmin,
+		Kind: act.Kind, Nodes: act.Nodes, Drain: act.Drain, asNsqadmin: act.asNsqadmin, origin: act.origin,
 		Topic:   keepIf(uses("topic"), act.Topic),
 		Channel: keepIf(uses("channel"), act.Channel),
 		Delete:  keepIf(uses("delete"), act.Delete),

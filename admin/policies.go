@@ -163,8 +163,11 @@ func SettingNote(setting, value string) string { return policy.ClientLimitNote(s
 
 // SettingLines returns a setting's value as a form shows it. A schedule has one entry on each line.
 func SettingLines(setting, value string) string {
-	if setting == policy.ScheduleSetting {
+	switch {
+	case setting == policy.ScheduleSetting:
 		return policy.ScheduleLines(value)
+	case setting == policy.DeadLetter && value == "": // an empty field would unset it
+		return "off"
 	}
 	return value
 }

@@ -69,10 +69,14 @@ func (a *Admin) queueRoutes() []route {
 		a.queueRoute(access.Consume, (*queueCall).jobs, openapi.Operation{
 			ID: "listQueue", Route: "GET /api/v1/queue/jobs", Summary: "List the jobs of a queue, or fail",
 			Args: []openapi.Arg{
-				openapi.Text("state", "waiting by default", "waiting", "delayed", "running"),
+				openapi.Text("state", "waiting by default", "waiting", "delayed", "running", "dead"),
 				openapi.Number("max", "up to 1000; 100 by default"), openapi.Text("next", "from the previous page"),
 			},
 			Answer: QueueJobs{}, Errors: read,
+		}),
+		a.queueRoute(access.Consume, (*queueCall).countLetters, openapi.Operation{
+			ID: "countQueueLetters", Route: "GET /api/v1/queue/count-letters", Summary: "Count the dead letters that a queue has given up, or fail",
+			Answer: QueueLetters{}, Errors: read,
 		}),
 		a.queueRoute(PauseChannel.rights(), acts(PauseChannel, (*queueCall).pause), openapi.Operation{
 			ID: "pauseQueue", Route: "POST /api/v1/queue/pause", Summary: "Stop deliveries to all workers, or fail",
@@ -82,13 +86,14 @@ func (a *Admin) queueRoutes() []route {
 			ID: "resumeQueue", Route: "POST /api/v1/queue/resume", Summary: "Resume deliveries to all workers, or fail",
 			Answer: QueueChanged{}, Errors: change,
 		}),
-		a.queueRoute(DropWaiting.rights(), acts(DropWaiting, (*queueCall).take), openapi.Operation{
+		a.queueRoute(DropWaiting.rights(), acts(DropWaiting, (*queueCall).dropWaiting), openapi.Operation{
 			ID: "dropQueue", Route: "POST /api/v1/queue/drop-waiting", Summary: "Delete all waiting jobs, or fail",
 			Answer: QueueChanged{}, Errors: change,
 		}),
-		a.queueRoute(SendBack.rights(), acts(SendBack, (*queueCall).take), openapi.Operation{
-			ID: "sendBackQueue", Route: "POST /api/v1/queue/send-back", Summary: "Send back all letters of a dead-letter topic, or fail",
-			Answer: QueueChanged{}, Errors: change,
+		a.queueRoute(SendBack.rights(), acts(SendBack, (*queueCall).sendBack), openapi.Operation{
+			ID: "sendBackQueue", Route: "POST /api/v1/queue/send-back",
+			Summary: "Send back the dead letters that a queue has given up, or all of a dead-letter topic, or fail",
+			Answer:  QueueChanged{}, Errors: change,
 		}),
 	}
 }
@@ -122,6 +127,9 @@ type queueCall struct {
 	req            *http.Request
 	args           url.Values
 	topic, channel string
+
+	// origin is as in Action.
+	origin string
 }
 
 // readQueueCall refuses whatever a route would ignore, so that a change never takes more than was meant.
@@ -202,5 +210,5 @@ func (q *queueCall) counts(ctx context.Context) (any, error) {
 		return nil, outOfReach(why)
 	}
 	sum := c.Sum()
-	return QueueCounts{Waiting: sum.InTopic + sum.Waiting, Delayed: sum.Deferred, Running: sum.InFlight, Paused: sum.Paused || sum.TopicPaused}, nil
+	return QueueCounts{Waiting: waitingIn(c), Delayed: sum.Deferred, Running: sum.InFlight, Paused: sum.Paused || sum.TopicPaused}, nil
 }

@@ -25,7 +25,7 @@ func (q *queueCall) act(ctx context.Context, kind Kind, on []standing.Share) (*R
 	if q.a.HasHungUp != nil && q.a.HasHungUp(q.req) { // a node that has just woken up has yet to notice that
 		return nil, outOfReach("the caller has gone")
 	}
-	act := Action{Kind: kind, Topic: q.topic, Channel: q.channel}
+	act := Action{Kind: kind, Topic: q.topic, Channel: q.channel, origin: q.origin}
 	for _, s := range on {
 		act.Nodes = append(act.Nodes, s.Node)
 	}
@@ -81,12 +81,22 @@ func (q *queueCall) pause(ctx context.Context, kind Kind) (none QueueChanged, _ 
 	return none, nil
 }
 
-// take drops or sends back the waiting jobs. It begins only if all are in reach.
-func (q *queueCall) take(ctx context.Context, kind Kind) (none QueueChanged, _ error) {
+func (q *queueCall) dropWaiting(ctx context.Context, kind Kind) (none QueueChanged, _ error) {
 	before, err := q.begin(ctx, LeaderWait)
 	if err != nil {
 		return none, err
 	}
+	return q.take(ctx, kind, before, waitingIn(before))
+}
+
+func waitingIn(c *standing.Census) int64 {
+	sum := c.Sum()
+	return sum.InTopic + sum.Waiting
+}
+
+// take drops or sends back the waiting jobs that a census has counted. It begins only if all are in reach. If they are
+// dead letters, chosen is how many of them it must take.
+func (q *queueCall) take(ctx context.Context, kind Kind, before *standing.Census, chosen int64) (none QueueChanged, _ error) {
 	if err := q.checkTake(ctx, kind, before); err != nil {
 		return none, err
 	}
@@ -108,7 +118,7 @@ func (q *queueCall) take(ctx context.Context, kind Kind) (none QueueChanged, _ e
 	if !r.OK {
 		return none, partlyDone(r.Summary)
 	}
-	if why := doubtAboutTake(before, q.census(ctx, LeaderWait), began, r.Messages()); why != "" {
+	if why := doubtAboutTake(before, q.census(ctx, LeaderWait), began, r.Messages() < chosen); why != "" {
 		return none, partlyDone(actions[kind].done + " " + Plural(r.Messages(), "job") + ", but " + why)
 	}
 	return QueueChanged{Count: r.Messages()}, nil
@@ -117,9 +127,6 @@ func (q *queueCall) take(ctx context.Context, kind Kind) (none QueueChanged, _ e
 // checkTake returns why a drop or a send-back cannot take exactly the waiting jobs, or nil.
 func (q *queueCall) checkTake(ctx context.Context, kind Kind, c *standing.Census) error {
 	switch sum, why := c.Sum(), doubtIn(c); {
-	case kind == SendBack && !c.HasLetters:
-		hint := keepIf(len(c.LettersGoTo) > 0, "; its letters go to "+JoinNames(c.LettersGoTo))
-		return &apiError{http.StatusBadRequest, "INVALID_TOPIC: " + q.topic + " is no dead-letter topic" + hint}
 	case q.channel == "" && !c.HasLetters, q.channel != "" && !sum.HasChannel && !q.isKnown():
 		return q.noChannel(c)
 	case why != "":
@@ -158,14 +165,13 @@ func (q *queueCall) checkNoDelays(ctx context.Context) error {
 
 // doubtAboutTake says why jobs that waited before a drop or a send-back may still be there, or returns "". The nodes
 // have taken what they had, so any job that waits now is newer, unless it has changed its store or its leader.
-func doubtAboutTake(before, after *standing.Census, began time.Time, taken int64) string {
-	was, is := before.Sum(), after.Sum()
-	switch left := is.InTopic + is.Waiting; {
-	case doubtIn(after) != "" || left == 0:
+func doubtAboutTake(before, after *standing.Census, began time.Time, tookFewer bool) string {
+	switch {
+	case doubtIn(after) != "" || waitingIn(after) == 0:
 		return doubtIn(after)
 	case !standing.HaveStayed(before.Shares, after.Shares), after.LedSince.After(began):
 		return "others have moved meanwhile, and may remain"
-	case before.HasLetters && taken < was.InTopic+was.Waiting:
+	case before.HasLetters && tookFewer:
 		return "others remain, whose origin is unknown or not yours"
 	}
 	return ""

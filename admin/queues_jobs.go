@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"hash/fnv"
 	"net/http"
@@ -24,7 +25,7 @@ type QueueJobs struct {
 }
 
 // jobStates maps the values of the argument state to the states of a search.
-var jobStates = map[string]string{"": api.Waiting, "waiting": api.Waiting, "delayed": api.Deferred, "running": api.InFlight}
+var jobStates = map[string]string{"": api.Waiting, "waiting": api.Waiting, "delayed": api.Deferred, "running": api.InFlight, "dead": api.Dead}
 
 var errInvalidNext = &apiError{http.StatusBadRequest, "INVALID_NEXT"}
 
@@ -41,7 +42,11 @@ func (q *queueCall) jobs(ctx context.Context) (any, error) {
 	case next != "" && cursor == "":
 		return nil, errInvalidNext
 	}
+	holder := q
 	before, err := q.begin(ctx, LeaderWait)
+	if err == nil && state == api.Dead {
+		holder, before, err = q.beginAtLetters(ctx, before)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -55,26 +60,48 @@ func (q *queueCall) jobs(ctx context.Context) (any, error) {
 		return QueueJobs{Jobs: []api.ReceivedMessage{}}, nil
 	}
 
-	search := Params("topic", q.topic, "state", state, "max", strconv.Itoa(most), "next", cursor)
-	if sum := before.Sum(); sum.HasChannel && (sum.InTopic == 0 || state != api.Waiting) {
+	search, isWanted := q.searchFor(state, before)
+	if state == api.Dead {
+		search, isWanted = q.searchForLetters(holder)
+	}
+	search.Set("max", strconv.Itoa(most))
+	search.Set("next", cursor)
+	page, err := q.search(ctx, search, isWanted)
+	if err != nil {
+		return nil, err
+	}
+	if err := holder.checkStayed(ctx, before); err != nil {
+		return nil, err
+	}
+	page.Next = keepIf(page.Next != "", places+"."+page.Next)
+	return page, nil
+}
+
+// placeFilter reports whether a search has found a message of a topic in a wanted place.
+type placeFilter func(topic string, at api.Location) bool
+
+// searchFor returns the search for the queue's jobs in one state.
+func (q *queueCall) searchFor(state string, c *standing.Census) (url.Values, placeFilter) {
+	search := Params("topic", q.topic, "state", state)
+	if sum := c.Sum(); sum.HasChannel && (sum.InTopic == 0 || state != api.Waiting) {
 		search.Set("channel", q.channel)
 	} else if state == api.Waiting { // as in the counts, all jobs in the topic itself are waiting
 		search.Add("state", api.Deferred)
 	}
-	page, err := q.search(ctx, search, func(at api.Location) bool {
+	return search, func(_ string, at api.Location) bool {
 		if at.Channel == "" {
 			return state == api.Waiting
 		}
 		return at.Channel == q.channel && at.State == state
-	})
-	if err != nil {
-		return nil, err
 	}
+}
+
+// checkStayed returns an error if the queue's jobs have moved since a census.
+func (q *queueCall) checkStayed(ctx context.Context, before *standing.Census) error {
 	if after := q.census(ctx, 0); !standing.HaveStayed(before.Shares, after.Shares) {
-		return nil, outOfReach("jobs have moved meanwhile")
+		return outOfReach("jobs have moved meanwhile")
 	}
-	page.Next = keepIf(page.Next != "", places+"."+page.Next)
-	return page, nil
+	return nil
 }
 
 // digestOfPlaces returns a word that changes when jobs move. It is the same whichever node is asked.
@@ -87,11 +114,13 @@ func digestOfPlaces(c *standing.Census) string {
 }
 
 // search returns the first page of a search that has messages in a wanted place, or its end.
-func (q *queueCall) search(ctx context.Context, search url.Values, isWanted func(api.Location) bool) (QueueJobs, error) {
+func (q *queueCall) search(ctx context.Context, search url.Values, isWanted placeFilter) (QueueJobs, error) {
 	page := QueueJobs{Jobs: []api.ReceivedMessage{}}
 	for {
 		found, err := q.a.Find(ctx, search)
 		switch {
+		case isUnknownTopic(err): // it has nothing, not even dead letters
+			return page, nil
 		case err != nil:
 			return page, asUnchanged(err)
 		case len(found.Missing) > 0:
@@ -101,8 +130,11 @@ func (q *queueCall) search(ctx context.Context, search url.Values, isWanted func
 		}
 		for i := range found.Messages {
 			m := &found.Messages[i]
-			if at := slices.IndexFunc(m.Places, isWanted); at >= 0 {
+			if at := slices.IndexFunc(m.Places, func(at api.Location) bool { return isWanted(m.Topic, at) }); at >= 0 {
 				job := api.ReceivedMessage{ID: m.ID, Attempts: m.Places[at].Attempts, Timestamp: m.Timestamp, Body: m.Body, Base64: m.Base64}
+				if l := m.Letter; l != nil {
+					job.Attempts, job.Error = l.Attempts, l.Error
+				}
 				page.Jobs = append(page.Jobs, job)
 			}
 		}
@@ -111,4 +143,9 @@ func (q *queueCall) search(ctx context.Context, search url.Values, isWanted func
 		}
 		search.Set("next", page.Next)
 	}
+}
+
+func isUnknownTopic(err error) bool {
+	e, isAPI := errors.AsType[*apiError](err)
+	return isAPI && strings.HasPrefix(e.text, "TOPIC_NOT_FOUND")
 }

@@ -408,7 +408,7 @@ func (a *Admin) Peek(ctx context.Context, topic, channel string, state State, no
 		p.Total += answer.Total
 		p.Hidden += answer.OnDisk
 		for _, one := range answer.Messages {
-			if !UserOf(ctx).mayRead(one.Letter) {
+			if !UserOf(ctx).mayRead(topic, one.Letter) {
 				continue
 			}
 			p.Messages = append(p.Messages, Message{

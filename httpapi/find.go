@@ -51,7 +51,7 @@ func addFind(r *router, n *node.Node) {
 			return nil, findErrors.translate(err)
 		}
 		origins := r.checkOrigins(req, q, access.Consume)
-		found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { return origins.hides(m.Letter) })
+		found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { return origins.hides(m.Topic, m.Letter) })
 		found.Withheld = origins.hasWithheld()
 		if s.May != nil {
 			topics := q.all("topic")

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -55,16 +56,23 @@ func (c *originCheck) withholds(topic, channel string) bool {
 	return true
 }
 
-// hides reports whether a message is a dead letter that the sender must not get. l is nil for any other message.
-func (c *originCheck) hides(l *api.Letter) bool { return l != nil && c.withholds(l.Topic, l.Channel) }
+// hidesUnknown reports whether a topic's messages without a known origin must be kept from the sender. In the default
+// dead-letter topic they may be anybody's letters, so they need the rights to the whole mesh.
+func (c *originCheck) hidesUnknown(topic string) bool {
+	return topic == policy.DefaultDeadLetters && c.withholds("", "")
+}
 
-// hidesID reports whether the message with an id is a dead letter that the sender must not get.
-func (c *originCheck) hidesID(queues Queues, id message.ID) bool {
-	if c == nil {
-		return false
+// hides reports whether a message of a topic is a dead letter that the sender must not get. l is its origin, or nil.
+func (c *originCheck) hides(topic string, l *api.Letter) bool {
+	if l == nil {
+		return c.hidesUnknown(topic)
 	}
-	l, known := queues.Letter(id)
-	return known && c.withholds(l.Topic, l.Channel)
+	return c.withholds(l.Topic, l.Channel)
+}
+
+// hidesID is like hides for the message with an id.
+func (c *originCheck) hidesID(queues Queues, topic string, id message.ID) bool {
+	return c != nil && c.hides(topic, node.DescribeLetter(queues.Letter(id)))
 }
 
 // hasWithheld reports whether the check has hidden any dead letter from the sender, so that the response can say so.

@@ -80,7 +80,7 @@ func (a *Nsqd) peekAnswer(some []queue.Peeked, total, onDisk int64) api.Peek {
 // withoutForeignLetters removes the dead letters from channels that the sender may not consume.
 func (a *Nsqd) withoutForeignLetters(req *http.Request, q *params, p api.Peek) api.Peek {
 	origins := a.routes.checkOrigins(req, q, access.Consume)
-	p.Messages = slices.DeleteFunc(p.Messages, func(m api.Message) bool { return origins.hides(m.Letter) })
+	p.Messages = slices.DeleteFunc(p.Messages, func(m api.Message) bool { return origins.hides(q.Get("topic"), m.Letter) })
 	p.Withheld = origins.hasWithheld()
 	return p
 }
@@ -199,7 +199,7 @@ func (a *Nsqd) moveInFlight(req *http.Request, q *params, act admin.Action) (any
 		return nil, q.err
 	}
 	origins := a.routes.checkOrigins(req, q, act.Kind.Need(act.Topic, act.Channel).Rights)
-	which.Spares = func(id message.ID) bool { return origins.hidesID(a.Queues, id) }
+	which.Spares = func(id message.ID) bool { return origins.hidesID(a.Queues, act.Topic, id) }
 	n, err := channel.Move(which, to)
 	return api.Affected{Messages: n, Withheld: origins.hasWithheld()}, err
 }
@@ -244,7 +244,7 @@ func (a *Nsqd) withdraw(req *http.Request, q *params, act admin.Action) (any, er
 	}
 	origins := a.routes.checkOrigins(req, q, act.Kind.Need(act.Topic, act.Channel).Rights)
 	if origins != nil {
-		w.Spares = origins.withholds
+		w.Spares = func(l queue.Letter, known bool) bool { return origins.hides(act.Topic, node.DescribeLetter(l, known)) }
 	}
 	n, err := a.Withdraw(req.Context(), topic, channel, w)
 	return api.Affected{Messages: n, Withheld: origins.hasWithheld()}, err

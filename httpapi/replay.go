@@ -97,7 +97,7 @@ func (a *Nsqd) messages(w http.ResponseWriter, req *http.Request) int {
 	}
 	if origins := a.routes.checkOrigins(req, &q, access.Consume); origins != nil {
 		a.Node.LearnOrigins(req.Context(), name, page.Messages)
-		page.Messages = slices.DeleteFunc(page.Messages, func(m node.RetainedMessage) bool { return origins.hidesID(a.Queues, m.ID) })
+		page.Messages = slices.DeleteFunc(page.Messages, func(m node.RetainedMessage) bool { return origins.hidesID(a.Queues, name, m.ID) })
 	}
 	var b bytes.Buffer
 	for i := range page.Messages {

@@ -10,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -111,7 +112,7 @@ func (n *Node) prepareRestore(batch backup.Batch) (*queue.Topic, transfer.Batch,
 			after := map[bool]queue.Outcome{false: queue.Requeued, true: queue.TimedOut}[l.TimedOut]
 			letters = append(letters, queue.Letter{
 				ID: r.ID, Topic: l.Topic, Channel: l.Channel, Original: l.Original, Attempts: l.Attempts,
-				Published: l.Published, Died: l.Died, After: after,
+				Published: l.Published, Died: l.Died, After: after, InDefault: b.Topic == policy.DefaultDeadLetters,
 			})
 		}
 	}

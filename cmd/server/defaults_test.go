@@ -40,7 +40,7 @@ func TestNodeBroadcastsOnlyOnceItKnowsItsMesh(t *testing.T) {
 
 func TestDefaultsAreListedBesideTheRules(t *testing.T) {
 	t.Parallel()
-	const listed = `{"rules":[],"defaults":{"durability":"fsync"},`
+	const listed = `{"rules":[],"defaults":{"dead-letter-topic":"nsqmesh_dead","durability":"fsync"},`
 	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
 		n := m.start(1)
 		for path, want := range map[string]bool{"/policy?topic=t&channel=c": true, "/policy?topic=t%23ephemeral": false, "/policy": true} {

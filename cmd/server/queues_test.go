@@ -22,7 +22,7 @@ import (
 func (n virtualNode) queueCall(verb, args string) string {
 	n.t.Helper()
 	method := "POST"
-	if verb == "counts" || verb == "jobs" {
+	if verb == "counts" || verb == "jobs" || verb == "count-letters" {
 		method = "GET"
 	}
 	status, text := n.call(method, "/api/v1/queue/"+verb+"?"+args, "")
@@ -137,7 +137,7 @@ func TestQueueRoutesRefuseWhatCannotWork(t *testing.T) {
 			{"counts", "topic=plain&channel=typo", noChannel},
 			{"counts", "topic=unused&channel=c", counted(0, 0, 0, false)},
 			{"jobs", "topic=unused", `{"jobs":[]}`},
-			{"jobs", plainQueue + "&state=dead", "400 INVALID_STATE"},
+			{"jobs", plainQueue + "&state=done", "400 INVALID_STATE"},
 			{"jobs", plainQueue + "&next=x", "400 INVALID_NEXT"},
 			{"pause", "topic=unused&channel=c", noChannel},
 			{"resume", plainQueue, "409 TOPIC_PAUSED"},
@@ -148,7 +148,7 @@ func TestQueueRoutesRefuseWhatCannotWork(t *testing.T) {
 			{"drop-waiting", "topic=early", noChannel},
 			{"drop-waiting", "topic=early&channel=c", noChannel},
 			{"drop-waiting", "topic=dead", noChannel},
-			{"send-back", plainQueue, "400 INVALID_TOPIC"},
+			{"send-back", plainQueue, changed(0)},
 			{"send-back", "topic=dead", "502 INCOMPLETE"}, // its message has no origin
 			{"counts", plainQueue, counted(1, 0, 0, true)},
 			{"counts", "topic=early&channel=c", counted(1, 0, 0, false)},

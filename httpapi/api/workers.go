@@ -33,6 +33,10 @@ type ReceivedMessage struct {
 
 	// Base64 takes the place of Body if the body is not valid UTF-8.
 	Base64 []byte `json:"body_base64,omitempty"`
+
+	// Error is present only in a list of jobs, for a dead letter whose last error is known. Attempts
+	// then counts those that the job had before it was given up.
+	Error string `json:"error,omitempty"`
 }
 
 // Receipts is the answer of /finish, /fail, /reject, /postpone and /touch, also with the statuses 410 and 503.

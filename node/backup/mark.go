@@ -89,10 +89,13 @@ func (m *marks) finished(topics []string) int {
 
 // markedPatterns returns the patterns that the restore closes to clients while it runs.
 func (r *Restorer) markedPatterns() []string {
-	if r.backup.whole {
-		return []string{"*"}
+	switch {
+	case !r.backup.whole:
+		return r.backup.names()
+	case r.backup.has(policy.DefaultDeadLetters): // no star covers it
+		return []string{policy.DefaultDeadLetters, "*"}
 	}
-	return r.backup.names()
+	return []string{"*"}
 }
 
 // mark closes the topics of patterns to clients by setting restoring=mark, or opens them if mark is empty. It waits

@@ -77,7 +77,7 @@ func TestChangeIsJudgedWithTheOtherPolicies(t *testing.T) {
 		"a cycle of two channel patterns": {[]string{"a:x* dead-letter-topic=b", "b max-attempts=1 dead-letter-topic=a"},
 			"a:*y max-attempts=1", "a -> b -> a", ""},
 		"channels that have one half each": {[]string{"a:x dead-letter-topic=b", "b max-attempts=1 dead-letter-topic=a"},
-			"a:y max-attempts=1", "", "dropped after its last attempt"},
+			"a:y max-attempts=1", "", ""},
 		"a channel's own topic":      {nil, "a:x max-attempts=1 dead-letter-topic=a", "its own dead-letter topic", ""},
 		"a filter":                   {nil, "a:x filter=/type=paid", "", "lets bodies without /type pass"},
 		"a delay that is cut short":  {[]string{"a max-defer=1m"}, "a:x retry-delay=1s..1h", "", "max-defer shortens retry-delay to 1m"},
@@ -91,7 +91,8 @@ func TestChangeIsJudgedWithTheOtherPolicies(t *testing.T) {
 		"a setting that lacks one":   {nil, "a when-full=drop-oldest", "", "when-full has no effect on topics without max-depth"},
 		"which another policy has":   {[]string{"* max-depth=5"}, "a when-full=drop-oldest", "", ""},
 		"a safer dead-letter topic":  {[]string{"* replicas=3", "dead replicas=1"}, "a max-attempts=1 dead-letter-topic=dead", "", "dead gets replicas=3"},
-		"messages that are given up": {nil, "a max-attempts=1", "", "dropped after its last attempt"},
+		"messages that are given up": {nil, "a max-attempts=1", "", ""},
+		"and discarded":              {[]string{"* dead-letter-topic=off"}, "a max-attempts=1", "", "dropped after its last attempt"},
 	} {
 		pattern, text, _ := strings.Cut(tc.change, " ")
 		notes, err := rulesOf(tc.rules...).Judge(Change{Verb: Merge, Pattern: pattern, Set: settingsOf(text)})

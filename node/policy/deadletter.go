@@ -23,7 +23,7 @@ func (f inForce) droppingLimits() (all [][]Effective) {
 	if l.FiltersOtherThan(none) {
 		all = append(all, []Effective{f[filter]})
 	}
-	if l.GivesUpSoonerThan(none) {
+	if l.WithoutDefault().GivesUpSoonerThan(none) { // by default it would move the letters away from their program
 		all = append(all, []Effective{f[maxAttempts]})
 	}
 	if l.DeletesSoonerThan(none) {
@@ -89,6 +89,7 @@ func (r Rules) letterNotes(c Change) (all []string) {
 			case e.Setting == ReplaceSetting, e.Setting == UniqueSetting: // neither applies to dead letters, wherever it is set
 			case own.isForSources(topic, limit):
 				all = append(all, fmt.Sprintf("%s of %s drops no dead letters; to limit those, set it for %s", e.Setting, e.Pattern, topic))
+			case e.Setting == maxAttempts && own.matching(topic, channels)[DeadLetter].Value != "": // they become letters again
 			default:
 				all = append(all, fmt.Sprintf("%s of %s drops dead letters in %s", e.Setting, e.Pattern, topic))
 			}
@@ -97,8 +98,9 @@ func (r Rules) letterNotes(c Change) (all []string) {
 	return all
 }
 
-// DeadLetterTopics returns the topics that any rule names for dead letters, sorted.
-func (r Rules) DeadLetterTopics() (all []string) {
+// DeadLetterTopics returns DefaultDeadLetters and the topics that any rule names for dead letters, sorted.
+func (r Rules) DeadLetterTopics() []string {
+	all := []string{DefaultDeadLetters}
 	for _, rule := range r {
 		if topic := rule.Policy[DeadLetter]; topic != "" {
 			all = append(all, topic)
@@ -113,21 +115,26 @@ func (r Rules) DeadLetterTopicsOf(topic string) (all []string) {
 	// The most specific rules come first. Their channels are taken, so a later rule cannot give those another topic.
 	var parsed Limits
 	var starred []string
-	taken := map[string]bool{}
-	for _, rule := range slices.Backward(r) {
-		to, sets := rule.Policy[DeadLetter]
-		if !sets || !Concerns(rule.Pattern, topic) || parsed.set(DeadLetter, to) != nil {
-			continue
+	taken, byDefault := map[string]bool{}, DefaultsOf(topic)[DeadLetter]
+	add := func(channels, to string) {
+		if to == topic {
+			to = byDefault
 		}
-		_, channels := SplitPattern(rule.Pattern)
-		covers := func(other string) bool { return channels != "" && Matches(other, channels) }
-		if to != "" && to != topic && !taken[channels] && !slices.ContainsFunc(starred, covers) {
+		hasChannels := func(other string) bool { return channels != "" && Matches(other, channels) }
+		if to != "" && !taken[channels] && !slices.ContainsFunc(starred, hasChannels) {
 			all = append(all, to)
 		}
 		if taken[channels] = true; hasStar(channels) {
 			starred = append(starred, channels)
 		}
 	}
+	for _, rule := range slices.Backward(r) {
+		if to, sets := rule.Policy[DeadLetter]; sets && Concerns(rule.Pattern, topic) && parsed.set(DeadLetter, to) == nil {
+			_, channels := SplitPattern(rule.Pattern)
+			add(channels, to)
+		}
+	}
+	add("", byDefault)
 	slices.Sort(all)
 	return slices.Compact(all)
 }

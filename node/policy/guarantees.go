@@ -44,16 +44,18 @@ func (c Change) omitted(before, after Policy) Policy {
 	return gone
 }
 
-// dropMoreThan reports whether r drops messages that other keeps. The two differ only in the policy for pattern.
+// dropMoreThan reports whether r drops messages that other keeps. The two differ only in the policy for pattern. The default
+// dead-letter topic does not count as keeping them, because a program may rely on the one that other names.
 func (r Rules) dropMoreThan(other Rules, pattern string) bool {
 	reached := other.reachOf(pattern)
 	if deadLetterTopic := other.Of(pattern)[DeadLetter]; deadLetterTopic != "" { // its limits depend on this policy too
 		reached = append(reached, other.reachOf(deadLetterTopic)...)
 	}
 	ours, theirs := newResolver(r), newResolver(other)
-	return slices.ContainsFunc(reached, func(name string) bool {
-		return ours.withoutInherited(SplitPattern(name)).limits().dropsMoreThan(theirs.withoutInherited(SplitPattern(name)).limits())
-	})
+	limitsOf := func(v *resolver, name string) Limits {
+		return v.withoutInherited(SplitPattern(name)).limits().WithoutDefault()
+	}
+	return slices.ContainsFunc(reached, func(name string) bool { return limitsOf(ours, name).dropsMoreThan(limitsOf(theirs, name)) })
 }
 
 // reachOf returns patterns for the groups of queues that a pattern's policy affects: the pattern itself, and its

@@ -52,10 +52,10 @@ func TestLimitsOfTheirSourcesDropNoDeadLetters(t *testing.T) {
 	for _, limit := range []string{"message-ttl=1h", "filter=/a=b", "max-depth=9 when-full=drop-oldest", "max-attempts=1"} {
 		for pattern, drops := range map[string]bool{"*": false, "orders*": false, "orders_dead": true, "*_dead": true} {
 			rules := rulesOf("orders:c dead-letter-topic=orders_dead", pattern+" "+limit)
-			if got := rules.ForChannel("orders_dead", "d").dropsMoreThan(Limits{}); got != drops {
+			if got := rules.ForChannel("orders_dead", "d").WithoutDefault().dropsMoreThan(Limits{}); got != drops {
 				t.Errorf("%s %s drops dead letters: %v", pattern, limit, got)
 			}
-			if !drops && !rules.For("orders").dropsMoreThan(Limits{}) {
+			if !drops && !rules.For("orders").WithoutDefault().dropsMoreThan(Limits{}) {
 				t.Errorf("%s %s does not apply to orders", pattern, limit)
 			}
 		}

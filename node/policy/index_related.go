@@ -24,12 +24,18 @@ func (x *Index) Concerned(patterns ...string) (all []string) {
 		topics, _ := SplitPattern(pattern)
 		add(topics)
 	}
+	follow := func(e *entry) {
+		add(e.deadLetterTopic)
+		if e.replicas > 1 {
+			add(DefaultDeadLetters)
+		}
+	}
 	if seen["*"] { // it overlaps every rule, so the other patterns could add nothing
-		x.eachOverlapping("*", func(e *entry) { add(e.deadLetterTopic) })
+		x.eachOverlapping("*", follow)
 		return all
 	}
 	for i := 0; i < len(all); i++ {
-		x.eachOverlapping(all[i], func(e *entry) { add(e.deadLetterTopic) })
+		x.eachOverlapping(all[i], follow)
 	}
 	return all
 }
@@ -69,6 +75,9 @@ func (x *Index) deciding(asked []string) Rules {
 	others := sourceKinds{index: x, seen: map[string]bool{}, repeated: map[string]bool{}}
 	for _, topics := range asked {
 		x.eachOverlapping(topics, func(e *entry) { found[e] = true })
+		if Matches(topics, DefaultDeadLetters) {
+			x.addMostReplicated(found)
+		}
 		if len(found) == len(x.all) {
 			return x.Rules()
 		}
@@ -94,6 +103,21 @@ func (x *Index) deciding(asked []string) Rules {
 	}
 	return rulesIn(slices.SortedFunc(maps.Keys(found), compareEntries))
 }
+
+// addMostReplicated adds the entries from which DefaultDeadLetters inherits: the first two with each number of
+// replicas, since a change may remove one of them.
+func (x *Index) addMostReplicated(found map[*entry]bool) {
+	var added [maxReplicas + 1]int
+	for _, e := range x.all {
+		if e.replicas > 1 && added[e.replicas] < 2 {
+			found[e] = true
+			added[e.replicas]++
+		}
+	}
+}
+
+// maxReplicas is the highest value of the setting replicas.
+const maxReplicas = 5
 
 // sourceKinds tells the sources of dead letters apart. Thousands of topics may share a dead-letter
 // topic, but it inherits the same from all that are stored alike, so one of each kind is enough.

@@ -9,10 +9,10 @@ import (
 )
 
 var (
-	someTopics = strings.Fields("a ab abc b ba c1 c2 c3 c4 c5 dead a_dead z")
+	someTopics = strings.Fields("a ab abc b ba c1 c2 c3 c4 c5 dead a_dead z nsqmesh_dead")
 	someStars  = strings.Fields("* a* ab* abc* a*c *a *b* b* c* c1* d* *dead z*z")
 	someValues = strings.Fields("dead-letter-topic=dead dead-letter-topic=dead dead-letter-topic=a_dead dead-letter-topic=b " +
-		"max-attempts=3 max-attempts=0 message-ttl=1h message-ttl=off replicas=3 replicas=5 replicas=1 durability=fsync " +
+		"dead-letter-topic=nsqmesh_dead dead-letter-topic= max-attempts=3 max-attempts=0 message-ttl=1h message-ttl=off replicas=3 replicas=5 replicas=1 durability=fsync " +
 		"retain=1h key=/k key=off replace=/id dedupe=/id schedule=@daily schedule=@hourly schedule=off home=off home=journal3/j")
 )
 

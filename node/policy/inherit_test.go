@@ -54,7 +54,7 @@ func (r Rules) directSources(topic string) (all []string) {
 
 // onlySettings returns limits without the facts on where they come from.
 func onlySettings(l Limits) Limits {
-	l.hasDefaultDurability, l.askedDurability, l.takesLetters = false, 0, false
+	l.hasDefaultDurability, l.askedDurability, l.takesLetters, l.hasDefaultDeadLetter = false, 0, false, false
 	return l
 }
 
@@ -122,7 +122,7 @@ func TestAChangeCostsInProportionToTheRulesWithDeadLetters(t *testing.T) {
 				c := Change{Verb: Merge, Pattern: "*:new", Set: Policy{DeadLetter: "last", maxAttempts: "0"}}
 				verdict(rules, c)
 				_, after, err := rules.Steps(rules.With(c.Pattern, c.Set), try)
-				if err != nil || len(after.Inherited()) != 2*len(after.DeadLetterTopics()) {
+				if err != nil || len(after.Inherited()) != 2*len(after.DeadLetterTopics())-1 { // the default one has its durability
 					t.Fatalf("%s: not all inherit replicas and durability: %v, %v", name, after.Inherited(), err)
 				}
 			})

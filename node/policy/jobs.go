@@ -137,7 +137,7 @@ func (r Rules) HasJobsIn(deadLetterTopic string) bool {
 	}
 	v := newResolver(r)
 	for _, rule := range r {
-		if rule.Policy[DeadLetter] != deadLetterTopic {
+		if maySend := rule.Policy[DeadLetter] == deadLetterTopic || (deadLetterTopic == DefaultDeadLetters && rule.setsJobField()); !maySend {
 			continue
 		}
 		for _, name := range r.reachOf(rule.Pattern) {

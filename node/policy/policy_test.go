@@ -84,13 +84,13 @@ func TestMostSpecificPolicyWins(t *testing.T) {
 	eu, us, dead := orders, orders, base
 	eu.MaxDepth = 4
 	us.NoAutoCreate, us.MaxAttempts = false, 0
-	dead.MaxAttempts, dead.DeadLetter, dead.MessageTTL = 0, "", 0
+	dead.MaxAttempts, dead.DeadLetter, dead.MessageTTL = 0, DefaultDeadLetters, 0
 	for topic, want := range map[string]Limits{"other": base, "orders.x": orders, "orders.eu": eu, "orders.us": us, "dead": dead} {
 		if got := onlySettings(rules.For(topic)); got != want {
 			t.Errorf("%s has %+v, want %+v", topic, got, want)
 		}
 	}
-	if got := onlySettings(NewRules(nil).For("t")); got != (Limits{Durability: Synced}) {
+	if got := onlySettings(NewRules(nil).For("t")); got != (Limits{Durability: Synced, DeadLetter: DefaultDeadLetters}) {
 		t.Errorf("without rules: got %+v, want only the default", got)
 	}
 }
@@ -142,8 +142,8 @@ func TestEffectiveNamesTheSourceOfEachSetting(t *testing.T) {
 			{"max-attempts", "5", "orders.*", Mesh}, {"dead-letter-topic", "orders.dead", "orders.*", Mesh},
 			{"message-ttl", "2h", "orders.eu", Mesh}, {"max-depth", "100", "*", File},
 		},
-		"orders.dead": {{"max-depth", "100", "*", File}}, // its own dead-letter topic
-		"else":        {{"max-attempts", "9", "*", File}, {"max-depth", "100", "*", File}},
+		"orders.dead": {{DeadLetter, DefaultDeadLetters, "*", Default}, {"max-depth", "100", "*", File}}, // it is not its own dead-letter topic
+		"else":        {{"max-attempts", "9", "*", File}, {DeadLetter, DefaultDeadLetters, "*", Default}, {"max-depth", "100", "*", File}},
 	} {
 		t.Run(topic, func(t *testing.T) {
 			want = append(want, Effective{"durability", "fsync", "*", Default})

@@ -158,6 +158,7 @@ func (l Limits) worseThanBoth(a, b Limits) bool {
 var harms = []func(l, o Limits) bool{
 	Limits.ExpiresSoonerThan, Limits.TrimsMoreThan, Limits.GivesUpSoonerThan, Limits.FiltersOtherThan, Limits.DeletesSoonerThan,
 	Limits.replacesOtherThan, Limits.skipsOtherThan,
+	func(l, o Limits) bool { return l.WithoutDefault().GivesUpSoonerThan(o.WithoutDefault()) }, // letters would miss their topic
 	func(l, o Limits) bool { return l.Safety() < o.Safety() },
 	func(l, o Limits) bool { return o.Retains() && (!l.Retains() || isTighter(l.Retain, o.Retain)) },
 	func(l, o Limits) bool { return o.Homed() && !l.Homed() },

@@ -119,10 +119,10 @@ func (c *Channel) cutOffJobs(hasTime bool) {
 }
 
 // diesWithStop reports whether the stop makes a dead letter of a running job that this node stores.
-// c.mu is held.
+// Unless a policy names a dead-letter topic, the job is left to the next start. c.mu is held.
 func (c *Channel) diesWithStop(f *flight) bool {
 	outlivesNode := c.contents.hasKeys() || (f.message.Durable() && f.consumer.zone == remote)
-	return !outlivesNode && c.isLastAttempt(&f.message) && c.policy.DeadLetter != ""
+	return !outlivesNode && c.isLastAttempt(&f.message) && c.policy.NamedDeadLetter() != ""
 }
 
 // failureByStop describes a delivery that this node's stop cuts off. c.mu is held.

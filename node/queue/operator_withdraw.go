@@ -32,8 +32,8 @@ type Withdrawal struct {
 	// Back returns dead letters to their channels. Those of unknown or ephemeral origin stay.
 	Back bool
 
-	// Spares reports whether the dead letters from a channel stay. It may be nil.
-	Spares func(topic, channel string) bool
+	// Spares reports whether a message stays. It gets the origin of a dead letter, if that is known. It may be nil.
+	Spares func(origin Letter, known bool) bool
 }
 
 // Withdraw moves waiting messages of a channel or, without one, those in the topic queue, or drops
@@ -109,10 +109,7 @@ func (b *Broker) selectionOf(w Withdrawal) selection {
 		sel.wants = sel.wants.And(b.canSendBack)
 	}
 	if w.Spares != nil {
-		sel.wants = sel.wants.And(func(m *message.Message) bool {
-			l, known := b.LetterAt(m.ID, m.Timestamp)
-			return !known || !w.Spares(l.Topic, l.Channel)
-		})
+		sel.wants = sel.wants.And(func(m *message.Message) bool { return !w.Spares(b.LetterAt(m.ID, m.Timestamp)) })
 	}
 	return sel
 }

@@ -240,7 +240,7 @@ func TestDropSparesTheLettersOfOtherChannels(t *testing.T) {
 		synctest.Wait()
 		dead := topicOf(t, s.Broker, "dead")
 		publish(t, dead, "no letter")
-		_, err := s.Withdraw(dead, nil, Withdrawal{Spares: func(topic, channel string) bool { return topic == "t" && channel == "c" }})
+		_, err := s.Withdraw(dead, nil, Withdrawal{Spares: func(l Letter, _ bool) bool { return l.Topic == "t" && l.Channel == "c" }})
 		succeed(t, err)
 		wantDelivered(t, s.Broker, "dead", "a", "b")
 	})

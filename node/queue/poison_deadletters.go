@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
@@ -116,7 +115,7 @@ func (d *deadLetters) next(limit int) (ids []message.ID, batch Again) {
 	}
 	dead = message.Front(dead, limit, MoveBytes)
 	d.publishing = len(dead) > 0
-	batch = c.contents.prepareRepublish(cmp.Or(c.policy, &policy.Limits{}).DeadLetter, dead)
+	batch = c.contents.prepareRepublish(c.deadLetterTopic(), dead)
 	batch.Letters = letters[:len(dead)]
 	return ids[:len(dead)], batch
 }

@@ -319,6 +319,23 @@ func TestDeadLettersFollowTheCopyOfTheirTopic(t *testing.T) {
 	}
 }
 
+func TestDefaultDeadLettersComeBackWithTheirOriginsAndNoPolicy(t *testing.T) {
+	t.Parallel()
+	m := startMesh(t, 1)
+	m.create("orders", `{"max-attempts":1}`, "c")
+	m.post(0, "/pub?topic=orders", "order")
+	m.consume(0, "orders", "c", func(message *nsq.Message) { message.RequeueWithoutBackoff(0) })
+	file, restored := m.awaitPlaces("nsqmesh_dead: order"), startMesh(t, 1)
+	restored.interrupt(file, nil, "/restore")
+	meddler{mesh: restored}.finish(file, nil)
+	restored.mustEqual(file)
+	if _, catalog := contents(t, restored.take()); len(catalog.Policies) != 1 {
+		t.Errorf("the policies are %v, want only that of orders", catalog.Policies)
+	}
+	restored.post(0, "/topic/waiting/return?topic=nsqmesh_dead", "")
+	restored.expect("orders", "c", "order")
+}
+
 func TestTopicWithKeysComesBackUnderAPatternWithoutRelay(t *testing.T) {
 	t.Parallel()
 	m := startMesh(t, 1)

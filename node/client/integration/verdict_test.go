@@ -31,7 +31,7 @@ func TestVerdictsReachTheOwnerThroughTheRelay(t *testing.T) {
 		t.Fatal(err)
 	}
 	var got api.Channel
-	testkit.Wait(t, "a dropped message", func() bool {
+	testkit.Wait(t, "a dead letter", func() bool {
 		resp, err := http.Get("http://" + nodes[0].HTTP + "/stats?format=json&topic=t&channel=c")
 		if err != nil {
 			t.Fatal(err)
@@ -41,7 +41,7 @@ func TestVerdictsReachTheOwnerThroughTheRelay(t *testing.T) {
 		if json.NewDecoder(resp.Body).Decode(&stats) == nil && len(stats.Topics) == 1 {
 			got = stats.Topics[0].Channels[0]
 		}
-		return got.Lost.Discarded == 1
+		return got.Lost.DeadLettered == 1
 	})
 	if got.PostponeCount != postponements || got.RequeueCount != 1 {
 		t.Errorf("got %+v", got)

@@ -48,9 +48,10 @@ func TestPostponingIsNeitherAnAttemptNorAFailure(t *testing.T) {
 
 func TestRejectedMessageIsGivenUpAtOnce(t *testing.T) {
 	for settings, want := range map[string]api.Lost{
-		"retry-delay=1s":         {Discarded: 1},
-		byLetter:                 {Discarded: 1},
-		"dead-letter-topic=dead": {DeadLettered: 1},
+		"retry-delay=1s":                                   {DeadLettered: 1},
+		"dead-letter-topic=off":                            {Discarded: 1},
+		byLetter + "dead-letter-topic=off":                 {Discarded: 1},
+		"dead-letter-topic=dead":                           {DeadLettered: 1},
 		byLetter + "dead-letter-topic=dead max-attempts=9": {DeadLettered: 1},
 	} {
 		withKeys(t, settings, func(t *testing.T, b *testBroker, tp *queue.Topic, c *queue.Channel) {
@@ -131,7 +132,7 @@ type failover struct {
 func newFailover(t *testing.T) *failover {
 	f := &failover{}
 	for range 2 {
-		b := durableBroker(t, t.TempDir(), limitsOf(t, byLetter+"replicas=3"), func(o *queue.Options) {
+		b := durableBroker(t, t.TempDir(), limitsOf(t, byLetter+"replicas=3 dead-letter-topic=off"), func(o *queue.Options) {
 			o.Claims = func(_, _ string, asked []queue.Delivery) []queue.Claim { return f.claims(asked) }
 		})
 		_, c := durableChannel(t, b, "orders", "billing")

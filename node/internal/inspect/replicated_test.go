@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	storedNote      = "orders.late=1 #454a8c38c13d1c02 dead=3 orders.logs=1 orders*=3 "
+	storedNote      = "orders.late=1 #454a8c38c13d1c02 dead=3 nsqmesh_dead=3 orders.logs=1 orders*=3 "
 	noteOfProtocol8 = "orders.late=1 dead=3 orders.logs=1 orders*=3 "
 )
 

@@ -68,7 +68,7 @@ func (d Definitions) catchUp(ctx context.Context) (rules policy.Rules, gaps []st
 	return rules, gaps, nil
 }
 
-// topics returns the sorted channels of each topic, without ephemeral names.
+// topics returns the sorted channels of each topic, without ephemeral names and the topic that every mesh makes by itself.
 func (d Definitions) topics() map[string][]string {
 	all, view := map[string][]string{}, d.o.Registry.View()
 	for _, name := range view.Topics() {
@@ -81,7 +81,7 @@ func (d Definitions) topics() map[string][]string {
 		}
 		all[t.Name()] = channels
 	}
-	maps.DeleteFunc(all, func(name string, _ []string) bool { return names.Ephemeral(name) })
+	maps.DeleteFunc(all, func(name string, _ []string) bool { return names.Ephemeral(name) || name == policy.DefaultDeadLetters })
 	for name, channels := range all {
 		slices.Sort(channels)
 		all[name] = slices.DeleteFunc(slices.Compact(channels), names.Ephemeral)

@@ -182,7 +182,7 @@ func checkPatternLimit(rules policy.Rules, topic string, others []string) error 
 	if limit == 0 {
 		return nil
 	}
-	all := slices.DeleteFunc(slices.Clone(others), func(name string) bool { return !policy.Matches(pattern, name) })
+	all := slices.DeleteFunc(slices.Clone(others), func(name string) bool { return !policy.Concerns(pattern, name) })
 	slices.Sort(all)
 	all = slices.Compact(all)
 	if len(all) < limit || slices.Contains(all, topic) {

@@ -38,9 +38,9 @@ func TestAChangeReachesOnlyTheTopicsThatItConcerns(t *testing.T) {
 	}{
 		{"mail:c", `{"message-ttl":"1h"}`, "mail", true},
 		{"orders*", `{"dead-letter-topic":"dead"}`, "dead orders.eu orders.us", false},
-		{"orders.eu", `{"replicas":"3"}`, "dead orders.eu", false},
-		{"orders*", "", "dead orders.eu orders.us", false},
-		{"orders.eu", "", "orders.eu", false},
+		{"orders.eu", `{"replicas":"3"}`, "dead nsqmesh_dead orders.eu", false},
+		{"orders*", "", "dead nsqmesh_dead orders.eu orders.us", false},
+		{"orders.eu", "", "nsqmesh_dead orders.eu", false},
 		{"nothing*", `{"max-depth":"1"}`, "", false},
 		{"mail:c", "", "mail", true},
 	} {

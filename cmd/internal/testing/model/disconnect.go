@@ -32,7 +32,7 @@ func (m *Model) mayRequeue(msg *message, t delivery) bool {
 func (m *Model) checkRequeued(t *topic, topic, channel string, got Counts) {
 	p, sure := m.onlyPolicy(t)
 	c := t.channel(channel)
-	keepsLetters := t.everHadPolicy(func(p policy) bool { return p.deadLetter != "" }) // which count as in flight
+	keepsLetters := t.hasMovedOut && t.everHadPolicy(func(p policy) bool { return p.deadLetter != "" }) // which count as in flight
 	hasLongRequeued := sure && p.requeues && t.policy.age(m) >= m.timeout+Settle
 	mayHaveConsumer := len(c.consumers) > 0 || m.within(transit, c.lastConsumerLeft)
 	if !hasLongRequeued || keepsLetters || mayHaveConsumer || !m.isStable() || !m.faultFreeFor(Recovery) {

@@ -72,7 +72,7 @@ var excuses = []*excuse{
 	{"message-ttl dropped it", reported, isAllowed(invariants.Expired),
 		"guarantees.md", "With `message-ttl`, expired messages are dropped"},
 	{"max-attempts or a rejection dropped it", reported, isAllowed(invariants.Discarded),
-		"guarantees.md", "Some settings discard messages: `max-attempts` or a rejection without a dead-letter topic"},
+		"guarantees.md", "Some settings discard messages: `max-attempts` or a rejection with `dead-letter-topic=off`"},
 	{"a filter dropped it", reported, isAllowed(invariants.Filtered),
 		"policies.md", "The channel drops the other messages"},
 	{"drop-oldest dropped it", reported, isAllowed(invariants.Trimmed),

@@ -125,7 +125,7 @@ func (m *Model) topic(name string) *topic {
 			ids: map[string][]*message{}, trimmed: map[string]int{}, jobs: map[string][]*message{}, removals: map[string][]*removal{},
 			general: m.everyTopic}
 		if ephemeral(name) {
-			m.topics[name].general = Settings{"durability": "memory"}
+			m.topics[name].general = Settings{"durability": "memory", "dead-letter-topic": "off"}
 		}
 	}
 	return m.topics[name]

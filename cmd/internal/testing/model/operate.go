@@ -145,6 +145,17 @@ func (m *Model) SendBack(topic string) {
 	}
 }
 
+// MoveLetters says that the letters in DefaultLetters may move to another topic.
+func (m *Model) MoveLetters(to string) {
+	t := m.topic(to)
+	for _, msg := range m.topic(DefaultLetters).movedIn {
+		m.noteRewrite(msg)
+		if !slices.Contains(t.movedIn, msg) {
+			t.movedIn = append(t.movedIn, msg)
+		}
+	}
+}
+
 // Drain says that a drain of a node begins. It returns the function to call when that is over.
 func (m *Model) Drain(node int) (over func()) {
 	m.setNodeFault(node, "drain", true)

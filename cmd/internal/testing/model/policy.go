@@ -56,6 +56,11 @@ func effective(layers ...Settings) policy {
 		noRelay: s["relay"] == "false", requiresFields: s["require-fields"] == "true", requeues: s["requeue-on-disconnect"] == "true",
 		channelIdle: duration("channel-idle-delete"),
 	}
+	if _, isNamed := s["dead-letter-topic"]; !isNamed {
+		p.deadLetter = DefaultLetters
+	} else if p.deadLetter == "off" {
+		p.deadLetter = ""
+	}
 	p.replaces, p.unique = s["replace"] != "", s["unique"] != ""
 	if s["dedupe"] != "" {
 		p.maxIDs = number("dedupe-max-ids")
@@ -79,6 +84,14 @@ func effective(layers ...Settings) policy {
 		p.retain = 0
 	}
 	return p
+}
+
+// DefaultLetters is the dead-letter topic where no policy names one. Nobody can consume it.
+const DefaultLetters = "nsqmesh_dead"
+
+// keepsLetters reports whether what a channel gives up becomes a dead letter.
+func (p policy) keepsLetters(channel string) bool {
+	return p.deadLetter != "" && (p.deadLetter != DefaultLetters || !ephemeral(channel))
 }
 
 // HasKeys reports whether a topic may be ordered by a key.
@@ -194,7 +207,7 @@ func (m *Model) allowForOldHome(msg *message) {
 
 // noteDeadLetterTopic adds it to Topics, because it may get a message at any time.
 func (m *Model) noteDeadLetterTopic(s Settings) {
-	if name := s["dead-letter-topic"]; name != "" {
+	if name := s["dead-letter-topic"]; name != "" && name != "off" {
 		m.topic(name)
 	}
 }

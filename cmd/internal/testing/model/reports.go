@@ -202,10 +202,10 @@ func (m *Model) allows(p policy, node int, msg *message, channel string, deed in
 		return p.ttl > 0 && m.now()-msg.began+m.ageError(msg) >= p.ttl
 	case invariants.Discarded:
 		invariants.Sometimes("check: the reason of a discard")
-		return usedUp && p.deadLetter == "" && !m.hasNotFailed(msg, channel)
+		return usedUp && !p.keepsLetters(channel) && !m.hasNotFailed(msg, channel)
 	case invariants.Dead:
 		invariants.Sometimes("check: the reason of a dead letter")
-		return usedUp && p.deadLetter != ""
+		return usedUp && p.keepsLetters(channel) && (p.deadLetter != DefaultLetters || !m.hasNotFailed(msg, channel))
 	case invariants.Filtered:
 		invariants.Sometimes("check: the reason of a filter")
 		return slices.ContainsFunc(msg.topic.channel(channel).policy.possible(m), func(p channelPolicy) bool { return p.leavesOut(msg) })

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
@@ -95,19 +96,11 @@ func (w *world) consumeAll(Step) {
 	w.awaitTidy(false)
 	topics, channels := w.queues()
 	for _, topic := range topics {
-		if len(channels[topic]) == 0 {
-			channels[topic] = []string{"billing"}
-		}
-		w.create(stepf("create topic=%s channel=%s", topic, channels[topic][0])) // whatever auto-create says
-		for _, channel := range channels[topic] {
-			for _, n := range w.finishers() {
-				w.consume(stepf("consume id=%d node=%d topic=%s channel=%s ready=100 work=1ms", len(w.consumers), n.number, topic, channel))
-			}
-		}
-		for _, channel := range append(channels[topic], "") {
-			w.pause(stepf("unpause node=%d topic=%s channel=%s", w.running()[0].number, topic, channel))
+		if topic != model.DefaultLetters {
+			w.consumeTopic(topic, channels[topic])
 		}
 	}
+	consumeLetters := sync.OnceFunc(func() { w.consumeTopic(lastDeadTopic, nil) })
 	began, allowed := time.Now(), patience+w.timeAtLimits()+w.script.skew()
 	var still standstills
 	longestStandstill := w.longestStandstill()
@@ -116,6 +109,11 @@ func (w *world) consumeAll(Step) {
 		var owed []string
 		w.tell(func(m *model.Model) { owed = m.Owed() })
 		counts, complete := w.counts()
+		if counts[[2]string{model.DefaultLetters, ""}].Waiting > 0 {
+			consumeLetters()
+			w.tell(func(m *model.Model) { m.MoveLetters(lastDeadTopic) })
+			w.everywhere(stepf("move topic=%s", model.DefaultLetters), "POST /topic/waiting/move", "to", lastDeadTopic)
+		}
 		stuck := still.note(counts, longestStandstill)
 		switch left := unfinished(counts, complete); {
 		case stuck != "":
@@ -133,6 +131,25 @@ func (w *world) consumeAll(Step) {
 			w.broken("lost", "%d never finished, such as %s", len(owed), owed[0])
 			return
 		}
+	}
+}
+
+// lastDeadTopic gets the default dead letters in the end, so that consumers can pay for them.
+const lastDeadTopic = "last_" + deadTopic
+
+// consumeTopic resumes a topic, and gives each of its channels consumers that finish all.
+func (w *world) consumeTopic(topic string, channels []string) {
+	if len(channels) == 0 {
+		channels = []string{"billing"}
+	}
+	w.create(stepf("create topic=%s channel=%s", topic, channels[0])) // whatever auto-create says
+	for _, channel := range channels {
+		for _, n := range w.finishers() {
+			w.consume(stepf("consume id=%d node=%d topic=%s channel=%s ready=100 work=1ms", len(w.consumers), n.number, topic, channel))
+		}
+	}
+	for _, channel := range append(channels, "") {
+		w.pause(stepf("unpause node=%d topic=%s channel=%s", w.running()[0].number, topic, channel))
 	}
 }
 

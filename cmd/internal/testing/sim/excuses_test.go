@@ -39,7 +39,7 @@ var lossesByExcuse = map[string]string{
 	"it was removed from the topic that it had moved to": "mesh; create; publish; move channel=billing; delete topic=dead",
 
 	"message-ttl dropped it":                 "mesh; policy message-ttl=5s; create; publish; wait for=10s",
-	"max-attempts or a rejection dropped it": "mesh; policy max-attempts=1; create; publish; consume answer=requeue; wait for=1s",
+	"max-attempts or a rejection dropped it": "mesh; policy max-attempts=1 dead-letter-topic=off; create; publish; consume answer=requeue; wait for=1s",
 	"a filter dropped it":                    "mesh keys=2; create; channel-policy filter=/key=k0; publish count=20",
 	"drop-oldest dropped it":                 "mesh; policy max-depth=1 when-full=drop-oldest; create; publish count=3",
 	"dedupe left it out":                     "mesh keys=2; policy dedupe=/id; create; wait for=6s; publish; repeat",

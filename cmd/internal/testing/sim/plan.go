@@ -218,7 +218,7 @@ var features = []feature{
 
 // lossyFeatures remove messages, of which the rest of a run then shows nothing. So fewer plans have one.
 var lossyFeatures = []feature{
-	{"max-attempts={1,2,3} {,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={memory,disk,fsync}")}},
+	{"max-attempts={1,2,3} {,dead-letter-topic=off,dead-letter-topic=dead}", []move{failing, one("policy node=NODE topic=dead durability={memory,disk,fsync}")}},
 	{"max-depth={3,12} when-full={refuse,drop-oldest}", []move{onEveryNode("publish node=%d TOPIC"), deferring, looking}},
 	{"message-ttl={5s,60s}", []move{deferring, failing, closing, looking}},
 	{"channel-idle-delete={8s,30s}", []move{creating, closing, one("{pause,unpause} node=NODE TOPIC {,CHANNEL}"), one("wait for={6s,25s}")}},

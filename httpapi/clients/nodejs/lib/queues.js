@@ -23,6 +23,14 @@ function countsRequest(topic, channel) {
 }
 
 /**
+ * @param {string} topic
+ * @param {string | null | undefined} channel
+ */
+function lettersRequest(topic, channel) {
+  return readRequest('count-letters', names(topic, channel), 'count')
+}
+
+/**
  * Collects the pages that make up one list, and begins again if jobs have moved between two of them.
  * @param {(request: Request) => Promise<Response>} send
  * @param {string} topic
@@ -119,4 +127,4 @@ function readRequest(verb, query, resultField) {
   return {method: 'GET', route, query, resultField, waitMs: READ_WAIT_MS, idempotent: true}
 }
 
-module.exports = {changeRequest, countsRequest, listJobs, policyRequest, policyWarnings}
+module.exports = {changeRequest, countsRequest, lettersRequest, listJobs, policyRequest, policyWarnings}

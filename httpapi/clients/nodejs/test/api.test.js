@@ -26,9 +26,9 @@ test('import and require have the same exports', async () => {
 test('the classes keep their members', () => {
   assert.equal(
     members(new Client()),
-    'cancel changePolicy close counts dropWaiting find jobs pause publish publishMany resume run sendBack work',
+    'cancel changePolicy close countLetters counts dropWaiting find jobs pause publish publishMany resume run sendBack work',
   )
-  assert.equal(members(new Job('x')), 'attempts body id json lastAttempt lost signal text timestamp')
+  assert.equal(members(new Job('x')), 'attempts body error id json lastAttempt lost signal text timestamp')
   assert.equal(members(new Worker()), 'stop')
   assert.equal(members(new RequestError('')), 'code status unconfirmed')
   assert.deepEqual([new Retry('', 1), new Postpone(1), new Reject('')].map(members), [

@@ -51,6 +51,20 @@ test('dead letters are sent back', async t => {
   assert.deepEqual([(await mesh.counts('dead', null)).waiting, (await mesh.counts('t', 'c')).waiting], [0, 2])
 })
 
+test('a queue counts, lists and sends back its letters without a policy', async t => {
+  const rig = await Rig.withNode(t)
+  const mesh = rig.client()
+  await rig.put('a', 'b')
+  const worker = await mesh.work('t', 'c', () => Promise.reject(new Reject('no such order')))
+  await wait(async () => (await mesh.countLetters('t', 'c')) === 2)
+  await worker.stop()
+  const [letter] = await mesh.jobs('t', 'c', {state: 'dead'})
+  assert.match(letter.error, /no such order/)
+  assert.equal(letter.attempts, 1)
+  assert.equal(await mesh.sendBack('t', 'c'), 2)
+  assert.deepEqual([await mesh.countLetters('t', 'c'), (await mesh.jobs('t', 'c'))[0].error], [0, ''])
+})
+
 test('a list takes as many pages as it needs', async t => {
   const rig = await Rig.withNode(t)
   await rig.put(...Array(1500).keys())

@@ -49,6 +49,7 @@ def test_methods_of_clients(kind):
         "cancel": "(topic, id)",
         "find": "(topic, id)",
         "counts": "(topic, channel=None)",
+        "count_letters": "(topic, channel=None)",
         "jobs": "(topic, channel=None, *, state='waiting', limit=100)",
         "pause": "(topic, channel)",
         "resume": "(topic, channel)",
@@ -72,6 +73,7 @@ def test_members_of_other_classes():
         "timestamp",
         "interrupted",
         "lost",
+        "error",
         "last_attempt",
     }
     assert public(Worker) == {"stop"}

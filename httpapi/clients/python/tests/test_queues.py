@@ -78,6 +78,22 @@ def test_dead_letters_are_sent_back(either, mesh, queue):
     assert (either.counts(dead).waiting, either.counts(queue.topic, "c").waiting) == (0, 2)
 
 
+def test_a_queue_counts_lists_and_sends_back_only_its_own_letters(either, mesh, queue):
+    other = f"{queue.topic}_other"
+    queue.put("a", "b")
+    mesh.publish(other, "not ours")
+    workers = [mesh.work(topic, "c", raising(Reject("no such order"))) for topic in (queue.topic, other)]
+    wait(lambda: (either.count_letters(queue.topic, "c"), either.count_letters(other, "c")) == (2, 1))
+    for worker in workers:
+        worker.stop()
+    letters = either.jobs(queue.topic, "c", state="dead")
+    assert sorted((job.text, job.attempts) for job in letters) == [("a", 1), ("b", 1)]
+    assert all("no such order" in job.error for job in letters)
+    assert either.send_back(queue.topic, "c") == 2
+    assert (either.count_letters(queue.topic, "c"), either.count_letters(other, "c")) == (0, 1)
+    assert [job.error for job in either.jobs(queue.topic, "c")] == ["", ""]
+
+
 @pytest.mark.parametrize(("limit", "expected"), [(0, 0), (7, 7), (1200, 1200), (5000, 1500)])
 def test_a_list_takes_as_many_pages_as_it_needs(mesh, queue, limit, expected):
     queue.put(*map(str, range(1500)))

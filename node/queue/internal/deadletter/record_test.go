@@ -60,3 +60,26 @@ func FuzzLettersKeepTheirFormat(f *testing.F) {
 		}
 	})
 }
+
+func TestAFloodInOneKindOfTopicDisplacesNoLetterOfTheOther(t *testing.T) {
+	const kept = 100
+	for _, floodsDefault := range []bool{true, false} {
+		path := filepath.Join(t.TempDir(), "letters")
+		l := NewRecord(nil, path, slog.New(slog.DiscardHandler))
+		l.kept = kept
+		l.Add([]Letter{{ID: 1, Topic: "orders", Channel: "c", InDefault: !floodsDefault}}, false)
+		for id := range message.ID(5 * kept) {
+			l.Add([]Letter{{ID: id + 2, Topic: "pings", Channel: "c", InDefault: floodsDefault}}, false)
+		}
+		reopened := NewRecord(nil, path, slog.New(slog.DiscardHandler))
+		if err := reopened.Load(); err != nil {
+			t.Fatal(err)
+		}
+		for _, l := range []*Record{l, reopened} {
+			first := l.Get(1)
+			if len(first) != 1 || first[0].InDefault == floodsDefault || len(l.byID) <= kept || len(l.byID) > kept+kept/4+1 {
+				t.Errorf("flood of the default topic: %t; %d letters are kept, and the first is %v", floodsDefault, len(l.byID), first)
+			}
+		}
+	}
+}
