@@ -10,6 +10,7 @@ import pytest
 from harness import await_interruption_unseen, wait
 
 from nsqmesh import AsyncClient, _time_limit
+from nsqmesh._framework import Framework
 
 tenant = ContextVar("tenant", default="nobody")
 
@@ -120,6 +121,29 @@ def test_a_generator_is_closed_on_its_thread_before_the_next_job(mesh, queue, ca
     mesh.work(queue.topic, "c", handler, time_limit=1 if first is return_late else None)
     wait(lambda: "second" in dict(events))
     assert events == [(event, events[0][1]) for event in ("first", "closed", "second")]
+
+
+def test_the_exception_of_a_framework_is_not_kept(mesh, queue, monkeypatch):
+    events = []
+
+    class Tasks(Framework):
+        describe = retries_of = record_death = None
+
+        def __call__(self, job, decide):
+            events.append((job.text, threading.current_thread()))
+            rows = in_transaction(events)
+            next(rows)
+            try:
+                raise ValueError(rows)
+            except ValueError as error:
+                decide(error)
+                raise
+
+    monkeypatch.setattr(logging.getLogger("nsqmesh"), "disabled", True)  # A captured record would keep it.
+    queue.put("first", "second")
+    mesh.work(queue.topic, "c", Tasks())
+    wait(lambda: "second" in dict(events))
+    assert events[:3] == [(event, events[0][1]) for event in ("first", "closed", "second")]
 
 
 def test_a_failed_task_closes_its_generator_but_no_coroutine_that_waits(node, queue):
