@@ -7,7 +7,7 @@ import threading
 from contextvars import ContextVar
 
 import pytest
-from harness import await_interruption_unseen, wait
+from harness import PATIENCE, await_interruption_unseen, wait
 
 from nsqmesh import AsyncClient, _time_limit
 from nsqmesh._framework import Framework
@@ -170,7 +170,7 @@ def test_a_failed_task_closes_its_generator_but_no_coroutine_that_waits(node, qu
             await mesh.work(queue.topic, "c", handler)
             await asyncio.to_thread(wait, lambda: events)
         go_on.set()
-        return await reader
+        return await asyncio.wait_for(reader, PATIENCE)
 
     queue.put("x")
     assert asyncio.run(main()) == "still reading"
