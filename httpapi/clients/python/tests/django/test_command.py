@@ -45,6 +45,23 @@ def test_the_advice_at_the_start_leads_to_a_silent_one(bare):
     assert bare.start_worker() == ""
 
 
+def test_the_default_dead_letters_need_no_advice(bare):
+    warnings = bare.start_worker("default")
+    assert "retried forever" in warnings and "drop" not in warnings and "dead-letter" not in warnings
+    bare.stop_worker()
+    bare.set_policy(".*", "max-attempts=3")
+    assert bare.start_worker("default") == ""
+
+
+def test_results_need_their_own_dead_letters_only_if_attempts_can_run_out(bare):
+    bare.set_policy("-*", "replace=/id message-ttl=7d")
+    bare.configure(results=True)
+    bare.set_policy(".default", "max-attempts=off")
+    bare.set_policy(".mail", "max-attempts=3")
+    warnings = bare.start_worker()
+    assert "keep running, as it goes to nsqmesh_dead" in warnings and ".default" not in warnings
+
+
 def test_a_schedule_whose_id_is_the_task_gets_a_warning(project):
     project.tool("policy", "change", f"{project.prefix}.default", "unique=/task", "schedule=off @yearly")
     assert "set unique=/name" in project.start_worker("default")
