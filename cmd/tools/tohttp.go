@@ -58,7 +58,7 @@ status. The channel's max-attempts and retry-delay decide about retries. With
 either, the other messages slow down only if the servers are down, or if the
 policy retries for less than an hour and they fail 20 new messages in a row and
 a retry. Without max-attempts a message is retried without limit;
---consumer-opt=max_attempts,5 drops it after five attempts. A redirect that
+--consumer-opt=max_attempts,5 rejects it after five attempts. A redirect that
 would lose the message, such as 302 after a POST, is a failure.
 `
 

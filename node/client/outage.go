@@ -89,10 +89,11 @@ func (s *subscription) mustSpare(m *nsq.Message) bool {
 }
 
 // hasShortPolicy reports whether the channel has a policy under which the consumer's messages do not outlast an outage.
+// A Worker's own limit of attempts counts as one, because no backoff saves those attempts.
 func (s *subscription) hasShortPolicy() bool {
 	p, limit := s.policy(), s.ownLimit()
 	outlasts := p.outlastsAfter > 0 && (limit == 0 || limit >= p.outlastsAfter)
-	return p.exists() && !outlasts
+	return (p.exists() || (s.consumer.isWorker && limit > 0)) && !outlasts
 }
 
 // beforeFinish adjusts the backoff to a message that is finished.

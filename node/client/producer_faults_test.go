@@ -147,17 +147,28 @@ type transportFunc func(*http.Request) (*http.Response, error)
 
 func (f transportFunc) RoundTrip(req *http.Request) (*http.Response, error) { return f(req) }
 
-func TestAProducerSendsItsSecretToLookups(t *testing.T) {
-	for allowed, want := range map[bool]string{true: "Bearer word", false: ""} {
+func TestTheSecretGoesToLookupsWithASchemeOrOnLoopback(t *testing.T) {
+	for _, c := range []struct {
+		address string
+		allowed bool
+		want    string
+	}{
+		{"http://lookup:4161", true, "Bearer word"},
+		{"https://lookup:4161", true, "Bearer word"},
+		{"localhost:4161", true, "Bearer word"},
+		{"[::1]:4161", true, "Bearer word"},
+		{"lookup:4161", true, ""},
+		{"http://lookup:4161", false, ""},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			m, config := startFakeMesh(t, 1), nsq.NewConfig()
-			config.AuthSecret, config.LookupdAuthorization = "word", allowed
+			config.AuthSecret, config.LookupdAuthorization = "word", c.allowed
 			p, _ := NewProducer("", config)
 			defer p.Stop()
 			p.SetLogger(nil, nsq.LogLevelError)
-			p.Follow(Mesh{Lookups: []string{"lookup:4161"}, HTTP: &http.Client{Transport: transportFunc(func(req *http.Request) (*http.Response, error) {
-				if got := req.Header.Get("Authorization"); got != want {
-					t.Errorf("got Authorization %q, want %q", got, want)
+			p.Follow(Mesh{Lookups: []string{c.address}, HTTP: &http.Client{Transport: transportFunc(func(req *http.Request) (*http.Response, error) {
+				if got := req.Header.Get("Authorization"); got != c.want {
+					t.Errorf("%+v: got Authorization %q", c, got)
 				}
 				return m.RoundTrip(req)
 			})}})

@@ -175,7 +175,7 @@ type cell struct {
 }
 
 // isPlain reports whether all is as in go-nsq, where each failure pauses the consumer.
-func (c cell) isPlain() bool { return c.report == "" }
+func (c cell) isPlain() bool { return c.report == "" && !c.isWorker }
 
 // attempts returns how often a job is tried, or 0 if there is no limit.
 func (c cell) attempts() int {
@@ -217,7 +217,7 @@ func (c cell) behindBadJobs(n time.Duration) cost {
 	switch {
 	case c.isPlain():
 		return cost{0, horizon}
-	case c.outlasts():
+	case c.outlasts(), c.report == "":
 		return cost{0, atOnce}
 	case c.attempts() == 1:
 		return cost{0, (n - failuresOfOutage) * longestPause}

@@ -10,7 +10,7 @@ import (
 var ErrRejected = errors.New("rejected")
 
 // Reject marks a handler's error as one that no retry can mend, such as that of a malformed body. The message becomes a
-// dead letter at once, or is dropped if its channel has no dead-letter topic. The consumer does not back off. A stock
+// dead letter at once, unless its channel has dead-letter-topic=off. The consumer does not back off. A stock
 // nsqd and nsqmesh 0.6.0 retry the message as after any other error. Reject(nil) is nil.
 func Reject(err error) error {
 	if err == nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -54,5 +55,27 @@ func TestAHandlersTestCanTellVerdictsApart(t *testing.T) {
 	err := fmt.Errorf("busy: %w", Postpone(time.Second))
 	if !errors.Is(err, Postpone(time.Second)) || errors.Is(err, Postpone(time.Hour)) || errors.Is(err, ErrRejected) {
 		t.Errorf("got %#v", err)
+	}
+}
+
+func TestAMessageBeyondMaxAttemptsIsRejectedWhereANodeCanKeepIt(t *testing.T) {
+	const id = "0123456789abcdef"
+	for _, limit := range []uint16{5, 2} { // the default, and one that the program has chosen
+		for node, want := range map[serverInfo]string{
+			{}: "FIN " + id + "\n",
+			{RequeueErrors: true, RequeueVerdicts: true}: fmt.Sprintf(" reject no attempt is left under the consumer's MaxAttempts of %d\n", limit),
+		} {
+			config := nsq.NewConfig()
+			config.MaxAttempts = limit
+			consumer, _ := NewConsumer("t", "c", config)
+			consumer.SetLogger(nil, nsq.LogLevelError)
+			s := &subscription{consumer: consumer, conn: &conn{server: node}}
+			s.writing = true // so that its answers stay in the buffer
+			var logged atomic.Int32
+			consumer.handle(&runner{Handler: failureCounter{n: &logged}}, s, &nsq.Message{ID: nsq.MessageID([]byte(id)), Attempts: limit + 1, Delegate: s})
+			if got := string(s.out); !strings.HasSuffix(got, want) || logged.Load() != 1 {
+				t.Errorf("got %q and %d calls of LogFailedMessage, want %q and 1", got, logged.Load(), want)
+			}
+		}
 	}
 }

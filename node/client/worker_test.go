@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"errors"
 	"math"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -37,6 +39,8 @@ func jobOf(d time.Duration) func(context.Context, *nsq.Message) error {
 func TestAWorkerWaitsForItsRunningJobs(t *testing.T) {
 	const long = 5 * fakeMsgTimeout
 	deaf := func(context.Context, *nsq.Message) error { time.Sleep(long); return nil }
+	quits := func(ctx context.Context, _ *nsq.Message) error { <-ctx.Done(); return nil }
+	insists := func(ctx context.Context, m *nsq.Message) error { <-ctx.Done(); m.Finish(); return nil }
 	for name, x := range map[string]struct {
 		handle             func(context.Context, *nsq.Message) error
 		timeout, took      time.Duration
@@ -45,6 +49,8 @@ func TestAWorkerWaitsForItsRunningJobs(t *testing.T) {
 		"short":       {jobOf(2 * time.Second), 0, 2 * time.Second, 3, 2},
 		"long":        {jobOf(long), math.MaxInt64, long, 3, 2},
 		"interrupted": {jobOf(long), 0, 26 * time.Second, 0, 5},
+		"left undone": {quits, 0, 26 * time.Second, 0, 5},
+		"finished":    {insists, 0, 26 * time.Second, 3, 2},
 		"abandoned":   {deaf, time.Second, 7 * time.Second, 0, 2},
 	} {
 		synctest.Test(t, func(t *testing.T) {
@@ -126,6 +132,21 @@ func TestAWorkerThatCannotWorkSaysWhy(t *testing.T) {
 			if err := w.Run(endsAfter(t, time.Minute), 1, jobOf(0)); err == nil || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q", err, want)
 			}
+		}
+	})
+}
+
+func TestAnOutageDoesNotUseUpAWorkersOwnAttempts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := startFakeMesh(t, 1)
+		n, w := m.nodes[0], m.worker()
+		n.fill(1000)
+		w.Config = nsq.NewConfig()
+		w.Config.MaxAttempts = 1
+		var tries atomic.Int64
+		err := w.Run(endsAfter(t, time.Minute), 1, func(context.Context, *nsq.Message) error { tries.Add(1); return errors.New("down") })
+		if err != nil || tries.Load() > 2*failuresOfOutage {
+			t.Errorf("got %v, and %d jobs have used their only attempt", err, tries.Load())
 		}
 	})
 }

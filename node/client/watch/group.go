@@ -136,8 +136,8 @@ func groupFor(w *Watcher) *group {
 		}
 	}
 	g := &group{groupKey: key, ended: make(chan struct{}), topics: map[string]int{}, interrupt: func() {}, current: rand.IntN(len(w.lookups))}
-	for _, u := range w.lookups {
-		g.lookups = append(g.lookups, &lookup{url: u})
+	for _, e := range w.lookups {
+		g.lookups = append(g.lookups, &lookup{endpoint: e})
 	}
 	groups.all[key] = append(groups.all[key], g)
 	ctx, stop := context.WithCancel(context.Background())

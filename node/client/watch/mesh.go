@@ -61,14 +61,15 @@ type Watcher struct {
 	// while none answers in time. Change it before Run.
 	Timeout time.Duration
 
-	// Secret is sent to the lookups, as go-nsq does, unless it is empty. Set it before Run.
+	// Secret is sent to the lookups, as go-nsq does, unless it is empty. A host:port beyond loopback does not get it,
+	// because it would cross the network unencrypted: begin that address with https://, or http:// to allow it. Set it before Run.
 	Secret string
 
 	// Tried is closed once a lookup has answered or all have failed.
 	Tried chan struct{}
 
 	mesh    Mesh
-	lookups []*url.URL
+	lookups []endpoint
 
 	// topic is the watched topic, or empty if only the nodes that accept publishes are of interest.
 	topic string
@@ -99,7 +100,8 @@ func New(m Mesh, topic string, onReport func(*Report)) (*Watcher, error) {
 		if err != nil {
 			return nil, err
 		}
-		w.lookups = append(w.lookups, u)
+		isLocal := u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback()
+		w.lookups = append(w.lookups, endpoint{url: u, getsSecret: isLocal || strings.Contains(address, "://")})
 	}
 	if w.lookups == nil {
 		return nil, fmt.Errorf("%w: there is none", ErrLookup)
@@ -115,13 +117,24 @@ func (w *Watcher) Configure(config *nsq.Config) {
 		w.Secret = config.AuthSecret
 	}
 	if w.topic != "" && strings.Contains(config.UserAgent, "no-relay") {
-		for _, u := range w.lookups {
-			query := u.Query()
+		for _, l := range w.lookups {
+			query := l.url.Query()
 			query.Set("for", "inspect")
-			u.RawQuery = query.Encode()
+			l.url.RawQuery = query.Encode()
 		}
 	}
 }
+
+// endpoint is the address of a lookup.
+type endpoint struct {
+	url *url.URL
+
+	// getsSecret is set if the address is on loopback, or the program has chosen its scheme.
+	getsSecret bool
+}
+
+// String tells endpoints apart, for the key of a group.
+func (e endpoint) String() string { return fmt.Sprint(e.url, e.getsSecret) }
 
 // parseLookup accepts the same nsqlookupd addresses as go-nsq, and returns the base URL of the endpoints.
 func parseLookup(address string) (*url.URL, error) {

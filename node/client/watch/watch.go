@@ -42,7 +42,7 @@ var (
 
 // lookup is the state of one lookup address of a group.
 type lookup struct {
-	url *url.URL
+	endpoint
 
 	// failed is set if the last request has failed, and that was logged.
 	failed bool
@@ -245,7 +245,7 @@ func (g *group) get(ctx context.Context, l *lookup, path, accept string, query u
 		return nil, fmt.Errorf("make request: %w", err)
 	}
 	req.Header.Set("Accept", accept)
-	if g.secret != "" {
+	if g.secret != "" && l.getsSecret {
 		req.Header.Set("Authorization", "Bearer "+g.secret)
 	}
 	resp, err := g.client.Do(req)
@@ -256,6 +256,11 @@ func (g *group) get(ctx context.Context, l *lookup, path, accept string, query u
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	defer resp.Body.Close()
+	isDenied := resp.StatusCode == http.StatusUnauthorized || resp.StatusCode == http.StatusForbidden
+	if isDenied && g.secret != "" && !l.getsSecret {
+		return nil, fmt.Errorf("%s: status %s; to send the secret, begin the address with https://, or with http:// to send it unencrypted",
+			path, resp.Status)
+	}
 	if resp.StatusCode != http.StatusOK && resp.StatusCode != http.StatusNotFound {
 		return nil, fmt.Errorf("%s: status %s", path, resp.Status)
 	}
