@@ -160,6 +160,9 @@ func (c *Flags) Open(std cli.Stdio) (*Cluster, error) {
 	mesh := &Cluster{API: client, Lookupds: addresses, Named: c.Nodes, usesDefault: usesDefault}
 	if len(c.Nodes) == 0 {
 		client.mesh = mesh
+		client.noteGiven(addresses...)
+	} else if port == httpPort {
+		client.noteGiven(c.Nodes...)
 	}
 	return mesh, nil
 }

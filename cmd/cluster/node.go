@@ -72,7 +72,11 @@ func isLoopbackAddress(address string) bool {
 // Client calls Choose, and returns a client for Get.
 func (n *NodeFlags) Client(std cli.Stdio) (*Client, error) {
 	n.Choose(std)
-	return n.APIFlags.Client(std)
+	c, err := n.APIFlags.Client(std)
+	if err == nil {
+		c.noteGiven(n.Address)
+	}
+	return c, err
 }
 
 // Get calls Client.Get for the node's nsqd API. If the default address is unreachable, the error names the flag to set.

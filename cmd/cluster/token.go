@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 
 	"github.com/nsqio/go-nsq"
 
@@ -50,6 +51,16 @@ func (c *Client) setTrust(hasCAs, hasOtherTLS bool) {
 	c.guard.Verifies = hasOtherTLS
 }
 
+// noteGiven takes the HTTP addresses that the user has named. If one is beyond loopback and has no scheme, the token
+// goes to no other host in the clear.
+func (c *Client) noteGiven(addresses ...string) {
+	for _, address := range addresses {
+		if !strings.Contains(address, "://") && !isLoopbackAddress(address) {
+			c.guard.Bare = address
+		}
+	}
+}
+
 // shareTrust copies the CAs and client certificates from HTTP to TCP, or back, if only one of them is configured.
 func (c *Client) shareTrust(config *nsq.Config) {
 	tcp := config.TlsConfig
@@ -64,7 +75,9 @@ func (c *Client) shareTrust(config *nsq.Config) {
 	case !httpConfigured && tcpConfigured && !c.givenHTTPS: // a given URL may be a proxy with a public certificate
 		c.tls = &tls.Config{RootCAs: tcp.RootCAs, InsecureSkipVerify: tcp.InsecureSkipVerify, Certificates: tcp.Certificates}
 		c.HTTP.Transport = nodehttp.NewClient(c.connectTimeout, c.tls).Transport
+		bare := c.guard.Bare
 		c.setTrust(tcp.RootCAs != nil, tcp.InsecureSkipVerify)
+		c.guard.Bare = bare
 	}
 }
 

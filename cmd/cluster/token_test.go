@@ -1,11 +1,13 @@
 package cluster
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"sync/atomic"
 	"testing"
 
@@ -107,5 +109,28 @@ func TestOneForwardedPortIsEnoughForAToken(t *testing.T) {
 	err := openWithToken(t, forwarded.URL).Get(t.Context(), "/policy", nil, nil)
 	if err != nil || forwarded.tokens.Load() != 1 || unrelated.tokens.Load() != 0 {
 		t.Errorf("%v; the node got %d tokens, another server of this host %d", err, forwarded.tokens.Load(), unrelated.tokens.Load())
+	}
+}
+
+func TestTheTokenCrossesANetworkInTheClearOnlyAfterHTTPInTheAddress(t *testing.T) {
+	for address, want := range map[string]bool{"mq1:4161": false, "mq1": false, "http://mq1:4161": true, "localhost:4161": true} {
+		node := newTokenServer(t, httptest.NewServer, func(w http.ResponseWriter, req *http.Request) {
+			if req.URL.Path == "/policy" && req.Header.Get("Authorization") == "" {
+				w.WriteHeader(http.StatusUnauthorized)
+			}
+			emptyAnswer(w, req)
+		})
+		c := openWithToken(t, address)
+		c.API.HTTP.Transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+			return net.Dial("tcp", node.Listener.Addr().String())
+		}}
+		for _, err := range []error{c.Post(t.Context(), "/topic/create", nil, nil, nil), c.Get(t.Context(), "/policy", nil, nil)} {
+			if (err == nil) != want || (err != nil && !strings.Contains(err.Error(), "write the address as http://mq1:4161")) {
+				t.Errorf("%s: got %v", address, err)
+			}
+		}
+		if err := c.Get(t.Context(), "/topics", nil, nil); err != nil || (node.tokens.Load() > 0) != want {
+			t.Errorf("%s: a lookup got %v, and the node got %d tokens", address, err, node.tokens.Load())
+		}
 	}
 }

@@ -54,6 +54,10 @@ type TokenGuard struct {
 	// NeedsTLS is set if the sender itself requires TLS, and so never sends a token in the clear.
 	NeedsTLS bool
 
+	// Bare is an address beyond loopback that the user has written without a scheme, or empty. She has
+	// then not chosen plain HTTP, so no request takes the token over the network in the clear.
+	Bare string
+
 	// HasNoLogins reports whether the member with an id has told the mesh that it takes no token. If
 	// it is set, no token travels in the clear to such a member, nor to a port with Entry.NoLogins.
 	// Neither is enough alone: the mesh learns of a restart late, and the answer of a port is cached.
@@ -129,6 +133,9 @@ func (g *TokenGuard) send(ctx context.Context, p Port, to *url.URL, r Request) (
 	if p.Member && !secure {
 		root, target := splitRoot(p.URL, r.Target)
 		found, err := g.route(ctx, p.anonymousAt(root), r.Node)
+		if err == nil && found.way == Plain && g.Bare != "" && !IsLoopback(to.Hostname()) {
+			err = noTLSError{fmt.Errorf("%s offers none; to send it unencrypted, write the address as http://%s", to.Host, g.Bare)}
+		}
 		if _, noTLS := errors.AsType[noTLSError](err); noTLS && r.Method == http.MethodGet {
 			return readAnonymously(ctx, p.anonymousAt(root), to, r, notSentError{err})
 		}

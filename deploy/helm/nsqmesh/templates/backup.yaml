@@ -57,7 +57,7 @@ spec:
                 {{- if $restores }}
                 - restore
                 {{- end }}
-                - --lookupd-http-address={{ $name }}.{{ $.Release.Namespace }}.svc:4161
+                - --lookupd-http-address=http://{{ $name }}.{{ $.Release.Namespace }}.svc:4161
                 - --wait=5m # for a node that an upgrade restarts
                 {{- if $.Values.login.enabled }}
                 - --token-file=/etc/nsqmesh/secrets/token
