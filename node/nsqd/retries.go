@@ -35,7 +35,7 @@ func (s *consumer) explain(id message.ID, rest []byte) {
 		return
 	}
 	why := queue.Failure{Outcome: outcome, Error: immutable(text)}.Cleaned()
-	if whole := traces.FromLine(immutable(text)); whole != why.Error {
+	if whole := plaintext.WithoutPasswords(traces.FromLine(immutable(text))); whole != why.Error {
 		s.sub.KeepTrace([]message.ID{id}, why, traces.Clean(whole)) // like Cleaned, it copies the text
 	}
 	s.sub.Explain(id, why)

@@ -90,6 +90,31 @@ func subscribeRaw(t *testing.T, node *process, topic, channel string) net.Conn {
 	return conn
 }
 
+// readID returns the id of a connection's next message.
+func readID(t *testing.T, conn net.Conn) string {
+	t.Helper()
+	_, frame, err := nsq.ReadUnpackedResponse(conn)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := nsq.DecodeMessage(frame)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(m.ID[:])
+}
+
+// receiveOne returns the receipt of the next message in a topic's channel c.
+func receiveOne(t *testing.T, node *process, topic string) string {
+	t.Helper()
+	var got struct{ Messages []struct{ Receipt string } }
+	answer := post(t, node.nsqd("/receive?channel=c&wait=20s&topic="+topic), "")
+	if err := json.Unmarshal([]byte(answer), &got); err != nil || len(got.Messages) != 1 {
+		t.Fatalf("%s: received %s", topic, answer)
+	}
+	return got.Messages[0].Receipt
+}
+
 // The worker is at another node than its job, so that each delay also passes the relay.
 func TestOnlyAPlainRequeueIsCutToAnHour(t *testing.T) {
 	t.Parallel()
@@ -97,26 +122,13 @@ func TestOnlyAPlainRequeueIsCutToAnHour(t *testing.T) {
 	setPolicy(t, nodes, "capped*", `{"max-defer":"48h"}`)
 	byHTTP := func(verb, delay string) func(topic string) {
 		return func(topic string) {
-			var got struct{ Messages []struct{ Receipt string } }
-			answer := post(t, nodes[1].nsqd("/receive?channel=c&wait=20s&topic="+topic), "")
-			if err := json.Unmarshal([]byte(answer), &got); err != nil || len(got.Messages) != 1 {
-				t.Fatalf("%s: received %s", topic, answer)
-			}
-			post(t, nodes[1].nsqd("/"+verb+"?delay="+delay+"&receipt="+got.Messages[0].Receipt), "")
+			post(t, nodes[1].nsqd("/"+verb+"?delay="+delay+"&receipt="+receiveOne(t, nodes[1], topic)), "")
 		}
 	}
 	byTCP := func(suffix string) func(topic string) {
 		return func(topic string) {
 			conn := subscribeRaw(t, nodes[1], topic, "c")
-			_, frame, err := nsq.ReadUnpackedResponse(conn)
-			if err != nil {
-				t.Fatal(err)
-			}
-			m, err := nsq.DecodeMessage(frame)
-			if err != nil {
-				t.Fatal(err)
-			}
-			fmt.Fprintf(conn, "REQ %s %d%s\n", m.ID[:], day.Milliseconds(), suffix)
+			fmt.Fprintf(conn, "REQ %s %d%s\n", readID(t, conn), day.Milliseconds(), suffix)
 		}
 	}
 	for _, c := range []struct {
