@@ -90,9 +90,13 @@ type Missing struct {
 	IdleSidecar bool `json:"idle_sidecar,omitempty"`
 }
 
-// Totals holds the sums for the whole mesh.
+// Totals holds the sums for the whole mesh. Its depth leaves out the results that topics keep.
 type Totals struct {
 	Counts
+
+	// Results counts the results that topics keep.
+	Results int64 `json:"-"`
+
 	Topics   int `json:"topics"`
 	Channels int `json:"channels"`
 

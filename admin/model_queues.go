@@ -168,6 +168,9 @@ type TopicRow struct {
 	// Schedule is null unless its policy has schedule.
 	Schedule *api.Schedule `json:"schedule"`
 
+	// results is the part of TopicDepth that waits for nobody, and is only there to be found by its ids.
+	results int64
+
 	// otherBodiesLately is set if OtherBodies has risen on some node in the last ten minutes, which
 	// raises an alert.
 	otherBodiesLately bool

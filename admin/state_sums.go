@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // aggregator adds up topics and channels, node by node.
@@ -133,6 +135,9 @@ func (sums *aggregator) rows(durability *Safeties, refusals map[string][]Publish
 		t.Schedule = durability.schedules[t.Name]
 		t.Waiting, t.Backlog = t.Depth, t.TopicDepth
 		t.Refusals = append([]PublishRefusal{}, refusals[t.Name]...)
+		if t.TopicDepth > 0 && isForResults(durability.limitsOf(t.Name)) {
+			t.results = t.TopicDepth
+		}
 	}
 	channels := make([]ChannelRow, 0, len(sums.channels))
 	for _, c := range slices.SortedFunc(maps.Values(sums.channels), func(a, b *ChannelRow) int {
@@ -143,6 +148,9 @@ func (sums *aggregator) rows(durability *Safeties, refusals map[string][]Publish
 		c.Safety = t.Safety
 		channels = append(channels, *c)
 		t.Channels++
+		if !names.Ephemeral(c.Name) { // the messages of a paused topic wait for this channel
+			t.results = 0
+		}
 		t.Backlog = max(t.Backlog, t.TopicDepth+c.Depth) // the slowest channel decides
 	}
 	topics := make([]TopicRow, 0, len(sums.topics))
@@ -152,6 +160,9 @@ func (sums *aggregator) rows(durability *Safeties, refusals map[string][]Publish
 	}
 	return topics, channels
 }
+
+// isForResults reports whether a policy says that the messages of a topic without channels wait for nobody.
+func isForResults(l policy.Limits) bool { return !l.Replace.IsZero() && l.AlertDepth < 0 }
 
 // setSafety sets a topic's durability and replica health, and keeps the two fields that were summed from the nodes'
 // counters.
@@ -171,6 +182,11 @@ func (s *MeshState) addUp() {
 	for i := range s.Topics {
 		s.Totals.Channels += s.Topics[i].Channels
 		s.Totals.Counts.add(s.Topics[i].Counts)
+		if t := &s.Topics[i]; t.results > 0 {
+			s.Totals.Results += t.results
+			s.Totals.Depth -= t.results
+			s.Totals.OnDisk -= t.TopicOnDisk
+		}
 		s.Totals.Paused += oneIf(s.Topics[i].Paused > 0)
 	}
 	s.Totals.Topics = len(s.Topics)

@@ -94,6 +94,9 @@ type detail struct {
 func (p *Pages) detail(v *visit, of admin.Of, c admin.Counts, more ...tile) detail {
 	g, s := p.graphs(v, of)
 	t := trafficTiles(c, s)
+	if results := v.mesh.Totals.Results; results > 0 && of == (admin.Of{}) {
+		t.depth.Note = "not counting " + plural(results, "result")
+	}
 	if letters := v.mesh.DeadLetterDepth(); letters > 0 && of == (admin.Of{}) {
 		t.depth.Note = "including " + plural(letters, "dead letter")
 	}
