@@ -30,7 +30,7 @@ var allowedImports = map[string][]string{
 	"cmd/tools":       {"admin/letters", "node/standing", "node/message", "cmd/internal/queuearg", "cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "httpapi/nodehttp", "node/names", "node/backup"},
 	"cmd/bench":       {"cmd/cli", "node/names"},
 	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
-	"cmd/cluster":     {"node/standing", "httpapi/nodehttp", "admin", "cmd/cli", "httpapi/api"},
+	"cmd/cluster":     {"node/policy", "node/standing", "httpapi/nodehttp", "admin", "cmd/cli", "httpapi/api"},
 	"cmd/keyring":     {"cmd/cli", "node/files"},
 	"cmd/user":        {"cmd/internal/queuearg", "cmd/cli", "cmd/cluster", "httpapi/api", "node/access"},
 	"cmd/metrics":     {"node/standing", "node/policy", "node/access", "gossip", "httpapi/api", "node/names", "node/journal", "node/relay", "node/replicas", "raftstore"},

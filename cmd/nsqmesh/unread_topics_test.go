@@ -25,4 +25,8 @@ func TestStatusNamesMessagesThatReachNoChannelAndCountsNoResults(t *testing.T) {
 	o.run("topic", "pause", "results-read")
 	o.post(0, "/pub?topic=results-read", `{"id":1}`)
 	o.await(0, `\n27 waiting`, "status")
+
+	o.setPolicy("jobs", "max-attempts=1")
+	o.kill(0, "jobs", 2)
+	o.await(0, "topic nsqmesh_dead.*2 dead letters", "status")
 }

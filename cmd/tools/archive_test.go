@@ -5,6 +5,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -314,5 +315,16 @@ func BenchmarkArchiveFile(b *testing.B) {
 				b.Fatal(err)
 			}
 		})
+	}
+}
+
+func TestArchivesArePrivateAndInTheCurrentFolder(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("files have no modes")
+	}
+	t.Chdir(t.TempDir())
+	path := writeArchive(t, &archiveLayout{output: defaultOutputDir, work: defaultOutputDir}, "orders.log", "card")
+	if info, err := os.Stat("orders.log"); err != nil || info.Mode()&0o007 != 0 {
+		t.Errorf("got %s: %v, %v", path, info, err)
 	}
 }

@@ -269,3 +269,33 @@ func checkFileContent(t *testing.T, path, want string) {
 		t.Errorf("%s holds %q, %v, want %q", path, b, err, want)
 	}
 }
+
+func TestAnArchiverOfAllTopicsLeavesResultsAndDeadLettersAlone(t *testing.T) {
+	t.Parallel()
+	node, dir := startNode(t, t.TempDir()), t.TempDir()
+	for pattern, settings := range map[string]string{
+		"orders":   `{"dead-letter-topic":"failed"}`,
+		"results*": `{"replace":"/id","alert-depth":"0"}`,
+		"latest*":  `{"replace":"/id"}`,
+	} {
+		post(t, node.lookupd("/policy/change?pattern="+pattern), settings)
+	}
+	for _, topic := range []string{"orders", "failed", "nsqmesh_dead", "results", "results-archived", "latest", "latest-worked", "latest-archived"} {
+		post(t, node.nsqd("/topic/create?topic="+topic), "")
+		if channel, has := map[string]string{"results-archived": "f", "latest-archived": "f", "latest-worked": "work"}[topic]; has {
+			post(t, node.nsqd("/channel/create?topic="+topic+"&channel="+channel), "")
+		}
+		post(t, node.nsqd("/pub?topic="+topic), `{"id":1}`)
+	}
+	p := startTool(t, node, "to-file", "--topic-pattern=.*", "--channel=f", "--output-dir="+dir)
+	for _, topic := range []string{"orders", "latest-worked", "latest-archived"} {
+		testkit.Wait(t, "the archive of "+topic, func() bool { return node.topic(topic).channel("f").Clients == 1 })
+	}
+	for _, topic := range []string{"failed", "nsqmesh_dead", "results", "results-archived", "latest"} {
+		testkit.Wait(t, "a word on "+topic, func() bool { return strings.Contains(p.err.String(), "skipping the topic "+topic+":") })
+		if node.topic(topic).channel("f").Clients > 0 {
+			t.Errorf("%s is archived", topic)
+		}
+	}
+	p.interrupt()
+}
