@@ -25,8 +25,8 @@ func (u User) mayRead(topic string, l *api.Letter) bool {
 	return u.May(access.Need{Rights: access.Consume, Topic: l.Topic, Channel: l.Channel})
 }
 
-// needsOnlyOrigins reports whether the action takes letters of a topic by the rights to their origins alone.
-func (k Kind) needsOnlyOrigins(topic string) bool {
+// NeedsOnlyOrigins reports whether the action takes letters of a topic by the rights to their origins alone.
+func (k Kind) NeedsOnlyOrigins(topic string) bool {
 	return (k == SendBack || k == DropWaiting) && topic == policy.DefaultDeadLetters
 }
 

@@ -82,7 +82,7 @@ func (k Kind) Need(topic, channel string) access.Need {
 	switch about := actions[k].about; {
 	case !about.hasTopic():
 		return access.Need{Rights: k.rights()}
-	case k.needsOnlyOrigins(topic):
+	case k.NeedsOnlyOrigins(topic):
 		return access.Need{Rights: k.rights(), SomeTopic: true}
 	case about == ofTopic:
 		channel = ""
@@ -105,7 +105,7 @@ func (act *Action) Needs(ofLookups bool) []access.Need {
 		return access.ToSetPolicy(act.Pattern, act.policyChange().Set[policy.DeadLetter])
 	}
 	n := act.Kind.Need(act.Topic, act.Channel)
-	if act.Kind.needsOnlyOrigins(act.Topic) {
+	if act.Kind.NeedsOnlyOrigins(act.Topic) {
 		if len(act.IDs) == 0 && act.origin == "" { // a preview would count the letters of all teams
 			n = access.Need{Rights: n.Rights, Topic: act.Topic, Channel: act.Channel}
 		}

@@ -14,7 +14,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
@@ -232,7 +231,7 @@ func (p *Pages) planOf(ctx context.Context, a admin.Action) (api.Plan, error) {
 func (p *Pages) loadSubject(v *visit, form *confirmation) (err error) {
 	switch {
 	case form.Kind == admin.CreateTopic, form.Kind == admin.CreateChannel: // there is nothing to load yet
-	case form.Topic == policy.DefaultDeadLetters && !admin.UserOf(v.ctx()).Sees(form.Topic): // a team takes its own letters there
+	case form.Kind.NeedsOnlyOrigins(form.Topic) && !admin.UserOf(v.ctx()).Sees(form.Topic): // a team takes its own letters
 	case form.Channel != "":
 		if form.OfChannel, err = p.Admin.Channel(v.ctx(), form.Topic, form.Channel); err != nil {
 			return err

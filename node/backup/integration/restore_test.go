@@ -325,7 +325,7 @@ func TestDefaultDeadLettersComeBackWithTheirOriginsAndNoPolicy(t *testing.T) {
 	m.create("orders", `{"max-attempts":1}`, "c")
 	m.post(0, "/pub?topic=orders", "order")
 	m.consume(0, "orders", "c", func(message *nsq.Message) { message.RequeueWithoutBackoff(0) })
-	file, restored := m.awaitPlaces("nsqmesh_dead: order"), startMesh(t, 1)
+	file, restored := m.awaitPlaces("nsqmesh_dead order"), startMesh(t, 1)
 	restored.interrupt(file, nil, "/restore")
 	meddler{mesh: restored}.finish(file, nil)
 	restored.mustEqual(file)
