@@ -22,7 +22,7 @@ func TestModelKnowsWhatFollowsADisconnect(t *testing.T) {
 			abandonTwo(s)
 			s.checkRequeued(s.topic("orders"), "orders", "billing", either(wrong, Counts{InFlight: 2}, Counts{Waiting: 2}))
 		}},
-		{"a suspect is given up only alone", "dropped", Settings{"max-attempts": "2"}, func(s *story, wrong bool) {
+		{"a suspect is given up only alone", "dropped", Settings{"max-attempts": "2", "dead-letter-topic": "off"}, func(s *story, wrong bool) {
 			first, second := abandonTwo(s)
 			s.Connect(billing)
 			s.wait(s.timeout)

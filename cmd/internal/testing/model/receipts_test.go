@@ -57,11 +57,16 @@ func TestModelKnowsWorkersThatUseHTTP(t *testing.T) {
 			s.wait(either(wrong, 2*time.Second, 3*time.Second))
 			s.deliver(body, 1)
 		}},
-		{"only a rejection lets a node give a job up", "dropped", nil, func(s *story, wrong bool) {
+		{"only a rejection lets a node give a job up", "dropped", Settings{"dead-letter-topic": "off"}, func(s *story, wrong bool) {
 			body, r := receive(s)
 			r.Answer(either(wrong, Fail, Reject), 0)(OK)
 			s.report(invariants.Discarded, body)
 			s.end()
+		}},
+		{"without a policy a rejected job is kept", "dropped", nil, func(s *story, wrong bool) {
+			body, r := receive(s)
+			r.Answer(Reject, 0)(OK)
+			s.report(either(wrong, invariants.Discarded, invariants.Dead), body)
 		}},
 		{"a rejected job does not come again", "again", nil, func(s *story, wrong bool) {
 			body, r := receive(s)

@@ -77,7 +77,7 @@ func TestOnlyWhatIsNamedIsExcused(t *testing.T) {
 			first, second := s.publish(0, OK), s.publish(0, OK)
 			s.report(invariants.Trimmed, either(wrong, second, first))
 		}},
-		{"a fault uses up no attempt", "dropped", Settings{"max-attempts": "2"}, func(s *story, wrong bool) {
+		{"a fault uses up no attempt", "dropped", Settings{"max-attempts": "2", "dead-letter-topic": "off"}, func(s *story, wrong bool) {
 			body := s.publish(0, OK)
 			s.Fault(Split, true)
 			for range either(wrong, 1, 2) {
