@@ -34,7 +34,7 @@ class Handler(Framework):
     def __call__(self, job: Job, decide: Decide) -> None:
         """Treat a job as Django treats a request, which gets no stale connection and leaves none open."""
         db.close_old_connections()
-        _forget_last_task()
+        _use_defaults()
         try:
             Attempt(self._backend, self._queue, job, decide, self._report).run()
         finally:
@@ -70,12 +70,8 @@ def _set_up_child(alias: str, queue: str, is_verbose: bool, has_checked: bool) -
     return Handler(backend, queue, report, has_checked=has_checked)
 
 
-def _forget_last_task() -> None:
-    """Reset what Django keeps for a request.
-
-    A fresh context would also drop the clients that a project keeps for each thread, and hide a task's
-    variables from the log of its failure.
-    """
+def _use_defaults() -> None:
+    """A job gets a copy of its thread's context, where an import may have activated a language or a zone."""
     translation.deactivate()
     timezone.deactivate()
     set_urlconf(None)
