@@ -137,13 +137,13 @@ def test_a_fan_out_ends_in_one_summary(manual):
     manual.tool("policy change import.parts retry-delay=1ms max-attempts=3")
     recipe.start_workers()
     recipe.start_import("held up", ["good", "bad"])
-    wait(lambda: "bad part" in manual.node.request("GET", "/messages/find?topic=import_dead")[1].decode())
+    wait(lambda: "bad part" in manual.node.request("GET", "/messages/find?topic=nsqmesh_dead")[1].decode())
     parts = [str(number) for number in range(20)]
     for _ in range(2):
         recipe.start_import("repeated", parts)
     wait(lambda: all(db.runs[part] == 3 for part in parts))
     recipe.start_import("empty", [])
     db.is_mended = True
-    manual.tool("dead-letter send-back import_dead --all")
+    manual.tool("dead-letter send-back import.parts --all")
     wait(lambda: ("held up", 0) in db.summaries)
     assert sorted(db.summaries) == [("empty", 0), ("held up", 0), ("repeated", 0)]
