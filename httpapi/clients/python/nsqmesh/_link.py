@@ -34,7 +34,8 @@ def pack(message: object) -> bytes:
 class Loggers(NamedTuple):
     """What a child must know of its parent's logging, in order to make the same records.
 
-    `named` has for each logger its level, whether it propagates, and its numbers of handlers and filters.
+    `named` has each logger that has been set up: its level, whether it propagates, and its numbers of
+    handlers and filters.
     """
 
     named: dict[str, tuple[int, bool, int, int]]

@@ -27,15 +27,22 @@ _Write: TypeAlias = tuple[str, str, str]
 # A module, and the name of one of its globals.
 _Global: TypeAlias = tuple[str, str]
 
+# The name of a context variable, where it is found if it is a global, and its value.
+_Variable: TypeAlias = tuple[str, _Global | None, object]
+
+_NOT_SET_UP: Final = logging.NOTSET, True, 0, 0
+
 _writes: Final[ContextVar[set[_Write]]] = ContextVar("nsqmesh_log_writes")
 
 
 def present_loggers() -> Loggers:
-    return Loggers(
-        {one.name: (one.level, one.propagate, len(one.handlers), len(one.filters)) for one in _all_loggers()},
-        logging.root.manager.disable,
-        getattr(warnings.showwarning, "__module__", "") == "logging",
-    )
+    named = {
+        one.name: (one.level, one.propagate, len(one.handlers), len(one.filters))
+        for one in _all_loggers()
+        if one.level or one.handlers or one.filters or not one.propagate
+    }
+    captures_warnings = getattr(warnings.showwarning, "__module__", "") == "logging"
+    return Loggers(named, logging.root.manager.disable, captures_warnings)
 
 
 def handle_in_parent(packed: bytes) -> None:
@@ -49,23 +56,27 @@ def handle_in_parent(packed: bytes) -> None:
 
 
 def _handle(
-    name: str, is_of_import: bool, writes: set[_Write], context: dict[_Global, object], packed: bytes
+    name: str, is_of_import: bool, writes: set[_Write], context: list[_Variable], packed: bytes
 ) -> None:
-    for (module, attribute), value in context.items():  # A formatter may add the job's tenant.
-        if isinstance(
-            variable := getattr(sys.modules.get(module), "__dict__", {}).get(attribute), ContextVar
-        ):
-            variable.set(value)
+    for label, place, value in context:  # A formatter may add the job's tenant.
+        variable = place and getattr(sys.modules.get(place[0]), "__dict__", {}).get(place[1])
+        # A new one serves those who search the context by name, as structlog does.
+        (variable if isinstance(variable, ContextVar) else ContextVar(label)).set(value)
     record, logger = unpack_record(packed), _nearest_logger(name)
     if is_of_import and not logger.isEnabledFor(record.levelno):  # The import may have set other levels.
         return
     if writes and type(record) is logging.LogRecord:
         record.__class__ = _Filtered
         _writes.set(writes)
-    if logger.name == name:
-        logger.handle(record)
-    else:
-        logger.callHandlers(record)
+    handle = logger.handle if logger.name == name else logger.callHandlers
+    if not record.exc_info or (error := record.exc_info[1]) is None:
+        handle(record)
+        return
+    try:
+        raise error
+    except BaseException:  # Some formatters, such as structlog's, ask sys.exc_info for it.
+        error.with_traceback(record.exc_info[2])
+        handle(record)
 
 
 class Relay:
@@ -77,8 +88,8 @@ class Relay:
     def __init__(self, pipe: int, loggers: Loggers) -> None:
         self._pipe = pipe
         self._twins: dict[int, object] | None = None  # During the import, all are twins.
-        self._variables: dict[_Global, ContextVar[object]] = {}
-        self._loggers = Loggers({}, 0, False)
+        self._globals: dict[ContextVar[object], _Global] = {}
+        self._loggers = present_loggers()
         self.follow(loggers)
         plain_handle = logging.Logger.handle
 
@@ -91,23 +102,22 @@ class Relay:
         logging.Logger.handle = handle  # type: ignore[method-assign, assignment]
 
     def end_import(self) -> None:
-        self._twins, self._variables = {}, dict(_global_variables())
+        self._twins, self._globals = {}, dict(_global_variables())
         for logger in _all_loggers():
             logger.disabled = False
             for handler in logger.handlers:
                 self._twins |= {id(one): one for one in (handler, *handler.filters)}
             self._twins |= {id(one): one for one in logger.filters}
-        loggers, self._loggers = self._loggers, Loggers({}, -1, False)
+        loggers, self._loggers = self._loggers, present_loggers()
         self.follow(loggers)
 
     def follow(self, loggers: Loggers) -> None:
         """Take over what has changed in the parent."""
         before, self._loggers = self._loggers, loggers
-        for name, settings in loggers.named.items():
-            level, propagates, handlers, _ = settings
-            is_needed = settings != (0, True, 0, 0) or name in logging.root.manager.loggerDict
-            if settings == before.named.get(name) or not (is_needed or name == "root"):
-                continue  # A library may want to make its logger itself, with a class of its own.
+        for name in loggers.named.keys() | before.named.keys():
+            level, propagates, handlers, _ = settings = loggers.named.get(name, _NOT_SET_UP)
+            if settings == before.named.get(name):
+                continue
             logger = logging.getLogger(name)
             logger.propagate = propagates
             if logger.level != level:
@@ -128,8 +138,7 @@ class Relay:
         handlers = list(_handlers_of(logger))
         twins = [one for one in handlers if self._is_twin(one)]
         own = [one for one in handlers if not self._is_twin(one)]
-        settings = self._loggers.named.get(logger.name)
-        if settings and settings[3] > sum(map(self._is_twin, logger.filters)):
+        if self._loggers.named.get(logger.name, _NOT_SET_UP)[3] > sum(map(self._is_twin, logger.filters)):
             own = []  # They would get what a filter of the main script has not seen.
         writes: set[_Write] = set()
         for check in logger.filters:
@@ -161,10 +170,8 @@ class Relay:
             if isinstance(verdict, logging.LogRecord) and not self._is_twin(check):
                 record = verdict
         record.exc_info = error  # One handler's filter must not take it from the others.
-        now = copy_context()
-        context = {
-            name: now[one] for name, one in self._variables.items() if one in now and _is_plain(now[one])
-        }
+        variables = copy_context().items()
+        context = [(one.name, self._globals.get(one), value) for one, value in variables if _is_plain(value)]
         with suppress(Exception):  # The parent is gone, or the interpreter nearly is.
             packed = pickle.dumps((logger.name, self._twins is None, writes, context, pack_record(record)))
             _log_pipe.write(self._pipe, packed)
@@ -208,13 +215,13 @@ def _apply(check: Any, record: logging.LogRecord, writes: set[_Write]) -> object
             record.__class__ = logging.LogRecord  # type: ignore[assignment]
 
 
-def _global_variables() -> Iterator[tuple[_Global, ContextVar[object]]]:
+def _global_variables() -> Iterator[tuple[ContextVar[object], _Global]]:
     """Only a name in a module can tell the parent which of its context variables is meant."""
     for module_name, module in sys.modules.copy().items():
         if type(module) is ModuleType:  # A look at a lazy one would load it.
             for name, value in vars(module).copy().items():
                 if type(value) is ContextVar:
-                    yield (module_name, name), value
+                    yield value, (module_name, name)
 
 
 def _is_plain(value: Any, depth: int = 3) -> bool:

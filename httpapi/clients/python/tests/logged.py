@@ -35,7 +35,8 @@ def mask_secrets(record):
 
 class WithTenant(logging.Formatter):
     def format(self, record):
-        return f"{tenant.get()} {super().format(record)}"
+        bound = [value for one, value in contextvars.copy_context().items() if one.name == "bound"]
+        return f"{tenant.get()} {bound} {super().format(record)}"
 
 
 setup = os.environ.get("SETUP")
@@ -79,8 +80,7 @@ class Rows:
 
 class Scratch:
     def __del__(self):
-        if not IS_CHILD:
-            note("removed")
+        """This could remove a folder, so the parent must have no copy."""
 
     def __repr__(self):
         return "<scratch>"
@@ -105,6 +105,7 @@ def warns():
 
 def knows_its_context():
     tenant.set("acme")
+    contextvars.ContextVar("bound").set(17)
     request.user = "ann"
     secrets.append("hunter2")
     log.warning("hunter2 and swordfish")

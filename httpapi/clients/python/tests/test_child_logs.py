@@ -86,7 +86,7 @@ def test_an_import_that_sets_logging_up_again_changes_nothing(lines_of, setup, l
 
 def test_filters_and_formatters_see_the_context_of_the_job(lines_of):
     lines = lines_of(["knows_its_context"], "logged.secrets.append('swordfish')", "context")
-    assert lines == ["acme ann [ann] *** and ***"]
+    assert lines == ["acme [17] ann [ann] *** and ***"]
 
 
 def test_captured_warnings_are_masked(lines_of):
@@ -129,12 +129,16 @@ def test_values_keep_their_types_or_else_their_texts(records, notes, monkeypatch
     assert (first.funcName, first.process) == ("has_odd_values", *notes.pids("children"))
     texts = ["7 items", "{'event': 'paid'}", "<rows> <scratch> thing", "deep", "x" * 300_000]
     assert [record.getMessage() for record in others] == texts and others[1].msg == {"event": "paid"}
-    assert notes("loaded") == notes("removed") == [] and "this_job_alone" not in sys.modules
+    assert all(isinstance(argument, str) for argument in others[2].args)
+    assert not notes("loaded") and "this_job_alone" not in sys.modules
     assert others[-1].name == "shop.job17" and "shop.job17" not in logging.root.manager.loggerDict
 
 
-def test_an_exception_keeps_its_class_causes_and_frames(records, caplog):
+def test_an_exception_keeps_its_class_causes_and_frames(records, caplog, add_filter):
+    handled = []
+    add_filter(lambda _: handled.append(sys.exc_info()) or True)
     (record,) = records("logs_errors")
+    assert handled == [record.exc_info]
     assert type(record.exc_info[1].__cause__) is KeyError
     for text in '{}["sku"]', "direct cause", "handlers.Awkward: gateway said 502", "in logs_errors":
         assert text in caplog.text

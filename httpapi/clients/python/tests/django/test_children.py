@@ -14,7 +14,7 @@ from shop import tasks
 APPS = {"INSTALLED_APPS": ["shop", "extra", "nsqmesh.django"]}
 
 EXTRA = """
-import os, sys, time
+import logging, os, sys, time
 from api import task, task_finished
 from nsqmesh.django import retries
 
@@ -29,6 +29,11 @@ def crash_when_told():
     while not os.path.exists("crash"):
         time.sleep(0.01)
     os.abort()
+
+@task
+def charge():
+    logging.getLogger("extra").info("charged")
+    open("charged", "w").close()
 
 if "-c" in sys.orig_argv and os.path.exists("hang"):
     print("importing\\n", end="", flush=True)
@@ -73,6 +78,19 @@ def test_a_child_writes_results_and_sends_signals(project, start):
         output.count, ("finished SUCCESSFUL", "finished FAILED", "is SUCCESSFUL", "failed in attempt")
     )
     assert list(counts) == [1] * 4
+
+
+def test_a_task_logs_once_although_its_child_applies_logging_again(project, start):
+    logging = {
+        "version": 1,
+        "formatters": {"own": {"format": "%(message)s by %(funcName)s"}},
+        "handlers": {"out": {"class": "logging.StreamHandler", "formatter": "own"}},
+        "loggers": {"extra": {"handlers": ["out"], "level": "INFO"}},
+    }
+    project.publish({"task": "extra.tasks.charge"})
+    worker = start(LOGGING=logging)
+    wait((project.folder / "charged").exists)
+    assert [line for line in stop(worker).splitlines() if "charged" in line] == ["charged by charge"]
 
 
 def test_the_parent_records_a_crash_by_the_retries_of_its_task(project, start):
