@@ -91,7 +91,16 @@ class Relay:
         self._globals: dict[ContextVar[object], _Global] = {}
         self._loggers = present_loggers()
         self.follow(loggers)
-        plain_handle = logging.Logger.handle
+        manager = logging.root.manager
+        plain_handle, plain_get = logging.Logger.handle, manager.getLogger
+
+        def get(name: str) -> logging.Logger:
+            """A logger is set up only once it is asked for, as a library may give it a class of its own."""
+            new = [one for one in _lineage_of(name) if one not in manager.loggerDict]
+            logger = plain_get(name)
+            for one in self._loggers.named.keys() & new:
+                self._set_up(plain_get(one))
+            return logger
 
         def handle(logger: logging.Logger, record: logging.LogRecord) -> None:
             if logger.parent or logger is logging.root:
@@ -100,6 +109,7 @@ class Relay:
                 plain_handle(logger, record)
 
         logging.Logger.handle = handle  # type: ignore[method-assign, assignment]
+        manager.getLogger = get  # type: ignore[method-assign]
 
     def end_import(self) -> None:
         self._twins, self._globals = {}, dict(_global_variables())
@@ -115,21 +125,20 @@ class Relay:
         """Take over what has changed in the parent."""
         before, self._loggers = self._loggers, loggers
         for name in loggers.named.keys() | before.named.keys():
-            level, propagates, handlers, _ = settings = loggers.named.get(name, _NOT_SET_UP)
-            if settings == before.named.get(name):
-                continue
-            logger = logging.getLogger(name)
-            logger.propagate = propagates
-            if logger.level != level:
-                logger.setLevel(level)
-            if handlers and not any(map(self._is_twin, logger.handlers)):
-                logger.addHandler(twin := logging.NullHandler())  # So basicConfig does nothing, as there.
-                if self._twins is not None:
-                    self._twins[id(twin)] = twin
+            is_in_use = name == logging.root.name or name in logging.root.manager.loggerDict
+            if is_in_use and loggers.named.get(name) != before.named.get(name):
+                self._set_up(logging.getLogger(name))
         if loggers.disabled_level != before.disabled_level:
             logging.disable(loggers.disabled_level)
         if loggers.captures_warnings != before.captures_warnings:
             logging.captureWarnings(loggers.captures_warnings)
+
+    def _set_up(self, logger: logging.Logger) -> None:
+        level, logger.propagate, handlers, _ = self._loggers.named.get(logger.name, _NOT_SET_UP)
+        logger.setLevel(level)
+        if handlers and self._twins is not None and not any(map(self._is_twin, logger.handlers)):
+            logger.addHandler(twin := logging.NullHandler())  # So a job's basicConfig does nothing, as there.
+            self._twins[id(twin)] = twin
 
     def _is_twin(self, thing: object) -> bool:
         return self._twins is None or id(thing) in self._twins
@@ -244,8 +253,13 @@ def _handlers_of(logger: logging.Logger | None) -> Iterator[logging.Handler]:
 
 def _nearest_logger(name: str) -> logging.Logger:
     """A logger lives for good, so jobs that each name their own must not fill the parent with them."""
-    while name:
-        if isinstance(logger := logging.root.manager.loggerDict.get(name), logging.Logger):
+    for one in _lineage_of(name):
+        if isinstance(logger := logging.root.manager.loggerDict.get(one), logging.Logger):
             return logger
-        name = name.rpartition(".")[0]
     return logging.root
+
+
+def _lineage_of(name: str) -> Iterator[str]:
+    while name:
+        yield name
+        name = name.rpartition(".")[0]

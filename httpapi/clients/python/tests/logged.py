@@ -99,6 +99,16 @@ def informs():
     log.info("billed")
 
 
+def uses_libraries():
+    class Chatty(logging.Logger):
+        def chat(self):
+            self.info("chatting")
+
+    logging.getLogger("tool.part").info("working")
+    logging.setLoggerClass(Chatty)
+    logging.getLogger("library").chat()
+
+
 def warns():
     warnings.warn("card 4111 expires", stacklevel=1)
 

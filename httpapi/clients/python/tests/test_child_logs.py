@@ -89,6 +89,12 @@ def test_filters_and_formatters_see_the_context_of_the_job(lines_of):
     assert lines == ["acme [17] ann [ann] *** and ***"]
 
 
+def test_a_logger_that_a_job_makes_keeps_its_class_and_gets_its_level(lines_of):
+    script = "logging.basicConfig(format='%(message)s')\n"
+    script += "for name in 'tool', 'library': logging.getLogger(name).setLevel('INFO')"
+    assert lines_of(["uses_libraries"], script) == ["working", "chatting"]
+
+
 def test_captured_warnings_are_masked(lines_of):
     script = "logging.basicConfig(); logging.captureWarnings(True); logging.root.handlers[0].addFilter(mask)"
     text = "".join(lines_of(["warns"], script))
