@@ -136,7 +136,7 @@ func lacksJobIDs(s *MeshState) (list []Alert) {
 	} {
 		fields := s.missingFields(c.setting)
 		for _, topic := range slices.Sorted(maps.Keys(fields)) {
-			if !s.storesJobIDs(topic) {
+			if !s.mixesJobs(topic) {
 				text := fmt.Sprintf("no recent body has an id for %s=%s, so those jobs %s", c.setting, fields[topic], c.effect)
 				list = append(list, Alert{Topic: topic, Text: text})
 			}
@@ -145,16 +145,17 @@ func lacksJobIDs(s *MeshState) (list []Alert) {
 	return list
 }
 
-func (s *MeshState) storesJobIDs(topic string) bool {
+// mixesJobs reports whether some jobs of a topic have ids. Those may be the ticks of a schedule, of which none waits now.
+func (s *MeshState) mixesJobs(topic string) bool {
 	t := s.topic(topic)
-	return t != nil && t.JobIDs > 0
+	return t != nil && (t.JobIDs > 0 || t.Schedule != nil)
 }
 
 // jobIDNotes returns a note for each field of replace or unique that only the older jobs of some topics have.
 func (s *MeshState) jobIDNotes(setting, effect string) (notes []string) {
 	byField := map[string][]string{}
 	for topic, field := range s.missingFields(setting) {
-		if s.storesJobIDs(topic) {
+		if s.mixesJobs(topic) {
 			byField[field] = withNames(byField[field], topic)
 		}
 	}

@@ -30,6 +30,8 @@ func TestCommandsSayWhatTheyDoToJobs(t *testing.T) {
 	o.setPolicy("t", "replace=/ID")
 	o.publish(0, "t", "order", 20)
 	o.await(1, "no recent body has an id for replace=/ID", "status", "--strict")
+	o.says(0, "", "policy", "change", "t", "schedule=@yearly") // its ticks may be the jobs with ids
+	o.await(0, "no recent body in the topic t has an id for replace=/ID", "status")
 }
 
 func TestDeadLetterCommandsMatchOnlyALettersOwnFields(t *testing.T) {

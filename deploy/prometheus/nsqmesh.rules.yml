@@ -451,7 +451,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.topic }}/{{ $labels.channel }} dropped {{ $value | humanize }} messages: {{ $labels.reason }}"
-          description: "They were too old, the queue was full, or they reached max-attempts without a dead-letter topic."
+          description: "They were too old, the queue was full, or they were given up under dead-letter-topic=off."
           runbook_url: https://github.com/nsqmesh/nsqmesh/blob/main/docs/runbook.md#messages-are-dropped
       # Letters wait in the topic itself or in its channels. Each channel has all of them, so only the deepest counts.
       - alert: NsqmeshDeadLetters

@@ -22,6 +22,11 @@ export class Job {
      * there it is false.
      */
     lastAttempt: boolean;
+    /**
+     * The last error of a dead letter in a list of jobs, where `attempts` counts those that it had. It is
+     * empty for any other job.
+     */
+    error: string;
     /** When the message was published. */
     timestamp: Date;
     /**

@@ -111,7 +111,7 @@ def test_a_last_crash_is_announced_although_results_are_out_of_reach(project, st
     project.publish({"task": "extra.tasks.crash_when_told", "id": "a" * 32})
     worker = start()
     assert "began\n" in iter(worker.stdout.readline, "")
-    proxy.faults["/find"] = lambda exchange: exchange.respond(429, b"")
+    proxy.faults["/find"] = lambda exchange: exchange.respond(429, b'{"message": "LIMIT_REACHED"}')
     (project.folder / "crash").touch()
     project.await_letters()
     assert "finished FAILED" in stop(worker)
