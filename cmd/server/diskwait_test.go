@@ -40,7 +40,7 @@ func TestOverviewNotesAPublisherThatWaitsForTheDisk(t *testing.T) {
 		noError(t, err)
 		answer.Body.Close()
 	}
-	post("/policy/change?pattern=orders", `{"durability":"fsync"}`)
+	post("/policy/change?pattern=orders", `{"durability":"fsync","alert-depth":"0"}`) // it needs no channel
 	var overview admin.Overview
 	testkit.Wait(t, "the note", func() bool {
 		for range 40 {

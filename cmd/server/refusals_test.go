@@ -148,7 +148,7 @@ func TestBothProtocolsExplainARefusedDelayAlike(t *testing.T) {
 	n := startNode(t, nil)
 	at := n.Addresses().HTTP
 	mustPost(t, "", at+"/policy/set?pattern=*", `{"message-ttl":"1m"}`)
-	for _, delay := range []string{"86400000", "120000", "30s", "-1"} {
+	for _, delay := range []string{"31708800000", "120000", "30s", "-1"} { // the first is 367 days
 		web, wire := "web"+delay, "wire"+delay
 		mustPost(t, "", at+"/topic/create?topic="+wire, "")
 		call(t, "", "POST", at+"/pub?topic="+web+"&defer="+delay, "x")
