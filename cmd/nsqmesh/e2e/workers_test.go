@@ -345,7 +345,7 @@ func (d *badDay) workOff(event string) {
 		}
 		return c.FinishCount+c.Lost.Total() == c.MessageCount
 	})
-	if got := d.node.topic("orders_dead").Depth; got != d.bad {
+	if got := d.node.topic("nsqmesh_dead").Depth; got != d.bad {
 		d.t.Fatalf("after %s there are %d dead letters, want %d", event, got, d.bad)
 	}
 	for _, order := range d.good {

@@ -34,7 +34,7 @@ func (r rules) settingsOf(topic string) (all Settings) {
 		}
 		maps.Copy(all, r[pattern])
 	}
-	maps.DeleteFunc(all, func(_, value string) bool { return value == "off" })
+	maps.DeleteFunc(all, func(name, value string) bool { return value == "off" && name != "dead-letter-topic" }) // which has a default
 	return all
 }
 

@@ -109,7 +109,7 @@ func (w *world) consumeAll(Step) {
 		var owed []string
 		w.tell(func(m *model.Model) { owed = m.Owed() })
 		counts, complete := w.counts()
-		if counts[[2]string{model.DefaultLetters, ""}].Waiting > 0 {
+		if counts[[2]string{model.DefaultLetters, ""}].InTopic > 0 {
 			consumeLetters()
 			w.tell(func(m *model.Model) { m.MoveLetters(lastDeadTopic) })
 			w.everywhere(stepf("move topic=%s", model.DefaultLetters), "POST /topic/waiting/move", "to", lastDeadTopic)

@@ -176,7 +176,7 @@ var controls = map[string][]control{
 	"Where the storage shows": {
 		{"gives them copies, and keeps the messages", ignoring("POST /policy/set"), "lost|survey",
 			"mesh; policy durability=disk; wait; consume channel=peek#ephemeral answer=ignore; publish; close"},
-		{"`max-defer`, if it is set", ignoring("POST /policy/set"), "limit", "mesh; policy durability=disk max-defer=2s; create; wait for=6s; publish defer=8s"},
+		{"`max-defer`; without it, 366 days over HTTP", ignoring("POST /policy/set"), "limit", "mesh; policy durability=disk max-defer=2s; create; wait for=6s; publish defer=8s"},
 	},
 	otherPages: {
 		{"channels and pauses outlive the group", seeded.SkipEcho, missing + "|paused", "channels-and-pauses-outlive-the-catalog-group"},
