@@ -9,11 +9,11 @@ import traceback
 from contextlib import suppress
 from dataclasses import replace
 from threading import Event
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from ._failures import Failure
 from ._stacks import Place, traceback_at
-from ._traces import causes_of
+from ._traces import causes_of, whole_trace
 
 HEADER_BYTES: Final = 8
 
@@ -31,20 +31,12 @@ def pack(message: object) -> bytes:
     return len(body).to_bytes(HEADER_BYTES) + body
 
 
-class Loggers(NamedTuple):
-    """What a child must know of its parent's logging, in order to make the same records.
+class LogSettings(NamedTuple):
+    """What a child must know of its parent's logging, in order to make the same records."""
 
-    `named` has each logger that has been set up: its level, whether it propagates, and its numbers of
-    handlers and filters.
-    """
-
-    named: dict[str, tuple[int, bool, int, int]]
-    disabled_level: int
+    root_level: int
+    levels: dict[str, int]
     captures_warnings: bool
-
-
-# A job's number, its fields, and the parent's loggers if those have changed.
-Order: TypeAlias = tuple[int, dict[str, Any], Loggers | None]
 
 
 class Greeting(NamedTuple):
@@ -52,7 +44,7 @@ class Greeting(NamedTuple):
 
     argv: list[str]
     pickled_handler: bytes
-    loggers: Loggers
+    logs: LogSettings
     measures_memory: bool
 
 
@@ -73,16 +65,6 @@ class Cause(NamedTuple):
     notes: list[str]
     places: list[Place]
 
-    def kind(self, base: type[BaseException]) -> type[BaseException]:
-        """Return a class with the name of the exception's, which this process may not have."""
-        return type(self.name, (base,), {"__module__": self.module})
-
-    def dress(self, error: BaseException) -> BaseException:
-        """Give an exception these notes and frames."""
-        if self.notes:
-            vars(error)["__notes__"] = self.notes
-        return error.with_traceback(traceback_at(self.places))
-
 
 class Report(NamedTuple):
     """A failure whose exception is described, from its innermost cause on. A framework sends it to decide."""
@@ -91,12 +73,7 @@ class Report(NamedTuple):
     causes: list[Cause]
 
     def failure(self) -> Failure:
-        """Its error has the names, texts and frames of the child's, for the parent's log and for Sentry."""
-        error = None
-        for cause in self.causes:
-            inner, error = error, cause.dress(cause.kind(Exception)(cause.text))
-            error.__cause__ = inner
-        return replace(self.without_error, error=error or Exception())
+        return replace(self.without_error, error=error_from(self.causes) or Exception())
 
 
 class Ended(NamedTuple):
@@ -114,17 +91,34 @@ class Ended(NamedTuple):
 
 
 def report_of(failure: Failure) -> Report:
-    causes = [failure.error]
+    return Report(replace(failure, error=Exception()), described_chain(failure.error))
+
+
+def described_chain(error: BaseException) -> list[Cause]:
+    causes = [error]
     with suppress(Exception):
-        causes = causes_of(failure.error)[-_MAX_CAUSES:]
-    return Report(replace(failure, error=Exception()), list(map(described, causes)))
+        causes = causes_of(error)[-_MAX_CAUSES:]
+    return list(map(_described, causes))
 
 
-def described(error: Any) -> Cause:
+def error_from(causes: list[Cause]) -> Exception | None:
+    """It has the names, texts and frames of the child's, for the parent's log and for Sentry."""
+    error = None
+    for cause in causes:
+        inner, error = error, type(cause.name, (Exception,), {"__module__": cause.module})(cause.text)
+        error.__cause__, error.__traceback__ = inner, traceback_at(cause.places)
+        if cause.notes:
+            error.__notes__ = cause.notes
+    return error
+
+
+def _described(error: Any) -> Cause:
     text, notes = "", []
     with suppress(Exception):  # Its class may be broken in any way.
         text = str(error)[:_MAX_TEXT]
         notes = [str(note)[:_MAX_TEXT] for note in vars(error).get("__notes__", ())]
+        if isinstance(error, BaseExceptionGroup):  # Its first member counts as its cause.
+            notes += (whole_trace(one).decode() for one in error.exceptions[1:_MAX_CAUSES])
     places = [
         Place(frame.f_code.co_filename, line or 0, frame.f_code.co_name, str(frame.f_globals.get("__name__")))
         for frame, line in traceback.walk_tb(error.__traceback__)

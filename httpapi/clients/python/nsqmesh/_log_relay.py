@@ -1,262 +1,155 @@
-"""Lets a child process log through its parent, so that its lines are those that a thread would write.
-
-The parent has imported the handler's module too. So the log handlers and filters that this import makes in a
-child are *twins* of the parent's, but lack what the main script has added. A twin handler writes nothing.
-What a job adds later is the child's own, and works there.
-"""
+"""Lets a child process log through its parent. Only the parent's log handlers write."""
 
 import logging
 import pickle
 import sys
 import traceback
 import warnings
+from collections import OrderedDict, defaultdict
 from collections.abc import Iterator
 from contextlib import suppress
-from contextvars import ContextVar, copy_context
-from types import ModuleType
-from typing import Any, Final, TypeAlias
+from contextvars import Context, ContextVar, copy_context
+from decimal import Decimal
+from functools import lru_cache
+from numbers import Integral, Real
+from types import ModuleType, NoneType
+from typing import Any, Final
 from uuid import UUID
 
 from . import _log_pipe
-from ._link import Loggers
-from ._log_record import pack_record, unpack_record
+from ._link import Cause, LogSettings, described_chain, error_from
 
-# The module and function of a filter, and the field of a record that it has set.
-_Write: TypeAlias = tuple[str, str, str]
+_PLAIN: Final = frozenset({str, bytes, int, float, bool, NoneType, Decimal, UUID})
 
-# A module, and the name of one of its globals.
-_Global: TypeAlias = tuple[str, str]
+# The fields of a record that are the arguments of its factory.
+_ARGUMENTS: Final = "name levelno pathname lineno msg args exc_info funcName stack_info"
 
-# The name of a context variable, where it is found if it is a global, and its value.
-_Variable: TypeAlias = tuple[str, _Global | None, object]
-
-_NOT_SET_UP: Final = logging.NOTSET, True, 0, 0
-
-_writes: Final[ContextVar[set[_Write]]] = ContextVar("nsqmesh_log_writes")
+_loggers: Final = logging.root.manager.loggerDict
 
 
-def present_loggers() -> Loggers:
-    named = {
-        one.name: (one.level, one.propagate, len(one.handlers), len(one.filters))
-        for one in _all_loggers()
-        if one.level or one.handlers or one.filters or not one.propagate
-    }
-    captures_warnings = getattr(warnings.showwarning, "__module__", "") == "logging"
-    return Loggers(named, logging.root.manager.disable, captures_warnings)
+def log_settings() -> LogSettings:
+    levels = {name: level for name, one in _loggers.copy().items() if (level := getattr(one, "level", 0))}
+    return LogSettings(logging.root.level, levels, warnings.showwarning.__module__ == "logging")
 
 
-def handle_in_parent(packed: bytes) -> None:
-    """It raises nothing, because the child would block once nobody reads its records."""
+def send_records(pipe: int, settings: LogSettings) -> None:
+    """Take over a child's logging. A QueueHandler would not do: an import may remove it, or add others."""
+
+    def level_of(logger: logging.Logger) -> int:
+        """Calling getLogger to set levels would deny a library its own class of loggers."""
+        for name in _lineage_of(logger.name):
+            if level := settings.levels.get(name) or getattr(_loggers.get(name), "level", 0):
+                return level
+        return settings.root_level
+
+    def send(logger: logging.Logger, record: logging.LogRecord) -> None:
+        if verdict := logger.filter(record):  # A module that only jobs import may mask too.
+            with suppress(OSError):  # The parent is gone.
+                _log_pipe.write(pipe, _pack(verdict if isinstance(verdict, logging.LogRecord) else record))
+
+    logging.Logger.getEffectiveLevel = level_of  # type: ignore[method-assign, assignment]
+    logging.Logger.handle = send  # type: ignore[method-assign, assignment]
+    logging.captureWarnings(settings.captures_warnings)
+
+
+def reset_loggers() -> None:
+    """Undo what the handler's import has done. It has done the same in the parent, where that holds."""
+    for logger in logging.root, *_loggers.copy().values():
+        if isinstance(logger, logging.Logger):
+            logger.disabled, logger.filters = False, []
+
+
+def handle_records(pipe: int) -> None:
+    """Log what a child sends, until it is gone. This goes on after any error, or the child would block."""
+    for packed in _log_pipe.read(pipe):
+        try:
+            Context().run(_handle, *pickle.loads(packed))
+        except BaseException as error:
+            with suppress(Exception):  # The error's text might have what a filter should have masked.
+                frames = "".join(traceback.format_tb(error.__traceback__))
+                sys.stderr.write(f"nsqmesh: a child's log record has raised {type(error).__name__}\n{frames}")
+
+
+def _pack(record: logging.LogRecord) -> bytes:
+    fields = {name: _plain(value) for name, value in vars(record).items() if name != "exc_info"}
     try:
-        copy_context().run(_handle, *pickle.loads(packed))
-    except BaseException as error:
-        with suppress(Exception):  # The error's text might have what the filter should have masked.
-            frames = "".join(traceback.format_tb(error.__traceback__))
-            sys.stderr.write(f"nsqmesh: logging a child's record has raised {type(error).__name__}\n{frames}")
+        fields["args"] and str(fields["msg"]) % fields["args"]
+    except Exception:  # The format needs an object that has become a text.
+        with suppress(Exception):  # Or it is wrong, which the parent's handlers report.
+            fields["msg"], fields["args"] = record.getMessage(), ()
+    error = record.exc_info[1] if record.exc_info else None
+    context = [(one.name, _places_of(one), value) for one, value in copy_context().items() if _is_flat(value)]
+    return pickle.dumps((fields, [] if error is None else described_chain(error), context))
 
 
-def _handle(
-    name: str, is_of_import: bool, writes: set[_Write], context: list[_Variable], packed: bytes
-) -> None:
-    for label, place, value in context:  # A formatter may add the job's tenant.
-        variable = place and getattr(sys.modules.get(place[0]), "__dict__", {}).get(place[1])
-        # A new one serves those who search the context by name, as structlog does.
-        (variable if isinstance(variable, ContextVar) else ContextVar(label)).set(value)
-    record, logger = unpack_record(packed), _nearest_logger(name)
-    if is_of_import and not logger.isEnabledFor(record.levelno):  # The import may have set other levels.
+def _handle(fields: dict[str, Any], causes: list[Cause], context: list[Any]) -> None:
+    # A logger lives for good, so jobs that each name their own must not fill the parent with them.
+    known = map(_loggers.get, _lineage_of(fields["name"]))
+    logger = next((one for one in known if isinstance(one, logging.Logger)), logging.root)
+    if fields["levelno"] < max(logger.getEffectiveLevel(), logger.manager.disable + 1):
         return
-    if writes and type(record) is logging.LogRecord:
-        record.__class__ = _Filtered
-        _writes.set(writes)
-    handle = logger.handle if logger.name == name else logger.callHandlers
-    if not record.exc_info or (error := record.exc_info[1]) is None:
+    for label, places, value in context:  # A filter or a formatter may add the job's id.
+        found = (getattr(sys.modules.get(module), name, None) for module, name in places)
+        # A new one serves those who search the context by name, as structlog does.
+        next((one for one in found if isinstance(one, ContextVar)), ContextVar(label)).set(value)
+    if isinstance(fields["args"], dict):  # A record unwraps a single mapping.
+        fields["args"] = (fields["args"],)
+    error = error_from(causes)
+    trace = error.__traceback__ if error else None
+    fields["exc_info"] = error and (type(error), error, trace)
+    record = logging.getLogRecordFactory()(*map(fields.pop, _ARGUMENTS.split()))  # A factory may mask too.
+    vars(record).update(fields)
+    handle = logger.handle if logger.name == record.name else logger.callHandlers
+    if error is None:
         handle(record)
         return
     try:
         raise error
-    except BaseException:  # Some formatters, such as structlog's, ask sys.exc_info for it.
-        error.with_traceback(record.exc_info[2])
+    except Exception:  # Some formatters, such as structlog's, ask sys.exc_info for the traceback.
+        error.__traceback__ = trace
         handle(record)
 
 
-class Relay:
-    """Takes over the loggers of a child.
+class _Text(str):
+    """Stands in for an object, under both %s and %r."""
 
-    It replaces `Logger.handle`, because an import could remove a log handler, or add others beside it.
-    """
+    shown = ""
 
-    def __init__(self, pipe: int, loggers: Loggers) -> None:
-        self._pipe = pipe
-        self._twins: dict[int, object] | None = None  # During the import, all are twins.
-        self._globals: dict[ContextVar[object], _Global] = {}
-        self._loggers = present_loggers()
-        self.follow(loggers)
-        manager = logging.root.manager
-        plain_handle, plain_get = logging.Logger.handle, manager.getLogger
-
-        def get(name: str) -> logging.Logger:
-            """A logger is set up only once it is asked for, as a library may give it a class of its own."""
-            new = [one for one in _lineage_of(name) if one not in manager.loggerDict]
-            logger = plain_get(name)
-            for one in self._loggers.named.keys() & new:
-                self._set_up(plain_get(one))
-            return logger
-
-        def handle(logger: logging.Logger, record: logging.LogRecord) -> None:
-            if logger.parent or logger is logging.root:
-                self._handle(logger, record)
-            else:  # It was made without getLogger, so the parent's cannot be found.
-                plain_handle(logger, record)
-
-        logging.Logger.handle = handle  # type: ignore[method-assign, assignment]
-        manager.getLogger = get  # type: ignore[method-assign]
-
-    def end_import(self) -> None:
-        self._twins, self._globals = {}, dict(_global_variables())
-        for logger in _all_loggers():
-            logger.disabled = False
-            for handler in logger.handlers:
-                self._twins |= {id(one): one for one in (handler, *handler.filters)}
-            self._twins |= {id(one): one for one in logger.filters}
-        loggers, self._loggers = self._loggers, present_loggers()
-        self.follow(loggers)
-
-    def follow(self, loggers: Loggers) -> None:
-        """Take over what has changed in the parent."""
-        before, self._loggers = self._loggers, loggers
-        for name in loggers.named.keys() | before.named.keys():
-            is_in_use = name == logging.root.name or name in logging.root.manager.loggerDict
-            if is_in_use and loggers.named.get(name) != before.named.get(name):
-                self._set_up(logging.getLogger(name))
-        if loggers.disabled_level != before.disabled_level:
-            logging.disable(loggers.disabled_level)
-        if loggers.captures_warnings != before.captures_warnings:
-            logging.captureWarnings(loggers.captures_warnings)
-
-    def _set_up(self, logger: logging.Logger) -> None:
-        level, logger.propagate, handlers, _ = self._loggers.named.get(logger.name, _NOT_SET_UP)
-        logger.setLevel(level)
-        if handlers and self._twins is not None and not any(map(self._is_twin, logger.handlers)):
-            logger.addHandler(twin := logging.NullHandler())  # So a job's basicConfig does nothing, as there.
-            self._twins[id(twin)] = twin
-
-    def _is_twin(self, thing: object) -> bool:
-        return self._twins is None or id(thing) in self._twins
-
-    def _handle(self, logger: logging.Logger, record: logging.LogRecord) -> None:
-        handlers = list(_handlers_of(logger))
-        twins = [one for one in handlers if self._is_twin(one)]
-        own = [one for one in handlers if not self._is_twin(one)]
-        if self._loggers.named.get(logger.name, _NOT_SET_UP)[3] > sum(map(self._is_twin, logger.filters)):
-            own = []  # They would get what a filter of the main script has not seen.
-        writes: set[_Write] = set()
-        for check in logger.filters:
-            if isinstance(verdict := _apply(check, record, writes), logging.LogRecord):
-                record = record if self._is_twin(check) and not own else verdict
-            elif not verdict and not self._is_twin(check):
-                return
-            elif not verdict:
-                own = []
-        if twins or not own:
-            self._send(logger, record, twins, writes)
-        for handler in own:
-            if record.levelno >= handler.level:
-                handler.handle(record)
-
-    def _send(
-        self,
-        logger: logging.Logger,
-        record: logging.LogRecord,
-        twins: list[logging.Handler],
-        writes: set[_Write],
-    ) -> None:
-        """Twin filters run here too, where they see the job's context. The parent's decide on drops."""
-        error = record.exc_info
-        for check in (one for twin in twins if record.levelno >= twin.level for one in twin.filters):
-            verdict = _apply(check, record, writes)
-            if not (verdict or self._is_twin(check)):
-                return
-            if isinstance(verdict, logging.LogRecord) and not self._is_twin(check):
-                record = verdict
-        record.exc_info = error  # One handler's filter must not take it from the others.
-        variables = copy_context().items()
-        context = [(one.name, self._globals.get(one), value) for one, value in variables if _is_plain(value)]
-        with suppress(Exception):  # The parent is gone, or the interpreter nearly is.
-            packed = pickle.dumps((logger.name, self._twins is None, writes, context, pack_record(record)))
-            _log_pipe.write(self._pipe, packed)
+    def __repr__(self) -> str:
+        return self.shown
 
 
-class _Noting(logging.LogRecord):
-    """Notes in a child which filter adds a field or changes the message."""
-
-    def __setattr__(self, name: str, value: object) -> None:
-        if name == "msg" or not hasattr(self, name):
-            _writes.get(set()).add(_write_of(name))
-        super().__setattr__(name, value)
-
-
-class _Filtered(logging.LogRecord):
-    """Keeps a filter in the parent from repeating what its twin has done, now without the job's context.
-
-    It may still mask the message, as it may know other secrets.
-    """
-
-    def __setattr__(self, name: str, value: object) -> None:
-        is_repeated = _write_of(name) in _writes.get(())
-        if not is_repeated or (name == "msg" and str(self.msg) not in str(value)):
-            super().__setattr__(name, value)
-
-
-def _write_of(field: str) -> _Write:
-    setter = sys._getframe(2)
-    return str(setter.f_globals.get("__name__")), setter.f_code.co_qualname, field
+def _plain(value: Any, outer: tuple[int, ...] = ()) -> Any:
+    """Return what the parent can unpickle without any import. Containers stay, as filters mask by key."""
+    if type(value) in _PLAIN:
+        return value
+    if id(value) in outer or len(outer) > 20:
+        return "..."
+    outer += (id(value),)
+    with suppress(Exception):  # Its class may be broken in any way, or another thread is changing it.
+        if type(value) in (dict, OrderedDict, defaultdict):  # Another class may hide secrets in its text.
+            return {_plain(key, outer): _plain(part, outer) for key, part in value.items()}
+        if type(value) in (list, tuple, set):
+            return type(value)(_plain(part, outer) for part in value)
+        if isinstance(value, Real):
+            return int(value) if isinstance(value, Integral) else float(value)
+        text = _Text(value)
+        text.shown = repr(value)
+        return text
+    return object.__repr__(value)
 
 
-def _apply(check: Any, record: logging.LogRecord, writes: set[_Write]) -> object:
-    token = _writes.set(writes)
-    if type(record) is logging.LogRecord:
-        record.__class__ = _Noting
-    try:
-        return getattr(check, "filter", check)(record)
-    finally:
-        _writes.reset(token)
-        if type(record) is _Noting:
-            record.__class__ = logging.LogRecord  # type: ignore[assignment]
+def _is_flat(value: object) -> bool:
+    return _PLAIN.issuperset(map(type, [*value, *value.values()] if type(value) is dict else [value]))
 
 
-def _global_variables() -> Iterator[tuple[ContextVar[object], _Global]]:
+@lru_cache(maxsize=1000)
+def _places_of(variable: ContextVar[object]) -> list[tuple[str, str]]:
     """Only a name in a module can tell the parent which of its context variables is meant."""
-    for module_name, module in sys.modules.copy().items():
-        if type(module) is ModuleType:  # A look at a lazy one would load it.
-            for name, value in vars(module).copy().items():
-                if type(value) is ContextVar:
-                    yield value, (module_name, name)
-
-
-def _is_plain(value: Any, depth: int = 3) -> bool:
-    if depth and type(value) in (dict, list, tuple) and len(value) <= 100:
-        parts = list(value.items() if type(value) is dict else value)
-        return all(_is_plain(part, depth - 1) for part in parts)
-    return type(value) in (str, int, float, bool, type(None), UUID)
-
-
-def _all_loggers() -> list[logging.Logger]:
-    named = logging.root.manager.loggerDict.copy().values()
-    return [logging.root, *(one for one in named if isinstance(one, logging.Logger))]
-
-
-def _handlers_of(logger: logging.Logger | None) -> Iterator[logging.Handler]:
-    while logger:
-        yield from logger.handlers
-        logger = logger.parent if logger.propagate else None
-
-
-def _nearest_logger(name: str) -> logging.Logger:
-    """A logger lives for good, so jobs that each name their own must not fill the parent with them."""
-    for one in _lineage_of(name):
-        if isinstance(logger := logging.root.manager.loggerDict.get(one), logging.Logger):
-            return logger
-    return logging.root
+    modules = ((name, one) for name, one in sys.modules.copy().items() if type(one) is ModuleType)
+    return [
+        (name, key) for name, one in modules for key, value in vars(one).copy().items() if value is variable
+    ]
 
 
 def _lineage_of(name: str) -> Iterator[str]:

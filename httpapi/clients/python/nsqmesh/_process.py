@@ -9,16 +9,17 @@ import subprocess
 import sys
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
+from threading import Thread
 from time import monotonic, sleep
 from typing import Any, Final
 
-from . import _child, _log_pipe
+from . import _child
 from . import _log as log
 from ._delivery import Delivery
 from ._failures import SIGNALLED, Failure, failure_of
 from ._framework import Fate
-from ._link import HEADER_BYTES, Ended, Greeting, Loggers, Notice, Order, Report, pack
-from ._log_relay import handle_in_parent, present_loggers
+from ._link import HEADER_BYTES, Ended, Greeting, Notice, Report, pack
+from ._log_relay import handle_records
 from ._programs import kill_group, kill_programs, names_of_programs, programs_of
 from ._stacks import Place, traceback_at
 from ._version import VERSION
@@ -39,9 +40,6 @@ _VANISH_TIME: Final = 1
 
 # The seconds in which programs may follow a child that has exited, as many do once their input has ended.
 _FOLLOW_TIME: Final = 0.5
-
-# The seconds for which the answer to an interrupted job waits until its log records are handled.
-_LOG_TIME: Final = 0.3
 
 _IMPORT_WARNING_INTERVAL: Final = 60
 
@@ -79,7 +77,6 @@ class Process:
     def __init__(self, command: list[str], is_closed: Callable[[], bool]) -> None:
         self.jobs, self.megabytes = 0, 0.0
         self.is_spent, self.wear = False, ""
-        self._loggers: Loggers | None = None
         self._is_closed = is_closed
         self._unsent, self._received = memoryview(b""), bytearray()
         self._has_left_input = False
@@ -97,8 +94,15 @@ class Process:
                 os.set_blocking(descriptor, False)
             _lifelines.update((self._notices, our_lifeline))
             ours.callback(_lifelines.difference_update, (self._notices, our_lifeline))
-            self._logs, logs = _log_pipe.open_pipe(handle_in_parent)
+            records, logs = os.pipe()
             theirs.callback(os.close, logs)
+            # It has a thread of its own, so that a slow log handler cannot hold up a time limit.
+            self._logs = Thread(target=handle_records, args=(records,), name="nsqmesh log relay", daemon=True)
+            try:
+                self._logs.start()
+            except RuntimeError:
+                os.close(records)
+                raise
             passed = far.fileno(), notices, lifeline, stacks, logs
             self._popen = subprocess.Popen(
                 [*command, *map(str, passed)],
@@ -122,13 +126,10 @@ class Process:
                 log.warning("process %s is still importing its handler, and takes no job", self._popen.pid)
                 warn_at += _IMPORT_WARNING_INTERVAL
 
-        self._loggers = greeting.loggers
         try:
             ended: Ended = self._exchange(greeting, warn)
         except _Gone:
             raise self._bury("while it was starting") from None
-        finally:
-            self._await_logs(EXIT_TIME)
         if ended.report:
             cause = ended.report.failure().error
             text = f"a process cannot import the handler: {type(cause).__name__}: {cause}"
@@ -142,7 +143,7 @@ class Process:
         """
         self.jobs += 1
         self._raise_at = None
-        request: object = self._order_for(delivery)
+        request: object = self.jobs, {name: getattr(delivery.job, name) for name in _JOB_FIELDS}
         has_spoken = False
         try:
             while isinstance(reply := self._exchange(request, lambda: self._watch(delivery)), Report):
@@ -165,10 +166,6 @@ class Process:
         except Exception as error:  # The handler has written into the link.
             self._bury()
             return failure_of(error)
-        finally:  # As on a thread, a job's lines come before its answer, unless it must end.
-            self._logs.catch_up(lambda: delivery.state != "running" or self._is_closed())
-            if delivery.state != "running":
-                self._await_logs(_LOG_TIME)
 
     def has_exited(self) -> bool:
         return self._popen.poll() is not None
@@ -189,7 +186,7 @@ class Process:
 
     def end(self) -> list[str]:
         """Let the child run its exit handlers, and then kill what is left. Return the names of that."""
-        closed_deadline, names = monotonic() + EXIT_TIME + 1, []
+        names = []
         if self._open:
             with suppress(OSError):
                 self._link.shutdown(socket.SHUT_WR)  # A fork of this process may have the socket too.
@@ -200,9 +197,11 @@ class Process:
                 names.append("its own threads or exit handlers")
             names += names_of_programs(self._popen.pid)
             self.kill()
-        self._logs.catch_up(lambda: self._is_closed() and monotonic() > closed_deadline)
-        self._logs.await_end(_FOLLOW_TIME)
         return names
+
+    def await_logs(self) -> None:
+        """Wait for the last records of a child that is gone. A fork that has survived may never end them."""
+        self._logs.join(EXIT_TIME)
 
     def kill(self) -> None:
         """Kill the child and all that it has started in its session, and wait until they are gone."""
@@ -219,15 +218,6 @@ class Process:
     def _kill_programs(self) -> None:
         """None may run beside the job's retry. Later jobs might miss one, so they get a new child."""
         self.is_spent |= _wait_while(lambda: kill_programs(self._popen.pid), _VANISH_TIME)
-
-    def _order_for(self, delivery: Delivery) -> Order:
-        before, self._loggers = self._loggers, present_loggers()
-        fields = {name: getattr(delivery.job, name) for name in _JOB_FIELDS}
-        return self.jobs, fields, None if self._loggers == before else self._loggers
-
-    def _await_logs(self, seconds: float) -> None:
-        deadline = monotonic() + seconds
-        self._logs.catch_up(lambda: monotonic() > deadline)
 
     def _exchange(self, message: object, each_tick: Callable[[], None]) -> Any:
         """Send a message, and return the child's next one. Raises _Gone."""

@@ -21,7 +21,7 @@ from ._failures import Failure
 from ._framework import Death, Fate, Framework
 from ._handlers import Handler, check_handler, is_async
 from ._link import Greeting
-from ._log_relay import present_loggers
+from ._log_relay import log_settings
 from ._places import Places
 from ._process import EXIT_TIME, NotBegun, Process, command_for_children
 
@@ -59,9 +59,7 @@ class Processes:
         check_handler(handler)
         if is_async(handler):
             raise TypeError(_child.NEEDS_PLAIN_HANDLER)
-        self._greeting = Greeting(
-            list(sys.argv), _pickled(handler), present_loggers(), recycle_mb is not None
-        )
+        self._greeting = Greeting(list(sys.argv), _pickled(handler), log_settings(), recycle_mb is not None)
         self._command = command_for_children()
         self._framework = handler if isinstance(handler, Framework) else None
         self._label = label
@@ -138,16 +136,19 @@ class Processes:
         child = None
         try:
             child = Process(self._command, self._closed.is_set)
-            child.greet(self._greeting._replace(loggers=present_loggers()))
+            child.greet(self._greeting._replace(logs=log_settings()))
         except Exception as error:
             if child:
                 child.kill()
+                child.await_logs()
             self._report_failed_start(error)
             return None
         return child
 
     def _end(self, child: Process) -> None:
-        if names := child.end():
+        names = child.end()
+        child.await_logs()
+        if names:
             line = "the end of a process of %s has killed programs that were still running: %s"
             log.warning(line, self._label, ", ".join(sorted(set(names))))
 

@@ -7,11 +7,13 @@ import signal
 import sys
 import threading
 from contextlib import suppress
-from typing import Final
+from functools import lru_cache
+from select import POLLNVAL, poll  # gevent replaces the module's own.
+from typing import Any, Final
 
 from ._traces import causes_of
 
-# A child that cannot open this many files gets no further job.
+# A child that holds one of this many highest descriptors gets no further job.
 _SPARE_DESCRIPTORS: Final = 8
 
 _TIMERS: Final = signal.ITIMER_REAL, signal.ITIMER_VIRTUAL, signal.ITIMER_PROF
@@ -26,8 +28,7 @@ class Wear:
     not undone, because a module that it has imported may rely on that. Only a new process is surely right.
     """
 
-    def __init__(self, descriptor: int) -> None:
-        self._descriptor = descriptor
+    def __init__(self) -> None:
         self._umask = 0o077
         self.begin_job()
 
@@ -56,17 +57,13 @@ class Wear:
         return ""
 
     def of_any_job(self) -> str:
-        """Many libraries report a lack of descriptors as another error, so this tries some."""
-        taken = []
-        try:
-            for _ in range(_SPARE_DESCRIPTORS):
-                taken.append(os.dup(self._descriptor))
-        except OSError:
-            return _NO_DESCRIPTORS
-        finally:
-            for descriptor in taken:
-                os.close(descriptor)
-        return ""
+        """Many libraries report a lack of descriptors as another error, so this looks at the last ones.
+
+        The system gives those out only when all others are taken.
+        """
+        last = _last_descriptors(resource.getrlimit(resource.RLIMIT_NOFILE)[0])
+        closed = [events for _, events in last.poll(0)].count(POLLNVAL)
+        return "" if closed == _SPARE_DESCRIPTORS else _NO_DESCRIPTORS
 
     def stop_alarms(self) -> bool:
         """Report whether one was pending. A periodic one from before the job, as of a profiler, goes on."""
@@ -92,6 +89,14 @@ class Wear:
             "umask": umask,
             "standard streams": (sys.stdin, sys.stdout, sys.stderr),
         }
+
+
+@lru_cache(maxsize=1)
+def _last_descriptors(limit: int) -> Any:
+    end, watched = limit if 0 <= limit < 2**31 else 2**31, poll()  # The limit may be infinite.
+    for descriptor in range(end)[-_SPARE_DESCRIPTORS:]:
+        watched.register(descriptor, 0)
+    return watched
 
 
 def megabytes() -> float:

@@ -248,6 +248,12 @@ def leaks_descriptors(_):
             os.open(os.devnull, os.O_RDONLY)
 
 
+def leaks_all_but_a_few(job):
+    leaks_descriptors(job)
+    for descriptor in 30, 56, 63:
+        os.close(descriptor)
+
+
 def lacks_descriptors(_):
     raise Reject("no file") from OSError(errno.EMFILE, "Too many open files")
 

@@ -1,6 +1,7 @@
 """Handlers that log, in a module that sets logging up on import as $SETUP says."""
 
 import atexit
+import collections
 import contextvars
 import ctypes
 import dataclasses
@@ -17,19 +18,15 @@ from handlers import IS_CHILD, Awkward, exists, note
 
 log = logging.getLogger("shop")
 tenant = contextvars.ContextVar("tenant", default="nobody")
-request = threading.local()
-secrets = []
 
 
-def add_context(record):
-    record.user = getattr(request, "user", "-")
-    record.msg = f"[{record.user}] {record.msg}"
+def add_tenant(record):
+    record.tenant = tenant.get()
     return True
 
 
-def mask_secrets(record):
-    for secret in secrets:
-        record.msg = record.msg.replace(secret, "***")
+def add_prefix(record):
+    record.msg = f"<{tenant.get()}> {record.msg}"
     return True
 
 
@@ -52,8 +49,14 @@ elif setup == "dict":
     )
 elif setup == "context":
     logging.basicConfig(stream=sys.stdout)
-    logging.root.handlers[0].filters += add_context, mask_secrets
-    logging.root.handlers[0].setFormatter(WithTenant("%(user)s %(message)s"))
+    log.addFilter(add_prefix)
+    logging.root.handlers[0].addFilter(add_tenant)
+    logging.root.handlers[0].setFormatter(WithTenant("%(tenant)s %(message)s"))
+elif setup == "disabling" and IS_CHILD:
+    logging.config.dictConfig({"version": 1})
+elif setup == "broken" and IS_CHILD:
+    log.warning("no database")
+    raise ImportError
 if IS_CHILD and setup in ("basic", "dict"):
     log.debug("chatter")
     log.warning("importing 4111")
@@ -65,25 +68,14 @@ class Card:
     number: str
 
 
-class Rows:
-    """Is lazy, as a QuerySet is."""
-
-    def __iter__(self):
-        return iter(())
-
-    def __getstate__(self):
-        note("loaded")
-
+class Vault(dict):
     def __repr__(self):
-        return "<rows>"
+        return "<vault>"
 
 
-class Scratch:
-    def __del__(self):
-        """This could remove a folder, so the parent must have no copy."""
-
-    def __repr__(self):
-        return "<scratch>"
+class Broken:
+    def __str__(self):
+        raise ValueError
 
 
 def handle(job):
@@ -93,10 +85,6 @@ def handle(job):
 def charges():
     log.debug("chatter")
     log.warning("charged %s", 4111)
-
-
-def informs():
-    log.info("billed")
 
 
 def uses_libraries():
@@ -116,9 +104,9 @@ def warns():
 def knows_its_context():
     tenant.set("acme")
     contextvars.ContextVar("bound").set(17)
-    request.user = "ann"
-    secrets.append("hunter2")
-    log.warning("hunter2 and swordfish")
+    log.warning("billed")
+    tenant.set(threading.Lock())
+    log.warning("unknown")
 
 
 def sets_logging_up():
@@ -126,29 +114,36 @@ def sets_logging_up():
     log.warning("charged %s", 4111)
 
 
-def keeps_a_file():
-    log.addHandler(file := logging.FileHandler(os.path.join(os.environ["NOTES"], "file")))
+def adds_a_filter():
     log.addFilter(lambda record: record.msg != "dropped")
+    logging.getLogger("shop.quiet").setLevel("ERROR")
+    logging.getLogger("shop.quiet").warning("chatter")
     log.warning("dropped")
     log.warning("kept")
-    file.close()
 
 
-def has_odd_values():
+def has_a_password():
     class Number(int):
         pass
 
-    import this_job_alone
+    log.warning("%s %r %d %.1f", "hunter2", Card("1"), Number(7), decimal.Decimal("1.25"))
+    log.warning("%(password)s", collections.OrderedDict(password="hunter2"))
+    log.warning("%s %s", Vault(password="hunter2"), 1)
 
-    nested = []
+
+def has_odd_values():
+    class Amount:
+        def __float__(self):
+            return 1.5
+
+    nested, circle = [], []
     for _ in range(100_000):
         nested = [nested]
+    circle += [circle] * 100
     extra = {"card": Card("4111"), "lock": threading.Lock(), "tags": {"a": [1, lambda: 0]}}
-    log.warning("%(sum).1f by %(card)r", {"sum": decimal.Decimal("1.25"), "card": Card("4111")}, extra=extra)
-    log.warning("%d items", Number(7))
+    log.warning("%.1f", Amount(), extra=extra)
     log.warning({"event": "paid"})
-    log.warning("%s %r %s", Rows(), Scratch(), this_job_alone.Thing())
-    log.warning("deep", extra={"nested": nested})
+    log.warning("deep", extra={"nested": nested, "circle": circle, "broken": Broken()})
     logging.getLogger("shop.job17").warning("x" * 300_000)
 
 

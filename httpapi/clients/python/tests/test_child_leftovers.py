@@ -58,7 +58,9 @@ def test_what_a_finished_job_has_changed_stays_after_a_failure(shares, monkeypat
     assert shares("changes", "reject") == [3]
 
 
-@pytest.mark.parametrize(("job", "finishes"), [("leaks_descriptors", 2), ("lacks_descriptors", 1)])
+@pytest.mark.parametrize(
+    ("job", "finishes"), [("leaks_descriptors", 2), ("leaks_all_but_a_few", 2), ("lacks_descriptors", 1)]
+)
 def test_a_child_without_descriptors_is_replaced(shares, queue, job, finishes):
     assert (shares(job, recycle_mb=500), queue.count("finish")) == ([1, 1], finishes)
 

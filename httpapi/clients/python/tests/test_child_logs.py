@@ -7,7 +7,6 @@ import sys
 import threading
 import time
 from collections import Counter
-from decimal import Decimal
 from pathlib import Path
 
 import logged
@@ -48,12 +47,13 @@ def lines_of(queue, monkeypatch):
 
 @pytest.fixture
 def records(mesh, queue, caplog):
-    """Runs a job, and returns its records as soon as it is finished."""
+    """Runs a job, and returns its records once the worker has stopped."""
 
     def run(job):
         queue.put(job)
         mesh.work(queue.topic, "c", logged.handle, processes=1)
         queue.await_count("finish", 1)
+        mesh.close()
         return [record for record in caplog.records if record.name.startswith("shop")]
 
     return run
@@ -85,8 +85,20 @@ def test_an_import_that_sets_logging_up_again_changes_nothing(lines_of, setup, l
 
 
 def test_filters_and_formatters_see_the_context_of_the_job(lines_of):
-    lines = lines_of(["knows_its_context"], "logged.secrets.append('swordfish')", "context")
-    assert lines == ["acme [17] ann [ann] *** and ***"]
+    lines = lines_of(["knows_its_context"], "", "context")
+    assert lines == ["acme [17] acme <acme> billed", "nobody [17] nobody <nobody> unknown"]
+
+
+def test_a_logger_that_only_the_import_of_a_child_disables_still_logs(lines_of):
+    assert lines_of(["charges"], "", "disabling") == ["charged 4111"]
+
+
+def test_the_lines_of_an_import_that_fails_arrive(mesh, queue, caplog, monkeypatch, add_filter):
+    monkeypatch.setenv("SETUP", "broken")
+    add_filter(lambda _: time.sleep(0.3) or True)
+    with pytest.raises(ChildProcessError):
+        mesh.work(queue.topic, "c", logged.handle, processes=1)
+    assert caplog.messages == ["no database"]
 
 
 def test_a_logger_that_a_job_makes_keeps_its_class_and_gets_its_level(lines_of):
@@ -104,7 +116,7 @@ def test_captured_warnings_are_masked(lines_of):
 @pytest.mark.parametrize(
     ("script", "line"),
     [
-        ("", "own charged 4111"),
+        ("", "charged 4111"),
         ("logging.basicConfig(format='main %(message)s')", "main charged 4111"),
         ("logged.log.addFilter(mask)", "charged ****"),
     ],
@@ -113,40 +125,45 @@ def test_a_job_that_sets_logging_up_doubles_and_bypasses_nothing(lines_of, scrip
     assert lines_of(["sets_logging_up"], script) == [line]
 
 
-def test_a_job_may_add_a_log_handler_and_a_filter(records, notes):
-    assert [record.msg for record in records("keeps_a_file")] == ["kept"]
-    assert notes("file") == [["kept"]]
+def test_a_job_may_drop_records_by_a_filter_or_a_level(records):
+    assert [record.msg for record in records("adds_a_filter")] == ["kept"]
 
 
-def test_a_new_level_holds_from_the_next_job_on(records, queue, caplog):
-    assert records("informs") == []
-    caplog.set_level("INFO", "shop")
-    queue.put("informs")
-    queue.await_count("finish", 2)
-    assert caplog.messages == ["billed"]
+@pytest.mark.parametrize("change", ["logged.log.setLevel('ERROR')", "logging.disable('WARNING')"])
+def test_a_level_that_the_parent_raises_later_holds(lines_of, change):
+    script = f"logged.log.addFilter(lambda _: {change} or True)"
+    assert lines_of(["charges", "charges"], script) == ["charged 4111"]
 
 
-def test_values_keep_their_types_or_else_their_texts(records, notes, monkeypatch):
-    (notes.folder / "this_job_alone.py").write_text("class Thing:\n def __str__(self): return 'thing'")
-    monkeypatch.syspath_prepend(notes.folder)
+def test_a_filter_may_mask_by_arguments(records, add_filter):
+    def mask(record):
+        if isinstance(record.args, dict):
+            record.args["password"] = "***"
+        else:
+            record.args = tuple("***" if one == "hunter2" else one for one in record.args)
+        return True
+
+    add_filter(mask)
+    texts = [one.getMessage() for one in records("has_a_password")]
+    assert texts == ["*** Card(number='1') 7 1.2", "***", "<vault> 1"]
+
+
+def test_values_that_are_not_plain_arrive_as_texts(records, notes):
     first, *others = records("has_odd_values")
-    assert first.args == {"sum": Decimal("1.25"), "card": logged.Card("4111")}
-    assert (first.card, first.tags["a"][0], "lock" in first.lock) == (logged.Card("4111"), 1, True)
+    assert (first.card, first.tags["a"][0], "lock" in first.lock) == ("Card(number='4111')", 1, True)
     assert (first.funcName, first.process) == ("has_odd_values", *notes.pids("children"))
-    texts = ["7 items", "{'event': 'paid'}", "<rows> <scratch> thing", "deep", "x" * 300_000]
-    assert [record.getMessage() for record in others] == texts and others[1].msg == {"event": "paid"}
-    assert all(isinstance(argument, str) for argument in others[2].args)
-    assert not notes("loaded") and "this_job_alone" not in sys.modules
+    texts = ["1.5", "{'event': 'paid'}", "deep", "x" * 300_000]
+    assert [one.getMessage() for one in (first, *others)] == texts and others[0].msg == {"event": "paid"}
     assert others[-1].name == "shop.job17" and "shop.job17" not in logging.root.manager.loggerDict
 
 
-def test_an_exception_keeps_its_class_causes_and_frames(records, caplog, add_filter):
+def test_an_exception_keeps_its_name_members_and_frames(records, caplog, add_filter):
     handled = []
     add_filter(lambda _: handled.append(sys.exc_info()) or True)
     (record,) = records("logs_errors")
     assert handled == [record.exc_info]
-    assert type(record.exc_info[1].__cause__) is KeyError
-    for text in '{}["sku"]', "direct cause", "handlers.Awkward: gateway said 502", "in logs_errors":
+    assert record.exc_info[0].__name__ == "ExceptionGroup"
+    for text in '{}["sku"]', "KeyError: 'sku'", "handlers.Awkward: gateway said 502", "in logs_errors":
         assert text in caplog.text
 
 
@@ -156,13 +173,13 @@ def test_records_of_threads_and_forks_arrive_whole(records):
     }
 
 
-def test_the_lines_before_a_crash_precede_its_own_despite_a_slow_filter(mesh, queue, caplog, add_filter):
+def test_the_lines_before_a_crash_arrive_despite_a_slow_filter(mesh, queue, caplog, add_filter):
     add_filter(lambda _: time.sleep(0.01) or True)
     queue.put("crashes")
     mesh.work(queue.topic, "c", logged.handle, processes=1)
     queue.await_error()
-    assert caplog.messages[:50] == [f"step {number}" for number in range(50)]
-    assert "failed in attempt 1" in caplog.messages[50]
+    mesh.close()
+    assert [line for line in caplog.messages if line.startswith("step")] == [f"step {n}" for n in range(50)]
 
 
 def test_a_filter_that_hangs_holds_up_no_time_limit(mesh, queue, notes, limit_once_ready, add_filter):

@@ -16,6 +16,7 @@ APPS = {"INSTALLED_APPS": ["shop", "extra", "nsqmesh.django"]}
 EXTRA = """
 import logging, os, sys, time
 from api import task, task_finished
+from ids import request_id
 from nsqmesh.django import retries
 
 @task
@@ -32,6 +33,7 @@ def crash_when_told():
 
 @task
 def charge():
+    request_id.set("r-17")
     logging.getLogger("extra").info("charged")
     open("charged", "w").close()
 
@@ -47,12 +49,24 @@ def finished(task_result, **_):
 task_finished.connect(finished)
 """
 
+IDS = """
+import contextvars, logging
+
+request_id = contextvars.ContextVar("request_id", default="-")
+
+class AddId(logging.Filter):
+    def filter(self, record):
+        record.request_id = request_id.get()
+        return True
+"""
+
 
 @pytest.fixture
 def start(project):
     """Starts a worker with one child, a receiver that prints, and a task that crashes."""
     (project.folder / "extra").mkdir()
     (project.folder / "extra/tasks.py").write_text(EXTRA)
+    (project.folder / "ids.py").write_text(IDS)
     return lambda *words, **settings: project.start_process(
         "default", "--processes=1", *words, **APPS, **settings
     )
@@ -80,17 +94,18 @@ def test_a_child_writes_results_and_sends_signals(project, start):
     assert list(counts) == [1] * 4
 
 
-def test_a_task_logs_once_although_its_child_applies_logging_again(project, start):
+def test_a_task_logs_once_with_its_id_although_its_child_applies_logging_again(project, start):
     logging = {
         "version": 1,
-        "formatters": {"own": {"format": "%(message)s by %(funcName)s"}},
-        "handlers": {"out": {"class": "logging.StreamHandler", "formatter": "own"}},
+        "filters": {"id": {"()": "ids.AddId"}},
+        "formatters": {"own": {"format": "%(request_id)s %(message)s by %(funcName)s"}},
+        "handlers": {"out": {"class": "logging.StreamHandler", "formatter": "own", "filters": ["id"]}},
         "loggers": {"extra": {"handlers": ["out"], "level": "INFO"}},
     }
     project.publish({"task": "extra.tasks.charge"})
     worker = start(LOGGING=logging)
     wait((project.folder / "charged").exists)
-    assert [line for line in stop(worker).splitlines() if "charged" in line] == ["charged by charge"]
+    assert [line for line in stop(worker).splitlines() if "charged" in line] == ["r-17 charged by charge"]
 
 
 def test_the_parent_records_a_crash_by_the_retries_of_its_task(project, start):
@@ -117,11 +132,13 @@ def test_a_last_crash_is_announced_although_results_are_out_of_reach(project, st
     assert "finished FAILED" in stop(worker)
 
 
-def test_a_child_has_found_a_working_node_before_it_is_ready(project, start, refusing):
+def test_a_child_finds_a_working_node_before_its_first_task(project, start, refusing):
     project.configure(results=True, nodes=[refusing, project.node.address])
     worker = start()
     before_start = itertools.takewhile(lambda line: "Running" not in line, iter(worker.stdout.readline, ""))
-    assert sum("failed over" in line for line in before_start) == 2  # in the parent, and in the child
+    output = "".join(before_start)
+    worker.terminate()
+    assert (output + worker.stdout.read()).count("failed over") == 2  # in the parent, and in the child
 
 
 def test_a_stop_does_not_wait_for_an_import(project, start):
