@@ -20,9 +20,17 @@ const LettersWithheld = "dead letters from channels to which you lack the right 
 // if it is no dead letter or that is unknown. In the default dead-letter topic it may then be anybody's.
 func (u User) mayRead(topic string, l *api.Letter) bool {
 	if l == nil {
-		return topic != policy.DefaultDeadLetters || u.May(access.Need{Rights: access.Consume})
+		return topic != policy.DefaultDeadLetters || u.May(access.Everywhere(access.Consume)...)
 	}
 	return u.May(access.Need{Rights: access.Consume, Topic: l.Topic, Channel: l.Channel})
+}
+
+// TopicToSearch returns the topic by which whoever has found a message can find it again.
+func TopicToSearch(m *api.FoundMessage) string {
+	if m.Topic == policy.DefaultDeadLetters && m.Letter != nil {
+		return m.Letter.Topic
+	}
+	return m.Topic
 }
 
 // NeedsOnlyOrigins reports whether the action takes letters of a topic by the rights to their origins alone.

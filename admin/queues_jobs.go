@@ -42,27 +42,24 @@ func (q *queueCall) jobs(ctx context.Context) (any, error) {
 	case next != "" && cursor == "":
 		return nil, errInvalidNext
 	}
-	holder := q
-	before, err := q.begin(ctx, LeaderWait)
-	if err == nil && state == api.Dead {
-		holder, before, err = q.beginAtLetters(ctx, before)
+	holders, err := q.holdersOf(ctx, state)
+	if err == nil {
+		err = checkReach(holders)
 	}
 	if err != nil {
 		return nil, err
 	}
-	places := digestOfPlaces(before)
-	switch why := doubtIn(before); {
-	case why != "":
-		return nil, outOfReach(why)
+	places := digestOfPlaces(holders)
+	switch {
 	case next != "" && places != firstPlaces:
 		return nil, outOfReach("jobs have moved since the first page; begin again without next")
-	case len(before.Shares) == 0:
+	case !mayHoldAny(holders):
 		return QueueJobs{Jobs: []api.ReceivedMessage{}}, nil
 	}
 
-	search, isWanted := q.searchFor(state, before)
+	search, isWanted := q.searchFor(state, holders[0].before)
 	if state == api.Dead {
-		search, isWanted = q.searchForLetters(holder)
+		search, isWanted = q.searchForLetters(holders...)
 	}
 	search.Set("max", strconv.Itoa(most))
 	search.Set("next", cursor)
@@ -70,7 +67,7 @@ func (q *queueCall) jobs(ctx context.Context) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := holder.checkStayed(ctx, before); err != nil {
+	if err := checkStayed(ctx, holders); err != nil {
 		return nil, err
 	}
 	page.Next = keepIf(page.Next != "", places+"."+page.Next)
@@ -96,19 +93,46 @@ func (q *queueCall) searchFor(state string, c *standing.Census) (url.Values, pla
 	}
 }
 
-// checkStayed returns an error if the queue's jobs have moved since a census.
-func (q *queueCall) checkStayed(ctx context.Context, before *standing.Census) error {
-	if after := q.census(ctx, 0); !standing.HaveStayed(before.Shares, after.Shares) {
-		return outOfReach("jobs have moved meanwhile")
+// holdersOf returns where the queue's jobs in a state are.
+func (q *queueCall) holdersOf(ctx context.Context, state string) ([]holder, error) {
+	if state == api.Dead {
+		return q.holdersOfLetters(ctx)
+	}
+	before, err := q.begin(ctx, LeaderWait)
+	return []holder{{q, before}}, err
+}
+
+// checkReach returns an error if a first census may not be the whole truth.
+func checkReach(holders []holder) error {
+	for _, h := range holders {
+		if why := doubtIn(h.before); why != "" {
+			return outOfReach(why)
+		}
+	}
+	return nil
+}
+
+func mayHoldAny(holders []holder) bool {
+	return slices.ContainsFunc(holders, func(h holder) bool { return len(h.before.Shares) > 0 })
+}
+
+// checkStayed returns an error if jobs have moved since the first censuses.
+func checkStayed(ctx context.Context, holders []holder) error {
+	for _, h := range holders {
+		if after := h.census(ctx, 0); !standing.HaveStayed(h.before.Shares, after.Shares) {
+			return outOfReach("jobs have moved meanwhile")
+		}
 	}
 	return nil
 }
 
 // digestOfPlaces returns a word that changes when jobs move. It is the same whichever node is asked.
-func digestOfPlaces(c *standing.Census) string {
+func digestOfPlaces(holders []holder) string {
 	sum := fnv.New64a()
-	for _, s := range c.Shares {
-		fmt.Fprintln(sum, s.NodeID, s.Mark)
+	for _, h := range holders {
+		for _, s := range h.before.Shares {
+			fmt.Fprintln(sum, s.NodeID, s.Mark)
+		}
 	}
 	return strconv.FormatUint(sum.Sum64(), 36)
 }

@@ -32,11 +32,11 @@ type originCheck struct {
 // since teams may share a dead-letter topic. It returns nil if nothing needs to be hidden.
 func (r *router) checkOrigins(req *http.Request, q *params, rights access.Rights) *originCheck {
 	c := &originCheck{sender: r.gate.Stranger(req), rights: rights, patterns: q.all("origin")}
-	everywhere := access.Need{Rights: rights}
-	if !c.sender.May(everywhere) { // her credentials matter only if anonymous rights do not suffice
+	everywhere := access.Everywhere(rights)
+	if !c.sender.May(everywhere...) { // her credentials matter only if anonymous rights do not suffice
 		c.sender, _, _ = r.gate.Caller(req) // the gate has admitted her
 	}
-	if c.sender.May(everywhere) && len(c.patterns) == 0 {
+	if c.sender.May(everywhere...) && len(c.patterns) == 0 {
 		return nil
 	}
 	return c
@@ -57,9 +57,9 @@ func (c *originCheck) withholds(topic, channel string) bool {
 }
 
 // hidesUnknown reports whether a topic's messages without a known origin must be kept from the sender. In the default
-// dead-letter topic they may be anybody's letters, so they need the rights to the whole mesh.
+// dead-letter topic they may be anybody's letters, so they need the rights to every channel.
 func (c *originCheck) hidesUnknown(topic string) bool {
-	return topic == policy.DefaultDeadLetters && c.withholds("", "")
+	return topic == policy.DefaultDeadLetters && c.withholds("*", "*")
 }
 
 // hides reports whether a message of a topic is a dead letter that the sender must not get. l is its origin, or nil.

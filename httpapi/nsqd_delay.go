@@ -93,11 +93,14 @@ func (a *Nsqd) warnOfShortenedDelay(answer node.Answer, receipts []node.Receipt)
 	}
 	for _, need := range needsOf(receipts) {
 		limit := a.Node.DelayLimit(need.Topic, need.Channel, a.Limits.MaxReqTimeout)
+		if *answer.Delay > a.Limits.MaxReqTimeout && a.Node.OutlastsTTL(need.Topic, need.Channel, *answer.Delay) {
+			limit = min(limit, a.Limits.MaxReqTimeout)
+		}
 		if *answer.Delay <= limit {
 			continue
 		}
 		if suppressed, ok := a.ignoredDelays.Allow(need.Topic + "/" + need.Channel); ok {
-			a.Log.Warn("a worker's delay is beyond the limit, and may be shortened to it; see the policy setting max-defer",
+			a.Log.Warn("a worker's delay is beyond the limit, and may be shortened to it; see the policy settings max-defer and message-ttl",
 				"topic", need.Topic, "channel", need.Channel, "delay", typed.FormatDuration(*answer.Delay),
 				"limit", typed.FormatDuration(limit), "suppressed", suppressed)
 		}

@@ -20,6 +20,9 @@ func (n *Node) CreateTopic(_ context.Context, topic string) error {
 
 // CreateChannel creates a channel of a topic that is on this node. Lookups know it when this returns.
 func (n *Node) CreateChannel(_ context.Context, topic, channel string) error {
+	if err := n.policies.CheckNewChannel(topic); err != nil {
+		return err
+	}
 	return n.intents.CreateChannel(topic, channel)
 }
 

@@ -19,3 +19,10 @@ func (n *Node) DelayLimit(topic, channel string, maxReqTimeout time.Duration) ti
 	}
 	return limit
 }
+
+// OutlastsTTL reports whether a channel cuts a worker's delay to --max-req-timeout, because even a new message would
+// expire in it.
+func (n *Node) OutlastsTTL(topic, channel string, delay time.Duration) bool {
+	l := n.policies.ForChannel(topic, channel)
+	return l.MaxDefer == 0 && l.MessageTTL > 0 && delay >= l.MessageTTL
+}

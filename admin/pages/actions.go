@@ -288,6 +288,8 @@ func (p *Pages) cameFrom(v *visit, a admin.Action) string {
 		return p.Admin.LocalPath(withParams(u, "done", ""))
 	}
 	switch {
+	case a.Kind.NeedsOnlyOrigins(a.Topic): // a team may not see that topic's page
+		return p.BasePath + deadLettersPath
 	case a.Channel != "":
 		return p.channelLink(a.Topic, a.Channel)
 	case a.Topic != "":

@@ -69,7 +69,7 @@ type location struct {
 // each channel in replayable. A long body is cut unless the user asked for this id.
 func (p *Pages) foundMessage(v *visit, m api.FoundMessage, replayable []string) foundMessage {
 	body := m.Bytes()
-	which := admin.Query("topic", m.Topic, "id", m.ID)
+	which := admin.Query("topic", admin.TopicToSearch(&m), "id", m.ID)
 	f := foundMessage{
 		FoundMessage: m, Size: len(body), Preview: preview(body), Cut: len(body) > bodyShown && v.param("id") == "",
 		Link: p.BasePath + "/messages" + which, Download: p.BasePath + "/messages/body" + which,

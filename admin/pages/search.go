@@ -184,7 +184,7 @@ func (p *Pages) messageMatch(m api.FoundMessage) messageMatch {
 	return messageMatch{
 		link: link{
 			Label: name + ": " + strings.Join(mapSlice(m.Places, admin.DescribePlace), "; "),
-			Path:  p.BasePath + "/messages" + admin.Query("topic", m.Topic, "id", m.ID),
+			Path:  p.BasePath + "/messages" + admin.Query("topic", admin.TopicToSearch(&m), "id", m.ID),
 		},
 		Preview: preview(m.Bytes()), Due: soonestDue(m, time.Now()),
 	}

@@ -56,7 +56,7 @@ func TestAQueueReachesItsLettersInTheDefaultTopic(t *testing.T) {
 		if !slices.ContainsFunc(state.Alerts(), func(a admin.Alert) bool { return a.Kind == admin.DeadLetters && a.Text == "3 dead letters" }) {
 			t.Errorf("the alerts are %+v", state.Alerts())
 		}
-		first.wantQueueCall("count-letters", "topic=clicks&channel=c", "400 INVALID_TOPIC")
+		first.wantQueueCall("count-letters", "topic=clicks&channel=c", changed(0))
 		first.wantQueueCall("send-back", other, changed(0))
 		first.wantQueueCall("count-letters", plainQueue, changed(2))
 
@@ -69,7 +69,14 @@ func TestAQueueReachesItsLettersInTheDefaultTopic(t *testing.T) {
 		first.wantQueueCall("send-back", plainQueue, changed(2))
 		first.wantQueueCall("counts", plainQueue, counted(2, 0, 0, false))
 		first.wantQueueCall("counts", other, counted(0, 0, 0, false))
-		first.wantQueueCall("count-letters", ordersQueue, changed(1))
+
+		first.mustPost("/policy/set?pattern=orders", `{"dead-letter-topic":"orders_dead"}`)
+		first.reject(ordersQueue, "f")
+		if got := first.jobsOf(ordersQueue + "&state=dead"); !slices.Equal(got, []string{"c", "f"}) {
+			t.Errorf("with a topic of its own, the queue has the letters %q", got)
+		}
+		first.wantQueueCall("count-letters", ordersQueue, changed(2))
+		first.wantQueueCall("send-back", ordersQueue, changed(2))
 	})
 }
 
@@ -83,6 +90,8 @@ func TestNothingThatIsMeantForJobsStopsOrTakesDefaultLetters(t *testing.T) {
 		time.Sleep(10 * time.Minute)
 
 		n.wantAnswer("/receive?wait=0s&channel=spy&topic="+policy.DefaultDeadLetters, http.StatusBadRequest, "takes no consumers")
+		n.wantAnswer("/channel/create?channel=spy&topic="+policy.DefaultDeadLetters, http.StatusBadRequest, "no channels")
+		wantServed(t, n.lookupdAPI, "POST", "/channel/create?channel=spy&topic="+policy.DefaultDeadLetters, http.StatusBadRequest, "no channels")
 		if channels := n.broker.FindTopic(policy.DefaultDeadLetters).Channels(); len(channels) > 0 {
 			t.Errorf("a refused worker has left %d channels", len(channels))
 		}
@@ -97,6 +106,34 @@ func TestNothingThatIsMeantForJobsStopsOrTakesDefaultLetters(t *testing.T) {
 		n.decode("POST", "/definition/compare", `{"topics":{"plain":["c"]},"prune":true}`, &comparison)
 		if _, export := n.call("GET", "/definition", ""); strings.Contains(export, "nsqmesh_dead") || !strings.Contains(export, "plain") || len(comparison.Delete) > 0 {
 			t.Errorf("the export is %s, and pruning deletes %v", export, comparison.Delete)
+		}
+	})
+}
+
+func TestASidecarKeepsNoDefaultLetter(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		permanent, sidecar := m.start(1), m.start(2, func(o *Options) { o.Sidecar = true })
+		sidecar.reject(plainQueue, "a")
+		sidecar.stop()
+		time.Sleep(time.Second)
+		permanent.wantQueueCall("send-back", plainQueue, changed(1))
+	})
+}
+
+func TestARetryThatWouldOutlastItsTTLComesAfterAnHour(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		n := m.start(1)
+		n.mustPost("/policy/set?pattern=plain", `{"message-ttl":"2h"}`)
+		n.mustPost("/mpub?topic=plain", "a\nb")
+		for _, delay := range []string{"3h", "90m"} {
+			n.mustPost("/fail?delay="+delay+"&receipt="+n.receiveOne(plainQueue).Receipt, "")
+		}
+		time.Sleep(61 * time.Minute)
+		n.wantQueueCall("counts", plainQueue, counted(1, 1, 0, false))
+		if !strings.Contains(n.log.String(), "delay=3h") {
+			t.Error("the log does not name the delay that was shortened")
 		}
 	})
 }
@@ -148,8 +185,9 @@ func TestATeamReachesOnlyItsOwnDefaultLetters(t *testing.T) {
 		noError(t, json.Unmarshal([]byte(text), &got))
 		mustPost(t, m.admin, at+"/reject?receipt="+got.Messages[0].Receipt, "")
 		testkit.Wait(t, "the second node to find the letter of "+topic, func() bool {
-			_, text := call(t, m.admin, "GET", pages+"/api/v1/topics/"+policy.DefaultDeadLetters+"/messages", "")
-			return strings.Contains(text, `"topic":"`+topic+`"`)
+			_, cached := call(t, m.admin, "GET", pages+"/api/v1/topics/"+policy.DefaultDeadLetters+"/messages", "")
+			_, fresh := call(t, m.admin, "GET", pages+"/api/v1/messages"+all, "")
+			return strings.Contains(cached, `"dead_letter"`) && strings.Contains(fresh, "of "+topic)
 		})
 	}
 	wantLeft := func(after string) {
@@ -192,6 +230,16 @@ func TestATeamReachesOnlyItsOwnDefaultLetters(t *testing.T) {
 		t.Errorf("%s answers %d %s", link[1], status, text)
 	}
 
+	details := regexp.MustCompile(`href="(/messages[^"]*id=[^"]*)"`).FindAllStringSubmatch(list, -1)
+	for _, link := range details {
+		if _, text := call(t, m.team, "GET", pages+html.UnescapeString(link[1]), ""); !strings.Contains(text, "of invoices") && !strings.Contains(link[1], "hex") {
+			t.Errorf("%s answers %s", link[1], text)
+		}
+	}
+	if len(details) == 0 {
+		t.Error("her page has no link to the letter")
+	}
+
 	mustPost(t, m.team, at+"/api/v1/queue/send-back"+hers, "")
 	wantLeft("a send-back of her queue")
 	for _, kind := range []admin.Kind{admin.SendBack, admin.DropWaiting} {
@@ -207,13 +255,13 @@ func TestATeamReachesOnlyItsOwnDefaultLetters(t *testing.T) {
 
 	var reader string
 	noError(t, access.AddToken(m.file, "reader", access.Nobody, func(token string) error { reader = token; return nil },
-		grant(t, "consume", policy.DefaultDeadLetters)))
+		grant(t, "consume", policy.DefaultDeadLetters), grant(t, "consume", "*:mail")))
 	for _, target := range []string{at + "/messages/find" + all, at + "/topic/peek" + all, pages + "/api/v1/messages" + all, pages + "/api/v1/topics/nsqmesh_dead/messages"} {
 		var status int
 		var text string
 		testkit.Wait(t, "the new token at "+target, func() bool { status, text = call(t, reader, "GET", target, ""); return status == http.StatusOK })
 		if strings.Contains(text, `"id"`) {
-			t.Errorf("with the right to the default topic alone, %s shows %s", target, text)
+			t.Errorf("with rights to the default topic and to other channels, %s shows %s", target, text)
 		}
 	}
 }

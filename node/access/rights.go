@@ -151,6 +151,10 @@ func (n Need) String() string {
 	return "the right to " + n.Rights.String() + " on " + on[:min(len(on), longest)]
 }
 
+// Everywhere returns the needs of having rights to every channel of every topic. The need of the whole mesh alone is
+// also met by a grant to consume *:CHANNEL.
+func Everywhere(r Rights) []Need { return []Need{{Rights: r}, {Rights: r, Topic: "*", Channel: "*"}} }
+
 // ToManageUsers is the need of listing and changing users. Whoever adds one can give her any right.
 var ToManageUsers = Need{Rights: AllRights}
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // choice is the part of a backup that is restored. Its topics and contents have their new names, and its policies the old ones.
@@ -16,6 +17,9 @@ type choice struct {
 
 	// whole is set for a full restore, and unset if the user has named topics.
 	whole bool
+
+	// leavesLetters is set if the backup has default dead letters, which may be of the chosen topics, and they are not chosen.
+	leavesLetters bool
 
 	// newName maps the name of each chosen topic in the backup to its name in the mesh, and oldName
 	// back. Most often they are the same.
@@ -49,6 +53,7 @@ func choose(backup *Summary, wanted map[string]string) (*choice, error) {
 			return nil, fmt.Errorf("the backup has no topic %q: nsqmesh backup verify FILE lists its topics", name)
 		}
 	}
+	c.leavesLetters = backup.Contents[policy.DefaultDeadLetters] != nil && c.newName[policy.DefaultDeadLetters] == ""
 	slices.SortFunc(c.Topics, func(a, b Topic) int { return strings.Compare(a.Name, b.Name) })
 	c.addUp()
 	return c, nil

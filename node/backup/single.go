@@ -31,6 +31,9 @@ func planSingleTopics(c *choice, s *survey) (*plan, error) {
 		}
 		p.noteAdditions(t.Name, valuesOf(original.Effective(old)), s)
 	}
+	if c.leavesLetters {
+		p.note("the dead letters in %s are left out; restore that topic too, with --as if it has letters now", policy.DefaultDeadLetters)
+	}
 	return p, nil
 }
 

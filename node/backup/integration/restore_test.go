@@ -326,6 +326,9 @@ func TestDefaultDeadLettersComeBackWithTheirOriginsAndNoPolicy(t *testing.T) {
 	m.post(0, "/pub?topic=orders", "order")
 	m.consume(0, "orders", "c", func(message *nsq.Message) { message.RequeueWithoutBackoff(0) })
 	file, restored := m.awaitPlaces("nsqmesh_dead order"), startMesh(t, 1)
+	if single, err := (meddler{mesh: restored}).plan(file, topics{"orders": "orders"}); err != nil || !strings.Contains(fmt.Sprint(single.Planned().Notes), "left out") {
+		t.Errorf("a restore of the topic alone does not say that its letters are left out: %v", err)
+	}
 	restored.interrupt(file, nil, "/restore")
 	meddler{mesh: restored}.finish(file, nil)
 	restored.mustEqual(file)

@@ -215,9 +215,21 @@ func (o *Options) checkChannelCount(channels int) error {
 	return nil
 }
 
+// CheckNewChannel refuses a channel of the default dead-letter topic, because it would take the letters of all teams, and
+// its delete would drop them. A restore may bring back one that a node of release 1.2 has made.
+func (p *Store) CheckNewChannel(topic string) error {
+	if err := queue.CheckConsumable(topic); err != nil && !p.For(topic).Restoring {
+		return err
+	}
+	return nil
+}
+
 // CheckNewName applies the limits on topics and channels to a name that is created at the lookup port. That makes no
 // queue, so the broker's limits miss it, but every node keeps the name in memory.
 func (p *Store) CheckNewName(topic, channel string) error {
+	if err := p.CheckNewChannel(topic); err != nil && channel != "" {
+		return err
+	}
 	o, r := p.o, p.o.Registry
 	topics, channels := r.Count(topic)
 	if err := o.checkTopicCount(topics); err != nil && !r.Known(topic, "") {

@@ -59,6 +59,16 @@ func (s *Sender) Republish(a queue.Again, reason error) error {
 	return nil
 }
 
+// HandOverLetters stores a sidecar's unreplicated dead letters on a permanent node, and reports whether it could. No
+// consumer would fetch them, so they would keep the sidecar from ever being empty.
+func (s *Sender) HandOverLetters(a queue.Again) bool {
+	b := Batch{Topic: a.Topic, Messages: a.Messages, Safety: s.safetyOf(a.Topic)}
+	if a.Letters == nil || b.Safety.Replicated() { // those go by Republish
+		return false
+	}
+	return s.forwardOnce(&shipment{Batch: b, letters: a.Letters, kind: Moved, timeout: targetTimeout, repeatable: true}).Outcome == Stored
+}
+
 // SendsBacklog reports whether older messages of a topic wait to go to another node, from memory or from a
 // journal, so that one which is forwarded now would overtake them.
 func (s *Sender) SendsBacklog(t *queue.Topic) bool {
