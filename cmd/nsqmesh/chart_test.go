@@ -18,6 +18,9 @@ import (
 
 const chartFolder, allValues = deployFolder + "/helm/nsqmesh", "--values=" + deployFolder + "/helm/all-values.yaml"
 
+// logins is the least that the chart renders with.
+const logins = "--set=login.clients=true"
+
 func helm(t *testing.T, args ...string) (out, errOut string, err error) {
 	t.Helper()
 	if _, err := exec.LookPath("helm"); err != nil {
@@ -42,7 +45,7 @@ func renderedData(t *testing.T, template string) map[string]string {
 }
 
 func TestChartPassesLint(t *testing.T) {
-	for _, values := range []string{"--set=nodes=3", allValues} {
+	for _, values := range []string{logins, "--set=config.trusted_networks={private}", allValues} {
 		if out, errOut, err := helm(t, "lint", "--strict", chartFolder, values); err != nil {
 			t.Errorf("%s: %v: %s%s", values, err, out, errOut)
 		}
@@ -66,16 +69,22 @@ func TestChartWritesFilesThatANodeReads(t *testing.T) {
 	}
 }
 
-func TestDefaultChartHasTokensForCommandsAndBackups(t *testing.T) {
-	out, errOut, err := helm(t, "template", chartFolder, "--show-only=templates/secret.yaml")
+// secretFiles renders the chart's Secret, and returns a function that writes one of its keys into a file.
+func secretFiles(t *testing.T, values string) func(key string) string {
+	t.Helper()
+	out, errOut, err := helm(t, "template", chartFolder, values, "--show-only=templates/secret.yaml")
 	var secret struct{ Data map[string]string }
 	if err != nil || yaml.Unmarshal([]byte(out), &secret) != nil {
 		t.Fatalf("%v: %s%s", err, out, errOut)
 	}
-	file := func(key string) string {
+	return func(key string) string {
 		text, _ := base64.StdEncoding.DecodeString(secret.Data[key])
 		return tempFile(t, string(text))
 	}
+}
+
+func TestChartWithNetworksHasTokensForCommandsAndBackups(t *testing.T) {
+	file := secretFiles(t, "--set=config.trusted_networks={private}")
 	node := servertest.Start(t, func(o *server.Options) { o.AuthFile = file("users") })
 	for _, token := range []string{"token-kubectl", "token-backup"} {
 		backup := filepath.Join(t.TempDir(), "backup")
@@ -85,9 +94,68 @@ func TestDefaultChartHasTokensForCommandsAndBackups(t *testing.T) {
 	}
 }
 
+func TestChartRendersOnlyOnceItsValuesChooseLoginsOrNetworks(t *testing.T) {
+	for values, hasChosen := range map[string]bool{
+		"{}":                             false,
+		"existingSecret: mine":           false,
+		"login: {enabled: false}":        false,
+		"config: {trusted_networks: []}": false,
+		"networkPolicy: {clients: [{podSelector: {}}]}":                                      false,
+		"{login: {clients: true}, config: {auth_clients: false}}":                            false,
+		`{login: {clients: true}, extraEnv: [{name: NSQMESH_AUTH_CLIENTS, value: "false"}]}`: false,
+
+		"login: {clients: true}":                                      true,
+		"{login: {clients: true}, existingSecret: mine}":              true,
+		"config: {auth_clients: true}":                                true,
+		`extraEnv: [{name: NSQMESH_AUTH_CLIENTS, value: "true"}]`:     true,
+		"config: {trusted_networks: [10.0.0.0/8]}":                    true,
+		"config: {trusted-networks: [all]}":                           true,
+		"extraEnv: [{name: NSQMESH_TRUSTED_NETWORK, value: private}]": true,
+	} {
+		for _, upgrade := range []string{"--is-upgrade=false", "--is-upgrade=true"} {
+			_, errOut, err := helm(t, "template", chartFolder, upgrade, "--values="+tempFile(t, values))
+			namesBoth := strings.Contains(errOut, "login.clients=true") && strings.Contains(errOut, "config.trusted_networks=")
+			if hasChosen && err != nil || !hasChosen && !namesBoth {
+				t.Errorf("%s with %s: got %v: %s", values, upgrade, err, errOut)
+			}
+		}
+	}
+}
+
+func TestChartsTokenForProgramsHandlesMessagesButIsNoAdmin(t *testing.T) {
+	file := secretFiles(t, logins)
+	node := servertest.Start(t, func(o *server.Options) { o.AuthFile, o.AuthClients = file("users"), true })
+	as := func(token string, args ...string) (status int, said string) {
+		status, out, errOut := nsqmesh(append(args, "--lookupd-http-address="+node.LookupHTTP, "--token-file="+file(token))...)
+		return status, out + errOut
+	}
+	for _, args := range [][]string{{"pub", "orders", "--message=an order"}, {"tail", "-n", "1", "orders/billing"}} {
+		if status, said := as("token-programs", args...); status != 0 {
+			t.Fatalf("%q: %s", args, said)
+		}
+	}
+	change := []string{"policy", "change", "orders", "max-depth=5", "--yes"}
+	if status, said := as("token-programs", change...); status == 0 {
+		t.Errorf("a program has changed a policy: %s", said)
+	}
+	if status, said := as("token-kubectl", change...); status != 0 {
+		t.Errorf("the admin cannot change a policy: %s", said)
+	}
+}
+
+func TestChartAddsNoRightsToAnAccountNamedPrograms(t *testing.T) {
+	for _, kind := range []string{"tokens", "users"} {
+		users := secretFiles(t, logins+",login."+kind+".programs.grants={publish=orders}")("users")
+		_, out, errOut := nsqmesh("user", "list", "--file="+users)
+		if strings.Count(out, "programs") != 1 || strings.Contains(out, "operator") {
+			t.Errorf("with login.%s.programs: %s%s", kind, out, errOut)
+		}
+	}
+}
+
 func TestChartRestartsNodesOnlyForWhatTheyDoNotReload(t *testing.T) {
 	pods := func(set string) string {
-		out, errOut, err := helm(t, "template", chartFolder, "--set="+set, "--show-only=templates/statefulset.yaml")
+		out, errOut, err := helm(t, "template", chartFolder, logins, "--set="+set, "--show-only=templates/statefulset.yaml")
 		if err != nil {
 			t.Fatal(errOut)
 		}
@@ -110,7 +178,7 @@ func TestChartAddsTheStopGraceToThePodsTime(t *testing.T) {
 		"stop_grace: PT10M": 600, "stop-grace: 1500ms": 2, "stop_grace: 3600000": 3600,
 	} {
 		values := tempFile(t, timing+"\nconfig: {"+config+"}")
-		out, errOut, _ := helm(t, "template", chartFolder, "--values="+values, "--show-only=templates/statefulset.yaml")
+		out, errOut, _ := helm(t, "template", chartFolder, logins, "--values="+values, "--show-only=templates/statefulset.yaml")
 		if !strings.Contains(out, fmt.Sprintf("terminationGracePeriodSeconds: %d\n", others+seconds)) {
 			t.Errorf("%q does not add %d seconds: %s%s", config, seconds, out, errOut)
 		}
@@ -143,8 +211,8 @@ func TestAReleasedChartUsesTheImageThatIsPublished(t *testing.T) {
 			printf '## 1.2.3 - 2026-01-02\nnews\n## 1.2.2\nhistory\n' >CHANGELOG.md
 			"$0/chart" "v$1"
 			(cd dist && sha256sum *.tgz >SHA256SUMS)
-			helm template "dist/nsqmesh-$1.tgz" | grep image:
 			"$0/publish" "v$1" --preview
+			helm template "dist/nsqmesh-$1.tgz" $(grep -o -- '--set .*' dist/notes.md) | grep image:
 			cat dist/notes.md
 			! "$0/publish" v1.2.4 --preview`, scripts, version)
 		steps.Dir = t.TempDir()
@@ -179,7 +247,7 @@ func TestChartRefusesValuesThatCannotWork(t *testing.T) {
 		"login.users.admin.password=short":        "password",
 		"config.drain_timeout=1h":                 "timing.drainSeconds",
 	} {
-		if _, errOut, err := helm(t, "template", chartFolder, "--set="+set); err == nil || !strings.Contains(errOut, want) {
+		if _, errOut, err := helm(t, "template", chartFolder, logins, "--set="+set); err == nil || !strings.Contains(errOut, want) {
 			t.Errorf("%s: got %v: %s", set, err, errOut)
 		}
 	}

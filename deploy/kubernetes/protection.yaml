@@ -7,7 +7,8 @@ spec:
   selector:
     matchLabels: {app.kubernetes.io/name: nsqmesh}
 ---
-# Nodes reach each other, and pods in namespaces labelled nsqmesh-client=true reach the ports for clients. Nothing else does.
+# Nodes reach each other, and pods in namespaces labelled nsqmesh-client=true reach the ports for clients. Nothing else does,
+# if the cluster enforces network policies. If it does not, every pod can read and delete all messages, and join as a node.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata: {name: nsqmesh}

@@ -18,6 +18,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqio/go-nsq"
+
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
@@ -41,7 +43,7 @@ func TestCommandsInKubernetesDocsWork(t *testing.T) {
 		command string
 		around  func(run func() string)
 	}{
-		{" install ", c.install}, {"password-admin", c.logIn}, {"image.tag=2", c.upgrade}, {"nodes=5", c.scaleUp},
+		{" install ", c.install}, {"token-programs", c.copyToken}, {"password-admin", c.logIn}, {"image.tag=2", c.upgrade}, {"nodes=5", c.scaleUp},
 		{"--for=delete", c.scaleDown}, {" uninstall ", c.uninstall}, {"rollout status", c.plainManifests},
 	}
 	for _, line := range shellLines(string(page)) {
@@ -83,6 +85,7 @@ func waitLong(t *testing.T, what string, cond func() bool) {
 type kubernetes struct {
 	*kubelet
 	dir        string // where commands run
+	token      string // of the programs, as the page copies it to their namespace
 	endTraffic func()
 	acked      int // orders; read it after endTraffic
 	consumed   *tally
@@ -167,18 +170,64 @@ func (c *kubernetes) install(run func() string) {
 		}
 	}()
 	run()
-	c.checkZones()
+	c.checkZones(c.secret("nsqmesh", "token-prometheus"))
 	c.run("kubectl -n nsqmesh wait pdb/nsqmesh --for=jsonpath={.status.disruptionsAllowed}=1 --timeout=2m")
 	c.run("helm -n nsqmesh template all deploy/helm/nsqmesh --values deploy/helm/all-values.yaml | " +
 		"kubectl -n nsqmesh apply --dry-run=server --validate=strict --warnings-as-errors -f - -f deploy/keda")
 }
 
-// checkZones checks that three nodes are in three zones, and know theirs.
-func (c *kubernetes) checkZones() {
+// secret returns a key of the Secret "nsqmesh".
+func (c *kubernetes) secret(namespace, key string) string {
+	return c.run(fmt.Sprintf("kubectl -n %s get secret nsqmesh -o jsonpath={.data.%s} | base64 -d", namespace, key))
+}
+
+func (c *kubernetes) copyToken(run func() string) {
+	run()
+	c.token = c.secret("default", "token-programs")
+	if status, answer := request("POST", c.pod("nsqmesh-0").url(4151, "/pub?topic=orders"), strings.NewReader("0")); status != http.StatusUnauthorized {
+		c.t.Errorf("a publish without a token got %d %s", status, answer)
+	}
+}
+
+// requestAs is like request, with a token unless that is empty.
+func requestAs(token, method, address, body string) (status int, answer string) {
+	req, err := http.NewRequest(method, address, strings.NewReader(body))
+	if err != nil {
+		return 0, err.Error()
+	}
+	if token != "" {
+		req.Header.Set("Authorization", "Bearer "+token)
+	}
+	return send(req)
+}
+
+// call makes a request as a program, and fails the test unless it succeeds.
+func (c *kubernetes) call(method, address, body string) string {
+	c.t.Helper()
+	status, answer := requestAs(c.token, method, address, body)
+	if status != http.StatusOK {
+		c.t.Fatalf("%s %s: %d %s", method, address, status, answer)
+	}
+	return answer
+}
+
+// consume counts the orders of a channel, which it gets through the Service.
+func (c *kubernetes) consume(channel string, inFlight int) *tally {
+	got := newTally(maxOrders)
+	consumer := newConsumer(c.t, "orders", channel, inFlight, got.handle, func(config *nsq.Config) { config.AuthSecret = c.token })
+	if err := consumer.ConnectToNSQD(c.service(4150)); err != nil {
+		c.t.Fatal(err)
+	}
+	return got
+}
+
+// checkZones checks that three nodes are in three zones, and tell a scraper with the token theirs.
+func (c *kubernetes) checkZones(token string) {
 	zones := map[string]bool{}
 	for _, p := range c.readyPods() {
 		zones[zoneOf(p.host)] = true
-		if want := fmt.Sprintf(`region="north",zone=%q`, zoneOf(p.host)); !strings.Contains(get(c.t, p.url(4151, "/metrics")), want) {
+		_, metrics := requestAs(token, "GET", p.url(4151, "/metrics"), "")
+		if want := fmt.Sprintf(`region="north",zone=%q`, zoneOf(p.host)); !strings.Contains(metrics, want) {
 			c.t.Errorf("%s does not report %s", p.Metadata.Name, want)
 		}
 	}
@@ -240,7 +289,7 @@ func (c *kubernetes) scaleUp(run func() string) {
 	c.publishClicks()
 	for _, p := range c.readyPods() { // so that each node has replicated messages
 		waitLong(c.t, "an order on "+p.Metadata.Name, func() bool {
-			status, _ := request("POST", p.url(4151, "/pub?topic=orders"), strings.NewReader("0"))
+			status, _ := requestAs(c.token, "POST", p.url(4151, "/pub?topic=orders"), "0")
 			return status == http.StatusOK
 		})
 	}
@@ -260,11 +309,7 @@ func (c *kubernetes) scaleDown(run func() string) {
 // uninstall first checks the orders: in the channel that was consumed all along, and in the one that kept them all.
 func (c *kubernetes) uninstall(run func() string) {
 	c.endTraffic()
-	kept := newTally(maxOrders)
-	consumer := newConsumer(c.t, "orders", "audit", 1000, kept.handle)
-	if err := consumer.ConnectToNSQD(c.service(4150)); err != nil {
-		c.t.Fatal(err)
-	}
+	kept := c.consume("audit", 1000)
 	defer func() {
 		c.t.Logf("the first orders that did not come: billing %v, audit %v", c.consumed.missing(), kept.missing())
 	}()
@@ -279,7 +324,7 @@ func (c *kubernetes) uninstall(run func() string) {
 func (c *kubernetes) plainManifests(run func() string) {
 	run()
 	c.run("kubectl -n nsqmesh exec nsqmesh-0 -- nsqmesh mesh --check --expect=3 --wait=2m")
-	c.checkZones()
+	c.checkZones("")
 	c.run("kubectl auth can-i get statefulsets/nsqmesh --subresource=scale -n nsqmesh --as=system:serviceaccount:nsqmesh:" +
 		c.pod("nsqmesh-0").Spec.ServiceAccountName)
 }
@@ -291,21 +336,16 @@ const (
 
 // startTraffic publishes and consumes orders, which the page replicates, through the Service.
 func (c *kubernetes) startTraffic() {
-	first := c.pod("nsqmesh-0")
-	post(c.t, first.url(4151, "/topic/create?topic=orders"), "")
 	for _, channel := range []string{"billing", "audit"} {
-		post(c.t, first.url(4161, "/channel/create?topic=orders&channel="+channel), "")
+		c.run("kubectl -n nsqmesh exec nsqmesh-0 -- nsqmesh channel create orders/" + channel)
 	}
-	c.consumed = newTally(maxOrders)
-	if err := newConsumer(c.t, "orders", "billing", 100, c.consumed.handle).ConnectToNSQD(c.service(4150)); err != nil {
-		c.t.Fatal(err)
-	}
+	c.consumed = c.consume("billing", 100)
 	ctx, cancel := context.WithCancel(c.t.Context())
 	var publishing sync.WaitGroup
 	publish := "http://" + c.service(4151) + "/pub?topic=orders"
 	publishing.Go(func() {
 		for sleep.For(ctx, 20*time.Millisecond) {
-			if status, _ := request("POST", publish, strings.NewReader(fmt.Sprint(c.acked))); status == http.StatusOK {
+			if status, _ := requestAs(c.token, "POST", publish, fmt.Sprint(c.acked)); status == http.StatusOK {
 				c.acked++
 			}
 		}
@@ -344,14 +384,14 @@ func (c *kubernetes) service(port int) string {
 
 func (c *kubernetes) publishClicks() {
 	for _, p := range c.readyPods() {
-		post(c.t, p.url(4151, "/mpub?topic=clicks"), strings.Repeat("click\n", clicksPerPod))
+		c.call("POST", p.url(4151, "/mpub?topic=clicks"), strings.Repeat("click\n", clicksPerPod))
 		c.clicks += clicksPerPod
 	}
 }
 
 func (c *kubernetes) clicksOn(p *runningPod) (n int64) {
 	var stats struct{ Topics []api.Topic }
-	if err := json.Unmarshal([]byte(get(c.t, p.url(4151, "/stats?format=json&topic=clicks"))), &stats); err != nil {
+	if err := json.Unmarshal([]byte(c.call("GET", p.url(4151, "/stats?format=json&topic=clicks"), "")), &stats); err != nil {
 		c.t.Fatal(err)
 	}
 	for _, topic := range stats.Topics {

@@ -206,7 +206,7 @@ func newProducer(t testing.TB, address string) *nsq.Producer {
 }
 
 // newConsumer returns an unconnected consumer. It polls lookups often enough for quick tests, but without keeping the nodes busy.
-func newConsumer(t testing.TB, topic, channel string, inFlight int, handle nsq.HandlerFunc) *nsq.Consumer {
+func newConsumer(t testing.TB, topic, channel string, inFlight int, handle nsq.HandlerFunc, changes ...func(*nsq.Config)) *nsq.Consumer {
 	t.Helper()
 	cfg := clientConfig()
 	cfg.MaxInFlight = inFlight
@@ -214,6 +214,9 @@ func newConsumer(t testing.TB, topic, channel string, inFlight int, handle nsq.H
 	cfg.LookupdPollJitter = 0
 	cfg.MaxAttempts = 0
 	cfg.MaxBackoffDuration = 0
+	for _, change := range changes {
+		change(cfg)
+	}
 	c, err := nsq.NewConsumer(topic, channel, cfg)
 	if err != nil {
 		t.Fatal(err)

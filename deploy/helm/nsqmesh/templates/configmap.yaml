@@ -1,3 +1,5 @@
+{{- /* This fails until the values have chosen. */}}
+{{- $_ := include "nsqmesh.admits" . -}}
 apiVersion: v1
 kind: ConfigMap
 metadata:
