@@ -15,8 +15,10 @@ recommends: [ca-certificates, tzdata]
 contents:
   - {src: "${BINARY}", dst: /usr/bin/nsqmesh, file_info: {mode: 0755}, expand: true}
   - {src: deploy/debian/nsqmesh.service, dst: /lib/systemd/system/nsqmesh.service}
-  - {src: deploy/debian/nsqmesh.toml, dst: /etc/nsqmesh/nsqmesh.toml, type: config|noreplace}
+  # postinst copies this to /etc/nsqmesh once. If dpkg owned that copy, each change of ours would make it ask every user who has edited the
+  # file, and apt-get -y would fail.
+  - {src: deploy/debian/nsqmesh.toml, dst: /usr/share/nsqmesh/nsqmesh.toml, file_info: {mode: 0644}}
   - {src: LICENSE, dst: /usr/share/doc/nsqmesh/copyright}
   - {src: "${LICENSES}", dst: /usr/share/doc/nsqmesh/THIRD_PARTY_LICENSES, file_info: {mode: 0644}, expand: true}
   - {src: CHANGELOG.md, dst: /usr/share/doc/nsqmesh/CHANGELOG.md}
-scripts: {postinstall: deploy/debian/postinst, preremove: deploy/debian/prerm}
+scripts: {postinstall: deploy/debian/postinst, preremove: deploy/debian/prerm, postremove: deploy/debian/postrm}
