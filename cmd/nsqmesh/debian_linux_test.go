@@ -20,6 +20,9 @@ const debianConfig = "etc/nsqmesh/nsqmesh.toml"
 
 func newDebianHost(t *testing.T) debianHost {
 	h := debianHost{t, t.TempDir()}
+	if err := os.MkdirAll(filepath.Join(h.root, "etc/nsqmesh"), 0o750); err != nil {
+		t.Fatal(err)
+	}
 	h.write("usr/share/nsqmesh/nsqmesh.toml", "ours")
 	h.write("usr/bin/nsqmesh", "#!/bin/sh\n"+`[ -n "$NSQMESH_TRUSTED_NETWORK" ] || { echo "refused by $1 $2" >&2; exit 1; }`)
 	h.write("usr/bin/runuser", "#!/bin/sh\n"+`shift 3; exec "$@"`)
@@ -73,8 +76,8 @@ func TestPackageReportsARefusedConfigWithoutFailing(t *testing.T) {
 
 // If dpkg owned a config file that both we and the user have changed, it would ask which to keep, and apt-get -y would fail.
 func TestPackageCreatesItsConfigFileOnceAndRemovesItAtAPurge(t *testing.T) {
-	if strings.Contains(readDeployFile(t, "debian/nfpm.yaml"), "dst: /etc/") {
-		t.Error("dpkg owns a file in /etc")
+	if strings.Contains(readDeployFile(t, "debian/nfpm.yaml"), "dst: /"+debianConfig) {
+		t.Error("dpkg owns the config file")
 	}
 	h := newDebianHost(t)
 	if h.run("postinst", "configure"); h.read(debianConfig) != "ours" {

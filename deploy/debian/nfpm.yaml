@@ -15,6 +15,7 @@ recommends: [ca-certificates, tzdata]
 contents:
   - {src: "${BINARY}", dst: /usr/bin/nsqmesh, file_info: {mode: 0755}, expand: true}
   - {src: deploy/debian/nsqmesh.service, dst: /lib/systemd/system/nsqmesh.service}
+  - {dst: /etc/nsqmesh, type: dir, file_info: {mode: 0750}}
   # postinst copies this to /etc/nsqmesh once. If dpkg owned that copy, each change of ours would make it ask every user who has edited the
   # file, and apt-get -y would fail.
   - {src: deploy/debian/nsqmesh.toml, dst: /usr/share/nsqmesh/nsqmesh.toml, file_info: {mode: 0644}}
