@@ -14,6 +14,7 @@ var lockoutTexts = map[string]string{
 	api.LockoutPermission:  "its user lacks the permission; grant that, or correct the names in the program",
 	api.LockoutConnections: "its user has too many connections; find the leak, or raise the user's limit",
 	api.LockoutTLS:         "it lacks the required TLS; check its TLS settings and its CA",
+	api.LockoutNetwork:     "its address is not trusted; if it is yours, add its network to trusted_networks",
 }
 
 // lockedOutProgram adds up the lockouts that differ only in their hosts and nodes.

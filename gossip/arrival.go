@@ -69,7 +69,7 @@ type outcome int
 const (
 	unanswered   outcome = iota
 	notListening         // the host says that nothing listens there
-	rejected             // a node is there, but has another key, cluster name or mesh
+	rejected             // a node is there, but has another key, cluster name or mesh, or does not trust this host
 	exchanged            // the two nodes have exchanged their lists of members
 )
 
@@ -88,6 +88,8 @@ func failedAttempt(t target, err error) attempt {
 		return attempt{unanswered, "it hung up: it may be a proxy without backends"}
 	case strings.Contains(why, errOtherCluster.Error()):
 		return attempt{rejected, "it has another --cluster-name"}
+	case strings.Contains(why, notAdmitted):
+		return attempt{rejected, why[strings.Index(why, notAdmitted):]}
 	case strings.Contains(why, errNotForUs.Error()), strings.Contains(why, errNotListening.Error()):
 		return attempt{notListening, why}
 	case strings.Contains(why, errOtherMesh.Error()), strings.Contains(why, "crypt"): // "encrypt" or "decrypt"

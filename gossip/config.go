@@ -175,7 +175,7 @@ func (c *Config) setDefaults() {
 	}
 	c.Log = cmp.Or(c.Log, slog.New(slog.DiscardHandler))
 	if c.Network == nil {
-		c.Network = realNetwork{}
+		c.Network = SystemNetwork{}
 	}
 	if c.Resolver == nil {
 		c.Resolver = systemResolver{}

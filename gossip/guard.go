@@ -107,11 +107,25 @@ var errOtherCluster = fmt.Errorf("%w: the cluster names differ", errOtherMesh)
 
 // otherClusterAnswer is errOtherCluster as one of memberlist's error messages. memberlist itself would just hang up, as
 // does a proxy without backends.
-var otherClusterAnswer = func() []byte {
+var otherClusterAnswer = errorMessage(errOtherCluster.Error())
+
+func errorMessage(text string) []byte {
 	answer := bytes.NewBuffer([]byte{mlError})
-	codec.NewEncoder(answer, &codec.MsgpackHandle{}).MustEncode(struct{ Error string }{errOtherCluster.Error()})
+	codec.NewEncoder(answer, &codec.MsgpackHandle{}).MustEncode(struct{ Error string }{text})
 	return answer.Bytes()
-}()
+}
+
+// Refusal returns the answer that tells a joining node why a Network has turned its connection away. first is the first
+// byte that it has sent, if any. A link, which begins with a zero, gets no answer, because it has no words for one.
+func Refusal(why string, first []byte) []byte {
+	if len(first) == 0 || first[0] == 0 {
+		return nil
+	}
+	return errorMessage(notAdmitted + why)
+}
+
+// notAdmitted begins the text of a Refusal.
+const notAdmitted = "not admitted: "
 
 // listHeader mirrors the header of memberlist's push/pull. msgpack matches the fields by name.
 type listHeader struct {

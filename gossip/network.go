@@ -8,10 +8,10 @@ import (
 	"slices"
 )
 
-// realNetwork is the network of the operating system.
-type realNetwork struct{}
+// SystemNetwork is the network of the operating system.
+type SystemNetwork struct{}
 
-func (realNetwork) ListenPacket(address string) (net.PacketConn, error) {
+func (SystemNetwork) ListenPacket(address string) (net.PacketConn, error) {
 	conn, err := net.ListenPacket("udp", address)
 	if err != nil {
 		return nil, err
@@ -22,9 +22,9 @@ func (realNetwork) ListenPacket(address string) (net.PacketConn, error) {
 	return conn, nil
 }
 
-func (realNetwork) Listen(address string) (net.Listener, error) { return net.Listen("tcp", address) }
+func (SystemNetwork) Listen(address string) (net.Listener, error) { return net.Listen("tcp", address) }
 
-func (realNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
+func (SystemNetwork) Dial(ctx context.Context, address string) (net.Conn, error) {
 	var d net.Dialer
 	return d.DialContext(ctx, "tcp", address)
 }

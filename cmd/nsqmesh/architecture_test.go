@@ -18,8 +18,8 @@ const module = "github.com/nsqmesh/nsqmesh/"
 
 // allowedImports says which of our packages a package may import (docs/contributors/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
-	"cmd/nsqmesh":     {"node/handback", "cmd/internal/certs", "cmd/internal/daemons", "cmd/internal/service", "cmd/internal/logbuffer", "httpapi/nodehttp", "cmd/internal/queuearg", "cmd/internal/tomlfile", "cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
-	"cmd/server":      {"node/handback", "node/seeded", "httpapi/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "cmd/internal/headerlimit", "node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
+	"cmd/nsqmesh":     {"cmd/internal/trust", "node/handback", "cmd/internal/certs", "cmd/internal/daemons", "cmd/internal/service", "cmd/internal/logbuffer", "httpapi/nodehttp", "cmd/internal/queuearg", "cmd/internal/tomlfile", "cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
+	"cmd/server":      {"cmd/internal/trust", "node/handback", "node/seeded", "httpapi/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "cmd/internal/headerlimit", "node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"cmd/internal/testing/model", "httpapi/api", "node/client", "node/seeded"},
 
@@ -115,6 +115,7 @@ var allowedImports = map[string][]string{
 	"cmd/metrics/process":         {},
 	"cmd/server/servertest":       {"admin", "httpapi/api", "httpapi/nodehttp", "node/files", "cmd/internal/tomlfile", "cmd/internal/sockets", "cmd/server", "cmd/internal/testing/locked", "cmd/internal/testing/ports"},
 	"cmd/internal/grammar":        {"cmd/cli", "cmd/internal/contexts", "cmd/internal/queuearg", "node/policy"},
+	"cmd/internal/trust":          {"gossip", "gossip/simnet", "node/access"},
 	"cmd/internal/headerlimit":    {},
 	"cmd/internal/queuearg":       {"cmd/cli", "node/names"},
 	"cmd/internal/contexts":       {"cmd/cli", "cmd/cluster", "node/files"},
@@ -152,7 +153,7 @@ var allowedImports = map[string][]string{
 	"node/queue/internal/absence":    {"node/message", "node/policy"},
 	"node/queue/internal/deadletter": {"node/files", "node/message", "node/names", "node/queue/internal/delivery"},
 
-	"cmd/internal/daemons":          {"admin", "admin/pages", "cmd/cli", "cmd/cluster", "cmd/server", "httpapi", "node/access", "node/lookupd", "node/queue", "node/registry"},
+	"cmd/internal/daemons":          {"cmd/internal/trust", "admin", "admin/pages", "cmd/cli", "cmd/cluster", "cmd/server", "httpapi", "node/access", "node/lookupd", "node/queue", "node/registry"},
 	"cmd/internal/guards":           {"gossip", "httpapi/api"},
 	"cmd/internal/service":          {"cmd/cli"},
 	"cmd/internal/logbuffer":        {},

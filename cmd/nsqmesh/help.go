@@ -45,13 +45,16 @@ func printServeHelp(w io.Writer) {
 usage: nsqmesh serve [options]
 
     nsqmesh serve --data-path=/var/lib/nsq
-        a mesh of one: clients on 4150 and 4151, lookups on 4160 and 4161
+        a mesh of one for this host: clients on 4150 and 4151, lookups on 4160
+        and 4161
 
-    nsqmesh serve --data-path=/var/lib/nsq --gossip-seed=10.0.0.7
-        join the mesh of this node, which may start later; repeat for more
+    nsqmesh serve --data-path=/var/lib/nsq --gossip-seed=10.0.0.7 \
+        --trusted-network=10.0.0.0/24
+        join the mesh of this node, which may start later; repeat for more.
+        Everybody in that network may use the node without a login
 
     nsqmesh serve --broadcast-address=mq1.example.com \
-        --gossip-advertise=203.0.113.7
+        --gossip-advertise=10.0.0.8 --trusted-network=10.0.0.0/24
         behind NAT or in a container: what clients dial and what other nodes
         dial
 

@@ -49,7 +49,7 @@ func TestCommandLines(t *testing.T) {
 		"files that the file names": {[]string{"config", "check", lost}, 0, "failed to build client TLS config", ""},
 		"and the other one":         {[]string{"config", "check", lost}, 0, "apart from 2 warnings", ""},
 		"a missing data directory":  {[]string{"config", "check", tempFile(t, "data_path = '/does/not/exist'")}, 0, "--data-path cannot be used", ""},
-		"another host's address":    {[]string{"config", "check", tempFile(t, "tcp_address = '192.0.2.1:4150'")}, 0, "on this host would fail", ""},
+		"another host's address":    {[]string{"config", "check", tempFile(t, "tcp_address = '192.0.2.1:4150'\ntrusted_networks = ['private']")}, 0, "on this host would fail", ""},
 		"a misspelt port":           {[]string{"config", "check", tempFile(t, "tcp_address = '127.0.0.1:415o'")}, 1, "", "415o"},
 		"broken beside missing":     {[]string{"config", "check", tempFile(t, "data_path = '/no/dir'\nauth_file = '"+good+"'")}, 1, "", "read users from"},
 		"broken without its key":    {[]string{"config", "check", tempFile(t, "tls_key = '/no/key'\ntls_cert = '"+good+"'")}, 1, "", "not in PEM format"},

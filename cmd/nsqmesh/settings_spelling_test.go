@@ -55,7 +55,7 @@ func TestKeyThatNsqdIgnoredLeavesNoDataBehind(t *testing.T) {
 			for _, file := range c.files {
 				os.WriteFile(filepath.FromSlash(file), nil, 0o600)
 			}
-			file := tempFile(t, fmt.Sprintf("%s = %q\n", c.key, cmp.Or(c.named, "named")))
+			file := tempFile(t, fmt.Sprintf("trusted_networks = ['none']\n%s = %q\n", c.key, cmp.Or(c.named, "named")))
 			_, err := parseServe(append(c.flags, "--config="+file), c.environ, io.Discard)
 			if (err != nil) != c.refuses || (err != nil && !strings.Contains(err.Error(), c.key)) {
 				t.Errorf("the start returns %v", err)

@@ -21,7 +21,10 @@ func (o *Options) CheckFiles() error { return o.dryRunServer().prepare() }
 func (o *Options) Check() error {
 	s := o.dryRunServer()
 	s.network = new(dryRunNetwork)
-	err := errors.Join(s.prepare(), s.guardMesh(), s.queueOptions().Check(), checkDirectory(o.DataPath), s.listen(), s.checkMeshPorts())
+	if err := s.openFilter(); err != nil { // no port can be tried without it
+		return err
+	}
+	err := errors.Join(s.prepare(), s.guardMesh(), s.checkTrust(), s.queueOptions().Check(), checkDirectory(o.DataPath), s.listen(), s.checkMeshPorts())
 	return errors.Join(err, s.stop())
 }
 

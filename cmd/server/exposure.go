@@ -25,12 +25,11 @@ func (o *Options) guardsClients() bool {
 // hasLogins reports whether any port requires a login, if only that of the web UI.
 func (o *Options) hasLogins() bool { return o.guardsClients() || o.AuthFile != "" }
 
-// admitsStrangers reports whether anybody who reaches the mesh ports can join, because a link needs
+// admitsStrangers reports whether anybody whom the mesh ports admit can join, because a link needs
 // neither a gossip key nor a certificate. Having a key does not close them: a step makes it optional.
-func (o *Options) admitsStrangers() bool {
-	requiresKey := o.GossipKeyFile != "" && o.GossipKeyStep == ""
-	return !requiresKey && o.ClusterTLSCert == ""
-}
+func (o *Options) admitsStrangers() bool { return !o.requiresKey() && o.ClusterTLSCert == "" }
+
+func (o *Options) requiresKey() bool { return o.GossipKeyFile != "" && o.GossipKeyStep == "" }
 
 // checkKeyStep returns an error if --gossip-key-step is unknown, or does not fit the other options.
 // The node checks that, and not the command, so that it also holds for an embedded node.
@@ -74,7 +73,7 @@ func (o *Options) Exposure() (text string, exposed bool) { return o.exposureOn(n
 // exposureOn returns a warning if the node authenticates clients but not other nodes, and whether strangers can
 // therefore join. They cannot join a standalone node, whose mesh ports are bound to loopback.
 func (o *Options) exposureOn(disk files.System) (text string, exposed bool) {
-	const open = "clients are checked but nodes are not: anybody who reaches the gossip port can join and read all messages; "
+	const open = "clients are checked but nodes are not: anybody on this host or in a trusted network can join and read all messages; "
 	switch {
 	case !o.meshIsOpen():
 		return "", false

@@ -182,9 +182,9 @@ func TestWhatAStrangerMayDoAtEachPort(t *testing.T) {
 	}
 }
 
-func TestAnotherSiteCanOnlyPublish(t *testing.T) {
+func TestAnotherSiteChangesNothing(t *testing.T) {
 	a := startNode(t, nil).Addresses()
-	for address, want := range map[string]string{a.HTTP: "view publish read", a.LookupHTTP: "view read"} { // browsers hide what it reads
+	for address, want := range map[string]string{a.HTTP: "view read", a.LookupHTTP: "view read"} { // browsers hide what it reads
 		if got := admitted(t, "http://"+address, false, http.Header{"Sec-Fetch-Site": {"cross-site"}}); got != want {
 			t.Errorf("it may %q, want %q", got, want)
 		}

@@ -1,10 +1,10 @@
 package server
 
 import (
-	"net"
 	"net/netip"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/trust"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
@@ -14,24 +14,13 @@ func (s *Server) linkVitals() *api.Links {
 	links := &api.Links{
 		Failing: s.mesh.FailingLinks(), Addresses: map[string]string{},
 		NoSeeds: !s.hasSeeds(), RefusedBy: s.mesh.SeedRefusal(), Joining: s.hasOthers && s.mesh.Arrived() != nil,
-		LostAddress: lostIP(s.mesh.LinkAddr(), s.ipsAtStart, hostIPs()),
+		LostAddress: lostIP(s.mesh.LinkAddr(), s.ipsAtStart, trust.HostIPs()),
 	}
 	for _, id := range links.Failing {
 		member, _ := s.mesh.Member(id)
 		links.Addresses[id] = member.LinkAddr
 	}
 	return links
-}
-
-// hostIPs returns the addresses of this host's interfaces, or nil if they cannot be read.
-func hostIPs() (ips []netip.Addr) {
-	addrs, _ := net.InterfaceAddrs()
-	for _, a := range addrs {
-		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
-			ips = append(ips, prefix.Addr())
-		}
-	}
-	return ips
 }
 
 // lostIP returns the IP of an advertised address if the host had it before and lacks it now, and

@@ -18,6 +18,9 @@ const (
 	// maxLockouts limits the entries of a node, and maxHostLockouts those of one host, so that a client
 	// that makes up names hides no other.
 	maxLockouts, maxHostLockouts = 100, 20
+
+	// maxNetworkLockouts leaves room for other causes while many strangers knock.
+	maxNetworkLockouts = maxLockouts / 2
 )
 
 // lockouts counts the clients that a node has lately turned away, for status. Its zero value is ready for use.
@@ -41,18 +44,22 @@ func (ls *lockouts) add(l api.Lockout) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.expire()
-	ofHost := 0
+	ofHost, ofCause := 0, 0
 	for i := range ls.entries {
-		switch e := &ls.entries[i]; {
-		case e.client == l:
+		e := &ls.entries[i]
+		if e.client == l {
 			e.refusals++
 			e.last = time.Now()
 			return
-		case e.client.Host == l.Host:
+		}
+		if e.client.Host == l.Host {
 			ofHost++
 		}
+		if e.client.Cause == l.Cause {
+			ofCause++
+		}
 	}
-	if len(ls.entries) < maxLockouts && ofHost < maxHostLockouts {
+	if len(ls.entries) < maxLockouts && ofHost < maxHostLockouts && (l.Cause != api.LockoutNetwork || ofCause < maxNetworkLockouts) {
 		// The names may be parts of a long request.
 		l.Topic, l.Channel, l.User = strings.Clone(l.Topic), strings.Clone(l.Channel), strings.Clone(l.User)
 		ls.entries = append(ls.entries, lockoutEntry{l, 1, time.Now()})

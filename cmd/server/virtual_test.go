@@ -103,6 +103,7 @@ func (m virtualMesh) launch(number int, changes ...func(*Options)) virtualNode {
 	o.TCPAddress, o.HTTPAddress, o.LookupHTTPAddress = ip+":4150", ip+":4151", ip+":4161"
 	o.HTTPSAddress, o.LookupTCPAddress, o.AdminHTTPAddress = "", "", ""
 	o.GossipAddress, o.GossipAdvertise, o.ClusterAddress, o.ClusterAdvertise = ip+":4155", ip, ip+":4156", ip
+	o.TrustedNetworks = []string{"192.0.2.0/24"}
 	o.Log = slog.New(slog.NewTextHandler(n.log, nil))
 	if number > 1 {
 		o.GossipSeeds = []string{"192.0.2.1:4155"}

@@ -79,6 +79,9 @@ func addHost(prefix string, i int) error {
 	return nil
 }
 
+// hostsNetwork holds the addresses of all hosts and of the hub.
+const hostsNetwork = "10.78.0.0/16"
+
 // hostAddresses returns the addresses of a host. It has two, so that its node can move.
 func hostAddresses(i int) [2]string {
 	return [2]string{fmt.Sprintf("10.78.%d.2", i), fmt.Sprintf("10.78.%d.3", i)}

@@ -71,6 +71,9 @@ func (n *node) launch() error {
 	}
 	n.cmd = exec.Command(command[0], command[1:]...)
 	n.cmd.Env = slices.Concat(os.Environ(), n.cfg.env, n.env)
+	if n.within != nil { // not as a flag, which an earlier release would refuse
+		n.cmd.Env = append(n.cmd.Env, "NSQMESH_TRUSTED_NETWORK="+hostsNetwork)
+	}
 	n.cmd.Stdout, n.cmd.Stderr = log, log
 	dieWithParent(n.cmd)
 	if err := n.cmd.Start(); err != nil {

@@ -44,7 +44,7 @@ type Crash struct {
 
 // Lockout describes a consumer that a node has turned away, or a client that has failed to log in.
 type Lockout struct {
-	// Cause is login, unchecked, permission, connections or tls. Later releases may add more.
+	// Cause is login, unchecked, permission, connections, tls or network. Later releases may add more.
 	Cause string `json:"cause"`
 
 	// Host is the client's IP address. It is absent on a Unix socket.
@@ -68,4 +68,5 @@ const (
 	LockoutPermission  = "permission"  // its user lacks a permission
 	LockoutConnections = "connections" // its user has too many connections
 	LockoutTLS         = "tls"         // it lacks the required TLS
+	LockoutNetwork     = "network"     // its address is not trusted, and the port has no login
 )

@@ -329,9 +329,12 @@ const (
 
 	// Pages stands for the web UI and the admin API.
 	Pages Door = "admin"
+
+	// Mesh stands for gossip and the links between nodes.
+	Mesh Door = "mesh"
 )
 
-// Refused is a kind of refusal: where, and the right that was missing, "login", "untried" or "connection".
+// Refused is a kind of refusal: where, and the right that was missing, "login", "untried", "connection" or "network".
 type Refused struct {
 	Door  Door
 	Right string

@@ -13,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin/pages"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/trust"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/proxyheader"
@@ -44,7 +45,7 @@ func (n *Nsqadmin) Run(ctx context.Context, o *server.Options) error {
 		BasePath: strings.TrimSuffix(path.Clean("/"+o.AdminBasePath), "/"), Alerts: admin.DefaultThresholds, Log: o.Log,
 	})
 	defer a.Close()
-	l, err := listen("HTTP", o.AdminHTTPAddress, o.Log)
+	l, err := listen("HTTP", o.AdminHTTPAddress, trust.HTTP(access.Pages, nil), o)
 	if err != nil {
 		return err
 	}

@@ -305,6 +305,7 @@ func (m *simulatedPlatform) start(n *sidecar, seeds []string) func() {
 	o.TCPAddress, o.HTTPAddress, o.LookupHTTPAddress = at+":4150", at+":4151", at+":4161"
 	o.GossipAddress, o.GossipAdvertise, o.ClusterAddress, o.ClusterAdvertise = at+":4155", at, at+":4156", at
 	o.HTTPSAddress, o.LookupTCPAddress, o.AdminHTTPAddress = "", "", ""
+	o.TrustedNetworks = []string{"198.18.0.0/16"}
 	o.Sidecar = n.number > lasting
 	m.running.Add(1)
 	ctx, cancel := context.WithCancel(sockets.Isolate(m.t.Context(), host))

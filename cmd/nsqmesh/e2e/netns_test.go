@@ -97,7 +97,8 @@ func startHost(t *testing.T, i int) *process {
 		flags: []string{"serve", "--data-path=" + dir, "--node-name=" + fmt.Sprint("host", i), "--broadcast-address=" + own,
 			"--tcp-address=" + own + ":4150", "--http-address=" + own + ":4151", "--https-address=", "--admin-http-address=",
 			"--lookup-tcp-address=" + own + ":4160", "--lookup-http-address=" + own + ":4161",
-			"--gossip-address=" + own + ":4155", "--cluster-address=" + own + ":4156", "--gossip-seed=" + hostAddress(1) + ":4155"}}
+			"--gossip-address=" + own + ":4155", "--cluster-address=" + own + ":4156", "--gossip-seed=" + hostAddress(1) + ":4155",
+			"--trusted-network=10.77.0.0/16"}}
 	t.Cleanup(p.end)
 	p.start()
 	return p

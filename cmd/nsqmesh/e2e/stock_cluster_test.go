@@ -248,7 +248,7 @@ func TestNodesShareAHostWithStockDaemons(t *testing.T) {
 	if err := os.Symlink(program, link); err != nil {
 		t.Fatal(err)
 	}
-	common := []string{"-broadcast-address=127.0.0.1", "-lookupd-tcp-address=127.0.0.1:4160"}
+	common := []string{"-broadcast-address=127.0.0.1", "-lookupd-tcp-address=127.0.0.1:4160", "-trusted-network=none"}
 	lookupd := startDaemon(t, stockProgram("nsqlookupd"), "127.0.0.1:4161", common[0])
 	first := startDaemon(t, link, "127.0.0.1:4151", append(common, "-data-path="+t.TempDir())...)
 	startDaemon(t, stockProgram("nsqadmin"), "127.0.0.1:4171", "-lookupd-http-address=127.0.0.1:4161")
@@ -259,7 +259,7 @@ func TestNodesShareAHostWithStockDaemons(t *testing.T) {
 	testkit.Wait(t, "both producers", func() bool { return len(lookupd.producers(lookupPath("orders"))) == 2 })
 
 	for flag, option := range map[string]string{"--admin-http-address=:4171": "--admin-http-address", "--gossip-seed=127.0.0.1": "--gossip-address"} {
-		status, _, log := nsqmesh("", "serve", "--data-path="+t.TempDir(), "--tcp-address=:0", "--http-address=:0", flag)
+		status, _, log := nsqmesh("", "serve", "--data-path="+t.TempDir(), "--tcp-address=:0", "--http-address=:0", "--trusted-network=none", flag)
 		if status != 1 || !strings.Contains(log, "(set by "+option) {
 			t.Errorf("with %s a node ended with %d, want an error that names %s:\n%s", flag, status, option, log)
 		}

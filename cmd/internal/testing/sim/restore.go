@@ -23,6 +23,7 @@ func (w *world) restoreAlone(file []byte, dir, at string) error {
 	o := server.Defaults()
 	o.DataPath, o.BroadcastAddress, o.HTTPAddress, o.TCPAddress = dir, at, at+nsqdPort, at+tcpPort
 	o.HTTPSAddress, o.LookupTCPAddress, o.LookupHTTPAddress, o.AdminHTTPAddress, o.GossipAddress = "", "", "", "", ""
+	o.TrustedNetworks = []string{simulatedNetwork}
 	ctx, stop := context.WithCancel(sockets.Isolate(context.Background(), w.net.Host(at)))
 	defer stop()
 	node, ended := server.New(o), make(chan error, 1)

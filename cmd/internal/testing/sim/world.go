@@ -204,6 +204,9 @@ func (w *world) say(format string, args ...any) {
 }
 
 // ip returns the address of a node, in a range that is reserved for documentation. Only the simulated network knows it.
+// simulatedNetwork holds all nodes and clients.
+const simulatedNetwork = "192.0.2.0/24"
+
 func ip(node int) string       { return fmt.Sprint("192.0.2.", node) }
 func nodeName(node int) string { return fmt.Sprint("node", node) }
 
@@ -266,6 +269,7 @@ func (w *world) options(n *node) server.Options {
 	o.TCPAddress, o.HTTPAddress, o.LookupHTTPAddress = at+tcpPort, at+nsqdPort, at+lookupPort
 	o.HTTPSAddress, o.LookupTCPAddress, o.AdminHTTPAddress = "", "", ""
 	o.GossipAddress, o.GossipAdvertise, o.ClusterAddress, o.ClusterAdvertise = at+":4155", at, at+":4156", at
+	o.TrustedNetworks = []string{simulatedNetwork}
 	for _, other := range w.members() {
 		if other != n {
 			o.GossipSeeds = append(o.GossipSeeds, ip(other.number)+":4155")
