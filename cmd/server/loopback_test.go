@@ -5,6 +5,7 @@ import (
 	"net"
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/cmd/internal/trust"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -19,7 +20,7 @@ func TestLocalCommandsFindANodeThatIsBoundToAnotherAddress(t *testing.T) {
 			o.TCPAddress, o.GossipAddress, o.LookupHTTPAddress, o.OptionalAddresses = "[::1]:0", "", ":0", []string{":0"}
 		})
 		defer n.stop()
-		if _, extended := n.listeners.lookupHTTP.(*listenerPair); !extended {
+		if _, extended := n.listeners.lookupHTTP.(*trust.Listener).Listener.(*listenerPair); !extended {
 			return fmt.Errorf("lookups listen only on %s", n.Addresses().LookupHTTP)
 		}
 		for _, host := range []string{"[::1]", "127.0.0.1"} {

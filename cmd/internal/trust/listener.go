@@ -28,17 +28,18 @@ func (f *Filter) Listener(l net.Listener, p Protocol) net.Listener {
 	if l == nil || l.Addr().Network() == "unix" {
 		return l
 	}
-	return &listener{l, f, p}
+	return &Listener{l, f, p}
 }
 
-type listener struct {
+// Listener is a listener behind a Filter.
+type Listener struct {
 	net.Listener
 	filter   *Filter
 	protocol Protocol
 }
 
 // Accept implements net.Listener.
-func (l *listener) Accept() (net.Conn, error) {
+func (l *Listener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil || l.filter.admits(ipOf(c.RemoteAddr()), ipOf(c.LocalAddr())) {
@@ -49,7 +50,7 @@ func (l *listener) Accept() (net.Conn, error) {
 }
 
 // refuse answers a stranger and hangs up. It does not wait for her.
-func (l *listener) refuse(c net.Conn) {
+func (l *Listener) refuse(c net.Conn) {
 	peer := ipOf(c.RemoteAddr())
 	why := notTrusted(peer)
 	l.filter.record(l.protocol.door, peer, why)
@@ -69,7 +70,7 @@ func (l *listener) refuse(c net.Conn) {
 
 // explain sends the refusal so that the client can read it. Some clients of HTTP ignore an answer that comes before their
 // request, and a close with unread input resets the connection, which can destroy the answer.
-func (l *listener) explain(c net.Conn, why string) {
+func (l *Listener) explain(c net.Conn, why string) {
 	if config := l.protocol.tls; config != nil {
 		defer time.Sleep(handshakePause)
 		c = tls.Server(c, config)

@@ -11,7 +11,7 @@ import (
 // this host then lets the page read the answers. So a plain port that serves only this host refuses foreign names. With
 // TLS the certificate does that, and with trusted networks it would not help, because the name could point at those.
 func CheckNames(l net.Listener, next http.Handler) http.Handler {
-	port, isFiltered := l.(*listener)
+	port, isFiltered := l.(*Listener)
 	if !isFiltered || port.protocol.tls != nil || len(port.filter.trusted) > 0 {
 		return next
 	}
