@@ -34,7 +34,7 @@ var allowedImports = map[string][]string{
 	"cmd/keyring":     {"cmd/cli", "node/files"},
 	"cmd/user":        {"cmd/internal/queuearg", "cmd/cli", "cmd/cluster", "httpapi/api", "node/access"},
 	"cmd/metrics":     {"node/standing", "node/policy", "node/access", "gossip", "httpapi/api", "node/names", "node/journal", "node/relay", "node/replicas", "raftstore"},
-	"cmd/cli":         {"httpapi/api"},
+	"cmd/cli":         {"httpapi/api", "node/files"},
 	"admin":           {"admin/internal/fresh", "node/standing", "httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node/names", "node/policy", "node/files"},
 	"admin/chart":     {},
 	"admin/letters":   {"admin", "httpapi/api", "node/access", "node/names"},

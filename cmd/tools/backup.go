@@ -205,6 +205,7 @@ func (t *backupTool) destination(ctx context.Context, name string, std cli.Stdio
 			return nil, cli.WrongUsage("a backup is not text: name a file, or redirect the output")
 		}
 		return func(take takeFunc) (string, error) {
+			std.HideOutput()
 			_, err := take(std.Out)
 			return "standard output", err
 		}, nil

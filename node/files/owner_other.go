@@ -22,3 +22,6 @@ func Exposed(string) bool { return false }
 
 // CheckOwner returns nil: on these systems new files get their rights from the directory.
 func CheckOwner(string) error { return nil }
+
+// Hide does nothing, because a file has no Unix mode here.
+func Hide(*os.File) error { return nil }

@@ -66,3 +66,19 @@ func CheckOwner(dir string) error {
 	}
 	return nil
 }
+
+// Hide takes an open regular file away from other users, and leaves a pipe or a device alone. A file that its owner has given to a
+// chosen group and closed to everybody else stays as it is, because that is how a secret is shared with a service.
+func Hide(f *os.File) error {
+	info, err := f.Stat()
+	if err != nil {
+		return err
+	}
+	mode := info.Mode()
+	owner, ok := info.Sys().(*syscall.Stat_t)
+	sharedOnPurpose := ok && int(owner.Gid) != os.Getegid() && mode&0o007 == 0
+	if !mode.IsRegular() || mode&0o077 == 0 || sharedOnPurpose {
+		return nil
+	}
+	return f.Chmod(mode &^ 0o077)
+}
