@@ -313,13 +313,17 @@ func (a *Admin) login(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	a.Log.Info("logged in", "user", name, "from", from)
-	c := a.cookie(req, sessionCookie, account.Session(time.Now().Add(sessionLife)))
-	c.MaxAge = int(sessionLife.Seconds())
+	c := a.cookie(req, sessionCookie, account.Session(time.Now().Add(access.SessionLife)))
+	c.MaxAge = int(access.SessionLife.Seconds())
 	http.SetCookie(w, c)
 	http.Redirect(w, req, next, http.StatusSeeOther)
 }
 
+// logout ends the session on all nodes, so that a copy of its cookie is worthless too.
 func (a *Admin) logout(w http.ResponseWriter, req *http.Request) {
+	if c, err := req.Cookie(sessionCookie); err == nil && a.UserKeeper != nil {
+		a.UserKeeper.LogOut(req.Context(), c.Value)
+	}
 	c := a.cookie(req, sessionCookie, "")
 	c.MaxAge = -1
 	http.SetCookie(w, c)
@@ -388,7 +392,6 @@ func (p Proxy) user(req *http.Request) string {
 
 const (
 	sessionCookie = "nsqmesh_session"
-	sessionLife   = 12 * time.Hour
 	formCookie    = "nsqmesh_form"
 
 	// tokenHeader carries the CSRF token for scripts, instead of TokenField.

@@ -10,10 +10,11 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
-// UserKeeper lists and changes the users of the mesh.
+// UserKeeper lists and changes the users of the mesh, and ends their sessions.
 type UserKeeper interface {
 	List() *api.Users
 	Change(context.Context, api.UserChange) (*api.UserChanged, error)
+	LogOut(ctx context.Context, cookie string)
 }
 
 // ManagesUsers requires the right to list and change users.

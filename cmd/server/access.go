@@ -39,8 +39,8 @@ func (s *Server) openGate() {
 	s.gate = access.NewGate(guards)
 }
 
-// learnUsers fetches the changes of users that this node missed while it was down, and then allows logins. If no other
-// node answers, it uses its saved users, so that the last node of a mesh can still serve clients.
+// learnUsers fetches the changes of users and the logouts that this node missed while it was down, and then allows logins. If
+// no other node answers, it uses its saved users, so that the last node of a mesh can still serve clients.
 func (s *Server) learnUsers(ctx context.Context) {
 	if s.users != nil {
 		s.node.Users.Learn(ctx)

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
+	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -42,6 +43,7 @@ var smallFiles = []struct {
 	{pattern: "nsqmesh.mesh", want: reports},
 	{pattern: "nsqmesh.members", want: goesOn},
 	{pattern: "nsqmesh.mesh-users", want: reports},
+	{pattern: "nsqmesh.logouts", want: reports},
 	{pattern: "nsqmesh.last-backup", want: reports},
 	{pattern: "nsqmesh.clock", want: reports},
 	{pattern: "nsqmesh.catalog", want: reports},
@@ -126,6 +128,9 @@ func fillDataDirectory(t *testing.T) (Options, string) {
 	})
 	other, third := m.start("other", n.Addresses().Gossip), m.start("third", n.Addresses().Gossip)
 	m.change(other, "create", "anna")
+	noError(t, access.AddUser(opts.AuthFile, "bob", access.Viewer, ""))
+	n.users.Reload()
+	n.node.Users.LogOut(t.Context(), n.users.ByName("bob").Session(time.Now().Add(time.Hour)))
 	at := n.Addresses().HTTP
 	mustPost(t, m.admin, at+"/policy/set?pattern=durable", `{"durability":"fsync","message-ttl":"1h"}`)
 	mustPost(t, m.admin, at+"/policy/set?pattern=replicated", `{"replicas":3}`)

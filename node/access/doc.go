@@ -20,6 +20,7 @@
 //	account         a built-in user or token
 //	users           the accounts in force: the file, its merge with the mesh, and the wait at a start
 //	session         signed cookies, form tokens, and the token of nodes
+//	logouts         the sessions that have ended early
 //	servers         asking authorization servers
 //	compat          deprecated names
 //

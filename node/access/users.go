@@ -7,6 +7,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"log/slog"
+	mathrand "math/rand/v2"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -35,6 +36,11 @@ type Users struct {
 	// nextReload is the time after which the next use reads the file again, in nanoseconds since opened.
 	nextReload atomic.Int64
 
+	// sessions counts the sessions that began here, from a random start, so that nodes seldom give out the same serial.
+	sessions atomic.Uint32
+
+	logouts atomic.Pointer[Logouts]
+
 	// mu guards the fields below.
 	mu sync.Mutex
 
@@ -53,6 +59,7 @@ type Users struct {
 func OpenUsers(path string, log *slog.Logger) (*Users, error) {
 	u := &Users{path: path, log: log, opened: time.Now()}
 	u.nextReload.Store(int64(ReloadInterval))
+	u.sessions.Store(mathrand.Uint32())
 	if _, err := u.load(); err != nil {
 		return nil, err
 	}

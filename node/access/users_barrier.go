@@ -30,6 +30,15 @@ func (u *Users) Release(learnt bool) {
 	})
 }
 
+// wait blocks during a Hold, and reports whether the node knows what has happened in its absence.
+func (b *loginBarrier) wait() bool {
+	if b.ended == nil {
+		return true
+	}
+	<-b.ended
+	return b.learnt
+}
+
 // find looks up an account. While a starting node is still fetching the users of the mesh, it waits, and returns nil if
 // the fetch fails. Admins of the users file need not wait, because the mesh cannot change them.
 func (u *Users) find(look func(*roster) *Account) *Account {
@@ -38,8 +47,7 @@ func (u *Users) find(look func(*roster) *Account) *Account {
 	if u.barrier.ended == nil || (a != nil && r.sources[a.Name] == AdminOfFile) {
 		return a
 	}
-	<-u.barrier.ended
-	if !u.barrier.learnt {
+	if !u.barrier.wait() {
 		return nil
 	}
 	return look(u.inForce.Load())

@@ -31,7 +31,7 @@ func (rep *Replicator) Change(ctx context.Context, c api.UserChange) (*api.UserC
 	case !rep.o.Synced(ctx.Done()):
 		return nil, ctx.Err()
 	case rep.shares():
-		rep.catchUp(ctx)
+		rep.recordsOfOthers.catchUp(ctx)
 	case len(rep.o.Peers.WithLeavers()) > 1: // there are other nodes, but no protected links to send users over
 		return nil, errOpenLinks
 	}

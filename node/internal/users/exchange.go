@@ -3,12 +3,10 @@ package users
 import (
 	"context"
 	"errors"
-	"math/rand/v2"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -93,64 +91,26 @@ func (rep *Replicator) broadcast(ctx context.Context, r record) ([]peers.Answer[
 	})
 }
 
-// Learn returns when this node has the records of all live nodes in its registry, or when ctx is done.
+// Learn returns when this node has the records and logouts of all live nodes in its registry, or when ctx is done.
 func (rep *Replicator) Learn(ctx context.Context) {
-	for rep.shares() && ctx.Err() == nil {
-		complete := rep.catchUp(ctx)
-		if complete {
-			return
-		}
-		sleep.For(ctx, pollInterval)
+	if rep.shares() {
+		rep.recordsOfOthers.learn(ctx)
+	}
+	if rep.o.Users != nil {
+		ctx, cancel := context.WithTimeout(ctx, logoutsPatience)
+		defer cancel()
+		rep.logoutsOfOthers.learn(ctx)
 	}
 }
 
-// Run fetches the records that this node has missed, and retries a failed save, until ctx is done.
+// Run fetches the records and logouts that this node has missed, and retries a failed save, until ctx is done.
 func (rep *Replicator) Run(ctx context.Context) {
 	for rep.o.Users != nil && sleep.For(ctx, pollInterval) {
 		_ = rep.store.flush() // save has logged the failure
+		rep.logouts.flush()
 		if rep.shares() {
-			rep.catchUp(ctx)
+			rep.recordsOfOthers.catchUp(ctx)
 		}
+		rep.logoutsOfOthers.catchUp(ctx)
 	}
-}
-
-// catchUp fetches the user records of nodes that announce a digest which this node has not merged yet, and reports
-// whether all have answered. One node for each digest is enough, since equal digests mean equal records.
-func (rep *Replicator) catchUp(ctx context.Context) (complete bool) {
-	rep.catchingUp.Lock()
-	defer rep.catchingUp.Unlock()
-	own := rep.o.Registry.NoteOf(rep.o.Registry.ID(), registry.UsersNote)
-	merged, wanted := map[string]bool{}, map[string]string{} // wanted has digests by node
-	for _, note := range rep.o.Registry.Notes(registry.UsersNote) {
-		if note.Text == own || rep.merged[note.Text] {
-			merged[note.Text] = true
-		} else {
-			wanted[note.Owner] = note.Text
-		}
-	}
-	rep.merged = merged
-	if len(wanted) == 0 {
-		return true
-	}
-	answers, missing := fetchCall.AskAll(ctx, rep.o.Peers, rep.oneNodePerDigest(wanted), peers.None{})
-	for _, a := range answers {
-		rep.store.merge(a.Value...)
-		rep.merged[wanted[a.From.ID]] = true
-	}
-	return len(missing) == 0
-}
-
-// oneNodePerDigest picks a live node to fetch each distinct set of users from, at random so that no node serves all
-// others. digests has the hash of each node's users, by node id.
-func (rep *Replicator) oneNodePerDigest(digests map[string]string) (chosen peers.Members) {
-	others := rep.o.Peers.Others()
-	rand.Shuffle(len(others), func(i, j int) { others[i], others[j] = others[j], others[i] })
-	rep.o.Peers.AnsweringFirst(others)
-	taken := map[string]bool{}
-	for _, m := range others {
-		if digest, has := digests[m.ID]; has && !taken[digest] {
-			chosen, taken[digest] = append(chosen, m), true
-		}
-	}
-	return chosen
 }

@@ -3,12 +3,15 @@
 //	record.go    what is known about a name, and which of two records counts
 //	store.go     this node's records, in force and on disk
 //	change.go    an admin's change, which goes to all nodes at once
-//	exchange.go  the calls, and catching up with a node that announces other records
+//	exchange.go  the calls, and the loops that keep this node up to date
+//	follower.go  catching up with a node that announces another digest
+//	logouts.go   the sessions that users have ended, which are shared and saved in the same way
 //
 // Unlike policies, the records are not in the registry, which travels over unprotected links too. It has only each node's digest.
 package users
 
 import (
+	"errors"
 	"log/slog"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -16,7 +19,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Options configures a Replicator.
@@ -40,15 +42,12 @@ type Options struct {
 
 // Replicator keeps the users of the mesh on one node.
 type Replicator struct {
-	o     Options
-	store store
+	o       Options
+	store   store
+	logouts logoutStore
 
-	// catchingUp is held during catchUp, and guards merged.
-	catchingUp sleep.Mutex
-
-	// merged holds the digests that nodes announce and whose records the store has got, so that they
-	// are not fetched again.
-	merged map[string]bool
+	recordsOfOthers follower[[]record]
+	logoutsOfOthers follower[access.Logouts]
 }
 
 // New returns a Replicator, which replicates the users of the mesh, and registers its calls for other nodes.
@@ -56,18 +55,29 @@ func New(o Options) *Replicator {
 	rep := &Replicator{o: o, store: store{
 		file: storeFileIn(o.Disk, o.Dir), inForce: o.Users, log: o.Log, records: map[string]record{},
 		announce: func(digest string) { o.Registry.SetNote(registry.UsersNote, []byte(digest)) },
+	}, logouts: logoutStore{
+		file: logoutsFileIn(o.Disk, o.Dir), inForce: o.Users, log: o.Log,
+		announce: func(digest string) { o.Registry.SetNote(registry.LogoutsNote, []byte(digest)) },
 	}}
+	rep.recordsOfOthers = follower[[]record]{
+		peers: o.Peers, registry: o.Registry, note: registry.UsersNote, fetch: fetchCall, merge: func(all []record) { rep.store.merge(all...) },
+	}
+	rep.logoutsOfOthers = follower[access.Logouts]{
+		peers: o.Peers, registry: o.Registry, note: registry.LogoutsNote, fetch: fetchLogoutsCall, merge: rep.logouts.merge,
+	}
+	fetchLogoutsCall.Handle(o.Peers, rep.answerFetchLogouts)
+	pushLogoutCall.Handle(o.Peers, rep.answerPushLogout)
 	fetchCall.Handle(o.Peers, rep.answerFetch)
 	pushCall.Handle(o.Peers, rep.answerPush)
 	return rep
 }
 
-// Load puts the saved users in force. A damaged file is no error.
+// Load puts the saved users and logouts in force. A damaged file is no error.
 func (rep *Replicator) Load() error {
 	if rep.o.Users == nil {
 		return nil
 	}
-	return rep.store.load()
+	return errors.Join(rep.store.load(), rep.logouts.load())
 }
 
 // List returns the accounts that are in force on this node, which must have a users file.

@@ -139,6 +139,11 @@ func TestUsersKeepTheirFormat(t *testing.T) {
 	wiretest.Constants(t, map[string]string{"users": fetchCall.Name, "user": pushCall.Name, "u": string(registry.UsersNote)})
 }
 
+func TestLogoutsKeepTheirFormat(t *testing.T) {
+	wiretest.JSON(t, savedLogouts{1, access.Logouts{"a": {2, 3}}}, `{"format":1,"sessions":{"a":[2,3]}}`)
+	wiretest.Constants(t, map[string]string{"logouts": fetchLogoutsCall.Name, "logout": pushLogoutCall.Name, "o": string(registry.LogoutsNote)})
+}
+
 func FuzzRecords(f *testing.F) {
 	f.Add(storedRecord, `{"name":"a","role":"admin","login":"proxy"}`)
 	f.Fuzz(func(t *testing.T, first, second string) {
