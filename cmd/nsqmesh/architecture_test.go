@@ -18,8 +18,8 @@ const module = "github.com/nsqmesh/nsqmesh/"
 
 // allowedImports says which of our packages a package may import (docs/contributors/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
-	"cmd/nsqmesh":     {"cmd/internal/trust", "node/handback", "cmd/internal/certs", "cmd/internal/daemons", "cmd/internal/service", "cmd/internal/logbuffer", "httpapi/nodehttp", "cmd/internal/queuearg", "cmd/internal/tomlfile", "cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
-	"cmd/server":      {"cmd/internal/trust", "node/handback", "node/seeded", "httpapi/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "cmd/internal/headerlimit", "node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
+	"cmd/nsqmesh":     {"cmd/internal/trust", "cmd/internal/secretsdir", "node/handback", "cmd/internal/certs", "cmd/internal/daemons", "cmd/internal/service", "cmd/internal/logbuffer", "httpapi/nodehttp", "cmd/internal/queuearg", "cmd/internal/tomlfile", "cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
+	"cmd/server":      {"cmd/internal/trust", "cmd/internal/secretsdir", "node/handback", "node/seeded", "httpapi/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "cmd/internal/headerlimit", "node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"cmd/internal/testing/model", "httpapi/api", "node/client", "node/seeded"},
 
@@ -159,6 +159,7 @@ var allowedImports = map[string][]string{
 	"cmd/internal/logbuffer":        {},
 	"node/proxyheader":              {},
 	"cmd/internal/certs":            {},
+	"cmd/internal/secretsdir":       {"cmd/internal/certs", "cmd/keyring", "node/access", "node/files"},
 	"cmd/internal/testing/certtest": {},
 
 	"node/internal/diskspace/overflow": {},

@@ -21,7 +21,7 @@ var directFileUsers = map[string][]string{
 	"commands":                            {"cmd/nsqmesh/", "cmd/cli/", "cmd/cluster/", "cmd/keyring/", "cmd/tools/", "cmd/bench/", "cmd/internal/contexts/", "cmd/internal/service/"},
 	"commands for a stopped node":         {"raftstore/recover.go", "node/registry/statefiles.go", "cmd/server/discard.go"},
 	"test rigs":                           {"cmd/server/servertest/", "cmd/torture/", "cmd/conformance/", "cmd/internal/testing/sim/", "node/seeded/", "node/testkit/", "node/internal/testdisk/", "cmd/internal/testing/certtest/"},
-	"the operator's files and sockets":    {"node/plaintext/", "node/access/users", "cmd/server/listen.go", "cmd/server/check.go"},
+	"the operator's files and sockets":    {"node/plaintext/", "node/access/users", "cmd/internal/secretsdir/", "cmd/server/listen.go", "cmd/server/check.go"},
 	"the lock that excludes a stock nsqd": {"node/queue/broker_datadir_"},
 	"the free space of a real disk":       {"cmd/server/system_"},
 	"the file that bbolt opens itself":    {"raftstore/pages.go"},

@@ -34,7 +34,7 @@ func TestCommandsInDocsWork(t *testing.T) {
 	}
 	root, _ := filepath.Abs("../../..")
 	pages, _ := filepath.Glob(filepath.Join(root, "docs", "*.md"))
-	for _, name := range []string{"failures.md", "http-libraries.md", "scheduling.md"} { // other appendixes need a situation of their own
+	for _, name := range []string{"certificates.md", "failures.md", "http-libraries.md", "scheduling.md"} { // other appendixes need a situation of their own
 		pages = append(pages, filepath.Join(root, "docs", "appendix", name))
 	}
 	ran, mesh := 0, newPageMesh(t)
@@ -319,17 +319,20 @@ func (s *pageShell) substitute(line string) string {
 }
 
 // serve starts a node as a page says, but for its folder, ports and seeds. From then on it is the one on this host, unless
-// it joins another. Where a page starts a mesh with config files, all nodes have seeds, and the first joins nobody.
+// it joins another. Where a page starts a mesh with config files or secrets, all nodes have seeds, and the first joins nobody.
 func (s *pageShell) serve(flags []string) {
 	s.t.Helper()
 	has := func(prefix string) func(string) bool {
 		return func(flag string) bool { return strings.HasPrefix(flag, prefix) }
 	}
 	joins := slices.ContainsFunc(flags, has("--gossip-seed"))
-	if slices.ContainsFunc(flags, has("--config")) {
+	if slices.ContainsFunc(flags, has("--config")) || slices.ContainsFunc(flags, has("--secrets-dir")) {
 		joins, s.hasOwnMesh = joins && s.hasOwnMesh, true
 	}
 	flags = slices.DeleteFunc(slices.DeleteFunc(flags, has("--data-path")), has("--gossip-seed"))
+	if slices.ContainsFunc(flags, has("--secrets-dir")) {
+		flags = append(flags, "--lookup-https-address=127.0.0.1:0")
+	}
 	if joins {
 		flags = append(flags, "--gossip-seed="+s.node.addr.Gossip)
 	}

@@ -82,7 +82,7 @@ func TestProgramsForDevelopersWork(t *testing.T) {
 // So they do on the secured mesh of the tutorial, with the changes that the page gives for it.
 func TestProgramsForDevelopersWorkOnASecuredMesh(t *testing.T) {
 	long(t)
-	needTools(t, "curl", "openssl")
+	needTools(t, "curl")
 	s := &pageShell{t: t, dir: t.TempDir(), node: new(process)}
 	setup, _, _ := strings.Cut(readManual(t, "tutorial-security.md"), "## Clean up")
 	for _, command := range shellLines(setup) {

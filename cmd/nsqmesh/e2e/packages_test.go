@@ -133,7 +133,7 @@ func TestPackagesLoseNoJobInFaultsAndRepeatNoneInDeploys(t *testing.T) {
 	m.asRoot("policy", "change", "orders", "replicas=3")
 	awaitReplicas()
 	shop := newPackageShop(t, addresses...)
-	shop.env, shop.caFile = append(shop.env, "NSQMESH_TOKEN="+token), m.file("ca")
+	shop.env, shop.caFile = append(shop.env, "NSQMESH_TOKEN="+token), m.file("ca.pem")
 	shop.start("publish")
 
 	workers := shop.start("work")

@@ -31,7 +31,7 @@ func libraryPrograms(t *testing.T) (all []*libraryProgram) {
 		if err := os.Rename(installNSQJS(t), folder); err != nil { // it must outlast this subtest
 			t.Fatal(err)
 		}
-		all = append(all, &libraryProgram{command: "node", script: filepath.Join(folder, "echo.js"), tokenAfter: 4})
+		all = append(all, &libraryProgram{command: "node", script: filepath.Join(folder, "echo.js"), tokenAfter: 3})
 	})
 	t.Run("pynsq", func(t *testing.T) {
 		if out, err := exec.Command("python3", "-c", "from nsq import Reader").CombinedOutput(); err != nil {

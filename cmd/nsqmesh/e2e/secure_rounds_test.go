@@ -1,11 +1,10 @@
 package e2e
 
 import (
-	"cmp"
 	"crypto/tls"
+	"crypto/x509"
 	"encoding/json"
 	"fmt"
-	"maps"
 	"os"
 	"regexp"
 	"slices"
@@ -13,41 +12,31 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// roundsOfThePage returns the config file of each round in docs/security.md, for the files of m.
+// roundsOfThePage returns the config file of each round in docs/security.md, for the folder of m. They include the extra round of nsqjs.
 func (m *securedMesh) roundsOfThePage() (configs []string) {
-	text, err := os.ReadFile("../../../docs/security.md")
-	if err != nil {
-		m.t.Fatal(err)
-	}
-	page := strings.NewReplacer("/etc/nsqmesh/gossip.keys", m.file("keys"), "/etc/nsqmesh/users", m.file("users"),
-		"/etc/nsqmesh/tls.pem", m.file("cert"), "/etc/nsqmesh/tls.key", m.file("key"), "/etc/nsqmesh/ca.pem", m.file("ca"),
-		"0.0.0.0:4162", "127.0.0.1:0").Replace(string(text))
-	secured, options := map[string]string{}, map[string]string{}
-	for _, line := range regexp.MustCompile(`(?m)^(\w+)( = .*)`).FindAllStringSubmatch(page, -1) {
-		secured[line[1]] = line[2]
-	}
-	option := regexp.MustCompile("`(\\w+)(.*?)`")
+	page := strings.ReplaceAll(readManual(m.t, "security.md"), "/etc/nsqmesh", m.dir)
+	options, option := map[string]string{}, regexp.MustCompile("`(\\w+)(.*?)`")
 	for _, row := range regexp.MustCompile(`(?m)^\| \d \|(.*?)\|(.*?)\|`).FindAllStringSubmatch(page, -1) {
 		for _, set := range option.FindAllStringSubmatch(row[1], -1) {
-			options[set[1]] = cmp.Or(set[2], secured[set[1]])
+			options[set[1]] = set[2]
 		}
 		for _, removed := range option.FindAllStringSubmatch(row[2], -1) {
 			delete(options, removed[1])
 		}
-		var config strings.Builder
+		config := "lookup_https_address = \"127.0.0.1:0\"\n" // the nodes share a host
 		for key, value := range options {
-			fmt.Fprintln(&config, key+value)
+			config += key + value + "\n"
 		}
-		configs = append(configs, config.String())
+		configs = append(configs, config)
 	}
-	if delete(secured, "data_path"); !maps.Equal(options, secured) {
-		m.t.Fatalf("the rounds end with %v, but a new mesh has %v", options, secured)
+	const forNsqjs = "auth_clients = false"
+	if len(configs) != 3 || len(options) != 1 || options["secrets_dir"] == "" || !strings.Contains(page, forNsqjs) {
+		m.t.Fatalf("%d rounds end with %v, but a new mesh has only secrets_dir", len(configs), options)
 	}
-	return configs
+	return slices.Insert(configs, 2, configs[2]+forNsqjs)
 }
 
 // awaitSecurityAdvice waits until the next steps of the security alerts in status match a pattern.
@@ -73,9 +62,13 @@ func (m *securedMesh) awaitSecurityAdvice(pattern string) {
 func TestOpenMeshIsSecuredByTheRoundsOfThePage(t *testing.T) {
 	long(t)
 	programs := libraryPrograms(t)
-	ca := certtest.New(t)
-	m := newSecuredMesh(t, ca)
-	ca.Renew(m.file("cert"), m.file("key"), "localhost") // the name that nsqjs expects of a node that it dials by IP address
+	m := &securedMesh{t: t, dir: t.TempDir()}
+	m.run("", "init", m.dir)
+	root, _ := os.ReadFile(m.file("root.token"))
+	ca, _ := os.ReadFile(m.file("ca.pem"))
+	m.root = string(root)
+	authorities := x509.NewCertPool()
+	authorities.AppendCertsFromPEM(ca)
 	var seeds []string
 	for _, name := range []string{"a", "b", "c", "sidecar"} {
 		own := []string{"--node-name=" + name, fmt.Sprint("--sidecar=", name == "sidecar"), "--https-address=" + freeAddress(t), "--msg-timeout=2s"}
@@ -84,11 +77,11 @@ func TestOpenMeshIsSecuredByTheRoundsOfThePage(t *testing.T) {
 	}
 	waitForNodes(t, len(m.nodes), m.nodes...)
 	post(t, m.nodes[0].nsqd("/policy/set?pattern=payments"), `{"replicas":3}`)
-	traffic := newTeamTraffic(t, m.nodes, &tls.Config{RootCAs: certtest.Pool(ca)}, "clicks", "payments")
+	traffic := newTeamTraffic(t, m.nodes, &tls.Config{RootCAs: authorities}, "clicks", "payments")
 	token := m.editUsers("create", "--token", "app", "operator")
 	app := traffic.join(owedChannel, token)
 
-	advice := []string{"^.*restart a, b, c, sidecar .*=use.*$", "^.*restart a, b, c, sidecar .*without.*$", "^$", "^$", "^$"}
+	advice := []string{"^.*restart a, b, c, sidecar .*=use.*$", "^.*restart a, b, c, sidecar .*without.*$", "^$", "^$"}
 	for round, config := range m.roundsOfThePage() {
 		for _, n := range m.nodes {
 			n.stop()
@@ -99,7 +92,7 @@ func TestOpenMeshIsSecuredByTheRoundsOfThePage(t *testing.T) {
 		app.awaitMessages()
 		for _, p := range programs { // during a round, one setting meets nodes of that round and of the one before
 			p.mustWorkAt(t, m.nodes[0], m.nodes[3])
-			p.reconfigure(round+1, m.file("ca"), token)
+			p.reconfigure(round+1, m.file("ca.pem"), token)
 			p.mustWorkAt(t, m.nodes[0], m.nodes[3])
 		}
 	}

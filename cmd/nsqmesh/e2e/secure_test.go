@@ -14,7 +14,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
-// securedMesh is a mesh with the files of docs/security.md, and certificates for its links.
+// securedMesh is a mesh with the files of docs/appendix/certificates.md, and certificates for its links.
 type securedMesh struct {
 	t     *testing.T
 	dir   string
@@ -25,7 +25,7 @@ type securedMesh struct {
 func newSecuredMesh(t *testing.T, ca *certtest.Authority) *securedMesh {
 	m := &securedMesh{t: t, dir: t.TempDir()}
 	ca.Renew(m.file("cert"), m.file("key"), "first")
-	certtest.Copy(t, m.file("ca"), ca.File)
+	certtest.Copy(t, m.file("ca.pem"), ca.File)
 	m.run("", "keyring", "generate", "--file="+m.file("keys"))
 	m.root = m.editUsers("add", "--token", "root", "admin")
 	return m
@@ -34,7 +34,7 @@ func newSecuredMesh(t *testing.T, ca *certtest.Authority) *securedMesh {
 func (m *securedMesh) file(name string) string { return filepath.Join(m.dir, name) }
 
 func (m *securedMesh) flags() []string {
-	cert, key, ca := m.file("cert"), m.file("key"), m.file("ca")
+	cert, key, ca := m.file("cert"), m.file("key"), m.file("ca.pem")
 	return []string{
 		"--gossip-key-file=" + m.file("keys"), "--auth-file=" + m.file("users"), "--auth-clients", "--lookup-tcp-address=",
 		"--tls-cert=" + cert, "--tls-key=" + key, "--tls-root-ca-file=" + ca, "--tls-required=true", "--lookup-https-address=127.0.0.1:0",
@@ -64,7 +64,7 @@ func (m *securedMesh) asRoot(args ...string) string {
 
 func (m *securedMesh) withLogin(args ...string) []string {
 	return append(args, "--token-file="+tempFile(m.t, m.root),
-		"--lookupd-http-address="+m.nodes[0].addr.LookupHTTP, "--http-client-tls-root-ca-file="+m.file("ca"))
+		"--lookupd-http-address="+m.nodes[0].addr.LookupHTTP, "--http-client-tls-root-ca-file="+m.file("ca.pem"))
 }
 
 // awaitAgreement waits until the mesh is whole and all nodes are guarded alike.
@@ -105,11 +105,11 @@ func (m *securedMesh) changeGossipKey() {
 }
 
 func (m *securedMesh) changeAuthority(old, next *certtest.Authority) {
-	certtest.Copy(m.t, m.file("ca"), old.File, next.File)
+	certtest.Copy(m.t, m.file("ca.pem"), old.File, next.File)
 	m.reload(m.nodes...)
 	next.Renew(m.file("cert"), m.file("key"), "second")
 	m.reload(m.nodes...)
-	certtest.Copy(m.t, m.file("ca"), next.File)
+	certtest.Copy(m.t, m.file("ca.pem"), next.File)
 	m.reload(m.nodes...)
 }
 
@@ -187,7 +187,7 @@ func TestStockNsqadminLogsInWithACertificate(t *testing.T) {
 		cert, key := ca.Issue("nsqadmin")
 		address := freeAddress(t)
 		return startDaemon(t, stockProgram("nsqadmin"), address, "--http-address="+address, "--lookupd-http-address="+m.nodes[0].addr.LookupHTTP,
-			"--http-client-tls-root-ca-file="+m.file("ca"), "--http-client-tls-cert="+cert, "--http-client-tls-key="+key)
+			"--http-client-tls-root-ca-file="+m.file("ca.pem"), "--http-client-tls-cert="+cert, "--http-client-tls-key="+key)
 	}
 	nsqadmin := start(clients)
 	for _, c := range []struct{ method, path, body, want string }{

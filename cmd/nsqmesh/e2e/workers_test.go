@@ -54,12 +54,12 @@ func withWork(source, code string) string {
 	return regexp.MustCompile(`\S.* stands for your work.*`).ReplaceAllLiteralString(source, code)
 }
 
-// newShop returns a folder with the tutorial's certificate, and an empty token.
+// newShop returns a folder with a self-signed certificate, and an empty token.
 func newShop(t *testing.T) (dir string) {
 	needTools(t, "openssl")
 	dir = t.TempDir()
-	createCertificate := shellLines(readManual(t, "tutorial-security.md"))[0]
-	mustRun(t, inFolder(dir, "sh", "-c", createCertificate+"touch shop.token"))
+	mustRun(t, inFolder(dir, "sh", "-c", "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=nsqmesh "+
+		"-addext subjectAltName=IP:127.0.0.1,DNS:localhost -keyout tls.key -out tls.pem && touch shop.token"))
 	return dir
 }
 
