@@ -102,14 +102,13 @@ func TestAFloodHoldsFewConnectionsAndLogsLittle(t *testing.T) {
 				t.Error("a stranger was accepted")
 			}
 		}()
-		held, conns := 0, make(chan net.Conn, flood)
-		for range flood {
-			conns <- must(world.Host("203.0.113.1").Dial(t.Context(), "192.0.2.1:4150"))
+		held, conns := 0, make([]net.Conn, flood)
+		for i := range conns {
+			conns[i] = must(world.Host("203.0.113.1").Dial(t.Context(), "192.0.2.1:4150"))
 			synctest.Wait()
 		}
-		close(conns)
 		soon := time.Now().Add(explainTimeout / 2)
-		for c := range conns {
+		for _, c := range conns {
 			_ = c.SetReadDeadline(soon)
 			got, err := io.ReadAll(c)
 			if errors.Is(err, os.ErrDeadlineExceeded) {
