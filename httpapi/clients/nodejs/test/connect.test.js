@@ -59,7 +59,7 @@ for (const [name, serve] of Object.entries({
     await once(first.listen(port, '127.0.0.2'), 'listening')
     t.after(() => first.close().closeAllConnections())
     resolveTo(t, '127.0.0.2', '127.0.0.1')
-    const mesh = rig.client(`mq.test:${port}`, {timeoutMs: 1000, retryForMs: 30_000})
+    const mesh = rig.client(`mq.internal:${port}`, {timeoutMs: 1000, retryForMs: 30_000})
     assert.equal((await mesh.publish('t', 'x')).resent, true)
   })
 }
@@ -75,7 +75,7 @@ test('a name with several addresses gets past a dead one, whatever the flags are
   await once(near, 'connect')
   t.after(() => near.destroy())
   resolveTo(t, '127.0.0.2', '127.0.0.1')
-  assert.equal((await rig.client(`mq.test:${port}`, {retryForMs: 0}).publish('t', 'x')).resent, false)
+  assert.equal((await rig.client(`mq.internal:${port}`, {retryForMs: 0}).publish('t', 'x')).resent, false)
 })
 
 test('a name with several addresses gets past a silent one, whatever the flags are', async t => {
@@ -98,7 +98,7 @@ test('a name with several addresses gets past a silent one, whatever the flags a
     await once(filler, 'connect')
   }
   resolveTo(t, '127.0.0.2', '127.0.0.1')
-  await rig.client(`mq.test:${port}`, {timeoutMs: 1000, retryForMs: 30_000}).publish('t', 'x')
+  await rig.client(`mq.internal:${port}`, {timeoutMs: 1000, retryForMs: 30_000}).publish('t', 'x')
   await rig.awaitCount('message', 1)
 })
 

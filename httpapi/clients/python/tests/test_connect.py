@@ -51,7 +51,7 @@ def test_a_name_with_several_addresses_gets_past_one_that_fails(node, proxy, que
 
     proxy.faults["/pub"] = always
     resolve_to(monkeypatch, proxy.address, node.address)
-    with Client("mq.test", timeout=1, retry_for=30) as mesh:
+    with Client("mq.internal", timeout=1, retry_for=30) as mesh:
         assert mesh.publish(queue.topic, "x").resent
 
 
@@ -59,12 +59,12 @@ def resolve_to(monkeypatch, *addresses):
     resolve = socket.getaddrinfo
     found = [resolve(*address.split(":"), type=socket.SOCK_STREAM)[0] for address in addresses]
     monkeypatch.setattr(
-        socket, "getaddrinfo", lambda *args: found if args[0] == "mq.test" else resolve(*args)
+        socket, "getaddrinfo", lambda *args: found if args[0] == "mq.internal" else resolve(*args)
     )
 
 
 def test_a_hand_made_ca_is_trusted_in_pem_and_der_but_only_for_the_name(tmp_path, monkeypatch):
-    (tmp_path / "names").write_text("subjectAltName=DNS:mq.test")
+    (tmp_path / "names").write_text("subjectAltName=DNS:mq.internal")
     for words in (
         "req -x509 -newkey rsa:2048 -nodes -subj /CN=ca -keyout ca.key -out ca.pem",
         "req -newkey rsa:2048 -nodes -subj /CN=mq -keyout tls.key -out tls.csr",
@@ -75,7 +75,7 @@ def test_a_hand_made_ca_is_trusted_in_pem_and_der_but_only_for_the_name(tmp_path
     with start_node(tmp_path, f"--tls-cert={tmp_path}/tls.pem", f"--tls-key={tmp_path}/tls.key") as node:
         resolve_to(monkeypatch, node.addresses["https"])
         for file in "ca.pem", "ca.der":
-            with Client("mq.test", ca_file=tmp_path / file, timeout=600) as mesh:
+            with Client("mq.internal", ca_file=tmp_path / file, timeout=600) as mesh:
                 mesh.publish("t", "x")
         with pytest.raises(RequestError, match="not trusted"):
             Client(node.addresses["https"], ca_file=tmp_path / "ca.pem", timeout=600).publish("t", "x")
