@@ -59,7 +59,8 @@ func newShop(t *testing.T) (dir string) {
 	needTools(t, "openssl")
 	dir = t.TempDir()
 	mustRun(t, inFolder(dir, "sh", "-c", "openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=nsqmesh "+
-		"-addext subjectAltName=IP:127.0.0.1,DNS:localhost -keyout tls.key -out tls.pem && touch shop.token"))
+		"-addext subjectAltName=IP:127.0.0.1,DNS:localhost -keyout tls.key -out tls.pem && "+
+		"mkdir secrets && cp tls.pem secrets/ca.pem && touch shop.token"))
 	return dir
 }
 

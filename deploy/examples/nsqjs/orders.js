@@ -6,7 +6,7 @@ const {promisify} = require('node:util')
 const nsq = require('nsqjs')
 
 const address = process.argv[2]
-const security = {tls: true, ca: fs.readFileSync('tls.pem'), authSecret: fs.readFileSync('shop.token', 'utf8').trim()}
+const security = {tls: true, ca: fs.readFileSync('secrets/ca.pem'), authSecret: fs.readFileSync('shop.token', 'utf8').trim()}
 
 async function publish() {
   const [host, port] = address.split(':')

@@ -49,7 +49,7 @@ async def main() -> None:
         max_in_flight=HANDLERS,
         max_tries=0,  # otherwise it drops a message after five attempts
         tls_v1=True,
-        tls_options={"ca_certs": "tls.pem"},
+        tls_options={"ca_certs": "secrets/ca.pem"},
         auth_secret=Path("shop.token").read_text().strip(),
     )
     await stop.wait()

@@ -203,10 +203,10 @@ func (w *world) say(format string, args ...any) {
 	}
 }
 
-// ip returns the address of a node, in a range that is reserved for documentation. Only the simulated network knows it.
 // simulatedNetwork holds all nodes and clients.
 const simulatedNetwork = "192.0.2.0/24"
 
+// ip returns the address of a node, in a range that is reserved for documentation. Only the simulated network knows it.
 func ip(node int) string       { return fmt.Sprint("192.0.2.", node) }
 func nodeName(node int) string { return fmt.Sprint("node", node) }
 
