@@ -53,8 +53,8 @@ PLATFORMS ?=
 IMAGE    ?= nsqmesh:dev
 LDFLAGS  := -s -w -X github.com/nsqmesh/nsqmesh/cmd/cli.version=$(VERSION)
 
-# The linter that .ci/needs installed, or one built from source (some minutes), which needs nothing but Go.
-LINTER   ?= $(or $(wildcard $(CURDIR)/bin/linter/bin/golangci-lint),go run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.12.2)
+# The linter is built from source, because it reads only code for a Go that is no newer than its own.
+LINTER   ?= go run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
 
 # The program, its tests and the linter are all compiled alike, each package once for all of them. The race detector alone needs C.
 export CGO_ENABLED := 0
@@ -273,7 +273,7 @@ cover: ## show in bin/cover.html which code of COVER_PKG (./node/...) the quick 
 
 .PHONY: govulncheck
 govulncheck: ## look for known vulnerabilities in what the program calls
-	go run golang.org/x/vuln/cmd/govulncheck@v1.1.4 $(PKG)
+	go run golang.org/x/vuln/cmd/govulncheck@v1.11.0 $(PKG)
 
 ##@ Measurements
 

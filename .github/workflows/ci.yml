@@ -10,7 +10,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 60
     # Debian has the programs that .ci/needs installs. The tests make network namespaces and mount file systems.
-    container: {image: "golang:1.26", options: --privileged}
+    container: {image: "golang:1.27", options: --privileged}
     steps:
       - uses: actions/checkout@v7
         with: {fetch-depth: 0}

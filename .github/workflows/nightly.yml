@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v7
         with: {persist-credentials: false}
       - uses: actions/setup-go@v7
-        with: {go-version: "1.26", check-latest: true}
+        with: {go-version: "1.27", check-latest: true}
       - name: Simulate
         run: mkdir -p "$TMPDIR" && make ${{ matrix.target }}
         env:
@@ -35,7 +35,7 @@ jobs:
     runs-on: ubuntu-latest
     timeout-minutes: 30
     # The faults make network namespaces and mount file systems.
-    container: {image: "golang:1.26", options: --privileged}
+    container: {image: "golang:1.27", options: --privileged}
     steps:
       - uses: actions/checkout@v7
         with: {persist-credentials: false}
@@ -59,7 +59,7 @@ jobs:
       - uses: actions/checkout@v7
         with: {persist-credentials: false}
       - uses: actions/setup-go@v7
-        with: {go-version: "1.26", check-latest: true}
+        with: {go-version: "1.27", check-latest: true}
       - run: go test -count=1 -run TestSmoke ./cmd/nsqmesh
       - run: go test -count=1 ./node/syserr ./cmd/internal/service
   macos:
@@ -69,7 +69,7 @@ jobs:
       - uses: actions/checkout@v7
         with: {persist-credentials: false}
       - uses: actions/setup-go@v7
-        with: {go-version: "1.26", check-latest: true}
+        with: {go-version: "1.27", check-latest: true}
       - run: make test PKG=./... # also the quick tests that otherwise wait for make check, which needs Linux
   others:
     strategy:
@@ -81,7 +81,7 @@ jobs:
       - uses: actions/checkout@v7
         with: {persist-credentials: false, fetch-depth: 0} # make upgrade builds earlier releases
       - uses: actions/setup-go@v7
-        with: {go-version: "1.26", check-latest: true}
+        with: {go-version: "1.27", check-latest: true}
       - run: make ${{ matrix.target }} FUZZTIME=1m RUNS=10
       - name: Keep the inputs that failed a fuzzer
         if: failure() && matrix.target == 'fuzz'

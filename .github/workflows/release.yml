@@ -17,7 +17,7 @@ jobs:
       - uses: actions/checkout@v7
         with: {persist-credentials: false}
       - uses: actions/setup-go@v7
-        with: {go-version: "1.26", check-latest: true, cache: false}
+        with: {go-version: "1.27", check-latest: true, cache: false}
       - uses: azure/setup-helm@v5
       - uses: docker/setup-buildx-action@v4
       - name: Log in to the registry

@@ -1,14 +1,13 @@
 // A module of its own, so that FUSE is no dependency of nsqmesh.
 module github.com/nsqmesh/nsqmesh/cmd/torture
 
-go 1.26.0
-
-require github.com/nsqmesh/nsqmesh v0.0.0
+go 1.27.0
 
 require (
 	github.com/anishathalye/porcupine v1.3.1
 	github.com/hanwen/go-fuse/v2 v2.12.1
 	github.com/nsqio/go-nsq v1.1.0
+	github.com/nsqmesh/nsqmesh v0.0.0
 	golang.org/x/sys v0.51.0
 )
 

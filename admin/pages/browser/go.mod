@@ -1,14 +1,13 @@
 // A module of its own, so that chromedp is no dependency of nsqmesh.
 module github.com/nsqmesh/nsqmesh/admin/pages/browser
 
-go 1.26.0
-
-require github.com/nsqmesh/nsqmesh v0.0.0
+go 1.27.0
 
 require (
-	github.com/chromedp/cdproto v0.162.1
-	github.com/chromedp/chromedp v0.24.8
+	github.com/chromedp/cdproto v0.162.8
+	github.com/chromedp/chromedp v0.25.0
 	github.com/nsqio/go-nsq v1.1.0
+	github.com/nsqmesh/nsqmesh v0.0.0
 )
 
 require (

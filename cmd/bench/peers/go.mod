@@ -1,7 +1,7 @@
 // A module of its own, so that the clients and servers of other queues are no dependencies of nsqmesh.
 module github.com/nsqmesh/nsqmesh/cmd/bench/peers
 
-go 1.26.0
+go 1.27.0
 
 tool (
 	github.com/nats-io/nats-server/v2
@@ -13,6 +13,7 @@ tool (
 require (
 	github.com/nats-io/nats.go v1.56.0
 	github.com/nsqio/go-nsq v1.1.0
+	github.com/nsqmesh/nsqmesh v0.0.0
 	github.com/rabbitmq/amqp091-go v1.17.0
 	github.com/redis/go-redis/v9 v9.24.1
 	github.com/synadia-io/orbit.go/jetstreamext v0.4.0
@@ -29,16 +30,15 @@ require (
 	github.com/google/go-tpm v0.9.8 // indirect
 	github.com/judwhite/go-svc v1.2.1 // indirect
 	github.com/julienschmidt/httprouter v1.3.0 // indirect
-	github.com/klauspost/compress v1.21.0 // indirect
+	github.com/klauspost/compress v1.21.1 // indirect
 	github.com/minio/highwayhash v1.0.4 // indirect
 	github.com/mreiferson/go-options v1.0.0 // indirect
-	github.com/nats-io/jwt/v2 v2.8.3 // indirect
-	github.com/nats-io/nats-server/v2 v2.14.10 // indirect
-	github.com/nats-io/nkeys v0.4.17 // indirect
+	github.com/nats-io/jwt/v2 v2.9.1 // indirect
+	github.com/nats-io/nats-server/v2 v2.15.4 // indirect
+	github.com/nats-io/nkeys v0.5.1 // indirect
 	github.com/nats-io/nuid v1.0.1 // indirect
-	github.com/nsqio/go-diskqueue v1.1.0 // indirect
+	github.com/nsqio/go-diskqueue v1.2.0 // indirect
 	github.com/nsqio/nsq v1.3.0 // indirect
-	github.com/nsqmesh/nsqmesh v0.0.0
 	github.com/synadia-io/orbit.go/natsext v0.1.3 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
 	golang.org/x/crypto v0.62.0 // indirect
