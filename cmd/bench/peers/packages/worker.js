@@ -28,7 +28,7 @@ const libraries = {
     const {Reader} = require('nsqjs')
     await fillMesh()
     const reader = new Reader('bench', 'c', {nsqdTCPAddresses: address, maxInFlight: concurrency})
-    reader.on('message', message => {
+    reader.on('message', (/** @type {{json(): any, finish(): void}} */ message) => {
       handle(message.json())
       message.finish()
     })
@@ -41,7 +41,8 @@ const libraries = {
     const {connection, queue} = openBullMQ(address)
     for (let i = 0; i < thousands; i++) await queue.addBulk(batch.map(data => ({name: 'bill', data})))
     await queue.close()
-    const worker = new Worker('bench', async job => handle(job.data), {connection, concurrency})
+    const run = async (/** @type {{data: any}} */ job) => handle(job.data)
+    const worker = new Worker('bench', run, {connection, concurrency})
     return () => worker.close()
   },
 }

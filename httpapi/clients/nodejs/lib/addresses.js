@@ -52,4 +52,4 @@ class Addresses {
   }
 }
 
-module.exports = {Addresses}
+exports.Addresses = Addresses

@@ -50,7 +50,8 @@ class Connection {
     this.#socket.once('connect', () => {
       this.#acceptedBy = this.#socket.remoteAddress
     })
-    this.#socket.on('data', chunk => this.#reader.push(chunk)) // With TLS, and in runtimes that ignore `onread`.
+    // The data comes here with TLS, and in runtimes that ignore `onread`.
+    this.#socket.on('data', (/** @type {Buffer} */ chunk) => this.#reader.push(chunk))
     this.#socket.on('error', error => this.#reader.end(error))
     for (const event of ['end', 'close']) this.#socket.on(event, () => this.#reader.end())
   }
@@ -123,4 +124,4 @@ function tryingEachAddress() {
   return {autoSelectFamily: true, autoSelectFamilyAttemptTimeout: LONGEST_TIMER_MS}
 }
 
-module.exports = {Connection}
+exports.Connection = Connection

@@ -51,4 +51,5 @@ class Epochs {
   }
 }
 
-module.exports = {Epoch, Epochs}
+exports.Epoch = Epoch
+exports.Epochs = Epochs

@@ -67,4 +67,7 @@ for (const [name, type] of Object.entries({Postpone, Reject, Retry})) {
   Object.defineProperty(type.prototype, VERDICT, {value: name})
 }
 
-module.exports = {Postpone, Reject, RequestError, Retry}
+exports.Postpone = Postpone
+exports.Reject = Reject
+exports.RequestError = RequestError
+exports.Retry = Retry

@@ -93,4 +93,4 @@ function suggestsSignal(thrown) {
   }
 }
 
-module.exports = {failureOf}
+exports.failureOf = failureOf

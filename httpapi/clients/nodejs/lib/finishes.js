@@ -53,7 +53,7 @@ class Finishes {
 
   async #keepSending() {
     const sendNext = () => this.#line.length > 0 && this.#finishAndAsk()
-    for (let sending = sendNext(); sending; ) {
+    for (let sending = sendNext(); sending;) {
       const arrived = await sending
       // No finish waits for a handler, which may block. A crash would repeat its job.
       sending = sendNext()
@@ -100,4 +100,4 @@ class Finishes {
   }
 }
 
-module.exports = {Finishes}
+exports.Finishes = Finishes

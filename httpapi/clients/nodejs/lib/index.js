@@ -10,4 +10,10 @@ const {Worker} = require('./worker.js')
 /** @typedef {import('./client.js').Published} Published */
 
 // Node.js recognizes this form, so `import` gets the same named exports as `require`.
-module.exports = {Client, Job, Postpone, Reject, RequestError, Retry, Worker}
+exports.Client = Client
+exports.Job = Job
+exports.Postpone = Postpone
+exports.Reject = Reject
+exports.RequestError = RequestError
+exports.Retry = Retry
+exports.Worker = Worker

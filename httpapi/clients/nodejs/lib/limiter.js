@@ -32,4 +32,4 @@ class Limiter {
   }
 }
 
-module.exports = {Limiter}
+exports.Limiter = Limiter

@@ -37,4 +37,4 @@ class Log {
   }
 }
 
-module.exports = {Log}
+exports.Log = Log

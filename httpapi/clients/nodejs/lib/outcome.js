@@ -47,4 +47,4 @@ function outcomeOf(state, ending, cause) {
   return ending === 'reject' ? 'reject' : 'fail'
 }
 
-module.exports = {outcomeOf}
+exports.outcomeOf = outcomeOf

@@ -122,4 +122,4 @@ class Places {
   }
 }
 
-module.exports = {Places}
+exports.Places = Places

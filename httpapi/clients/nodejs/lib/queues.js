@@ -44,7 +44,7 @@ async function listJobs(send, topic, channel, state, limit) {
   }
   const query = {...names(topic, channel), state: checkString('state', state)}
   let found = []
-  for (let next = '', restarts = 0; next !== undefined && found.length < limit; ) {
+  for (let next = '', restarts = 0; next !== undefined && found.length < limit;) {
     const max = `${Math.min(limit - found.length, LARGEST_PAGE)}`
     try {
       const {document} = await send(readRequest('jobs', {...query, max, ...(next && {next})}, 'jobs'))
@@ -127,4 +127,9 @@ function readRequest(verb, query, resultField) {
   return {method: 'GET', route, query, resultField, waitMs: READ_WAIT_MS, idempotent: true}
 }
 
-module.exports = {changeRequest, countsRequest, lettersRequest, listJobs, policyRequest, policyWarnings}
+exports.changeRequest = changeRequest
+exports.countsRequest = countsRequest
+exports.lettersRequest = lettersRequest
+exports.listJobs = listJobs
+exports.policyRequest = policyRequest
+exports.policyWarnings = policyWarnings

@@ -193,4 +193,4 @@ function numberIn(text, pattern, base) {
   return Number.parseInt(match[1], base)
 }
 
-module.exports = {ResponseReader}
+exports.ResponseReader = ResponseReader

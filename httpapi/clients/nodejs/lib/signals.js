@@ -50,4 +50,6 @@ async function stopSignalWithin(ms) {
   return awaited.size > 0 && endsWithin(Promise.race(awaited), ms)
 }
 
-module.exports = {STOP_SIGNALS, listenForStop, stopSignalWithin}
+exports.STOP_SIGNALS = STOP_SIGNALS
+exports.listenForStop = listenForStop
+exports.stopSignalWithin = stopSignalWithin

@@ -67,4 +67,4 @@ class TimeLimit {
   }
 }
 
-module.exports = {TimeLimit}
+exports.TimeLimit = TimeLimit

@@ -102,4 +102,5 @@ function isError(value) {
   return value instanceof Error || types.isNativeError(value)
 }
 
-module.exports = {causesOf, describe}
+exports.causesOf = causesOf
+exports.describe = describe

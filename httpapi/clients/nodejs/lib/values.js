@@ -93,4 +93,10 @@ function encodeBatch(bodies) {
   return batch
 }
 
-module.exports = {checkOptions, checkString, encode, encodeBatch, idText, milliseconds, timerMilliseconds}
+exports.checkOptions = checkOptions
+exports.checkString = checkString
+exports.encode = encode
+exports.encodeBatch = encodeBatch
+exports.idText = idText
+exports.milliseconds = milliseconds
+exports.timerMilliseconds = timerMilliseconds

@@ -17,4 +17,5 @@ function verdictOf(thrown) {
   }
 }
 
-module.exports = {VERDICT, verdictOf}
+exports.VERDICT = VERDICT
+exports.verdictOf = verdictOf

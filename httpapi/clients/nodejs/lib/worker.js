@@ -19,4 +19,4 @@ class Worker {
   }
 }
 
-module.exports = {Worker}
+exports.Worker = Worker

@@ -1,13 +1,6 @@
+export { Job };
 /** One delivery of a message. To test a handler, call it with `new Job({total: 17})`. */
-export class Job {
-    /**
-     * @param {unknown} body It is encoded as for `publish`.
-     * @param {number | {attempts?: number}} [attempts]
-     * @throws {TypeError} The body cannot be encoded.
-     */
-    constructor(body: unknown, attempts?: number | {
-        attempts?: number;
-    });
+declare class Job {
     /**
      * The bytes that were published.
      * @type {Buffer}
@@ -35,6 +28,14 @@ export class Job {
      * fails the attempt.
      */
     lost: boolean;
+    /**
+     * @param {unknown} body It is encoded as for `publish`.
+     * @param {number | {attempts?: number}} [attempts]
+     * @throws {TypeError} The body cannot be encoded.
+     */
+    constructor(body: unknown, attempts?: number | {
+        attempts?: number;
+    });
     /**
      * The body as text.
      * @throws {TypeError} It is not UTF-8.

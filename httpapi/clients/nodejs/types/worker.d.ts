@@ -1,5 +1,7 @@
+export { Worker };
 /** A running worker, which a client's `work` returns. */
-export class Worker {
+declare class Worker {
+    #private;
     /** @param {() => Promise<void>} stop */
     constructor(stop: () => Promise<void>);
     /**
@@ -8,5 +10,4 @@ export class Worker {
      * @throws {Error} Some jobs were still not answered five seconds after that, and will run again.
      */
     stop(): Promise<void>;
-    #private;
 }
