@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"log"
+	"log/slog"
+	"os"
 	"time"
 
 	"github.com/nsqio/go-nsq"
@@ -47,9 +49,9 @@ func (t *topic) subscribe(channel *tally, byLookup bool) (stop func()) {
 			return channel.HandleMessage(m)
 		})
 	}
+	config.Logger = slog.New(slog.NewTextHandler(os.Stderr, &slog.HandlerOptions{Level: slog.LevelError}))
 	consumer, err := nsq.NewConsumer(t.name, channel.name, config)
 	must(err)
-	consumer.SetLoggerLevel(nsq.LogLevelError)
 	consumer.AddConcurrentHandlers(handler, handlers)
 	await(func() bool {
 		if byLookup {
@@ -90,9 +92,10 @@ func (t *topic) run(ctx context.Context) {
 
 // publish uses one connection. A message that is not acknowledged is published again.
 func (t *topic) publish() {
-	producer, err := nsq.NewProducer(*service+":4150", advisedConfig())
+	config := advisedConfig()
+	config.Logger = nil // it would take each Stop for an error
+	producer, err := nsq.NewProducer(*service+":4150", config)
 	must(err)
-	producer.SetLogger(nil, nsq.LogLevelError) // it would take each Stop for an error
 	defer producer.Stop()
 	for range messagesPerConnection {
 		time.Sleep(publishInterval)

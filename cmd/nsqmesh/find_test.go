@@ -124,8 +124,8 @@ func (o operator) publish(node int, topic, prefix string, n int) {
 func (o operator) consume(node int, topic, channel string, handle func(*nsq.Message)) (stop func()) {
 	config := nsq.NewConfig()
 	config.MaxAttempts, config.MaxInFlight = 0, 1
+	config.Logger = nil
 	c, _ := nsq.NewConsumer(topic, channel, config)
-	c.SetLogger(nil, nsq.LogLevelError)
 	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		m.DisableAutoResponse()
 		handle(m)

@@ -178,8 +178,8 @@ func TestOptionalTLSWorksWithACertificateForTheServiceName(t *testing.T) {
 		noError(t, err)
 		raw.Close()
 		raw.(interface{ Configure(*nsq.Config) }).Configure(config)
+		config.Logger = nil
 		conn := nsq.NewConn(a.TCP, config, subscription{frames: make(chan string, 16)})
-		conn.SetLogger(nil, nsq.LogLevelError, "")
 		agreed, err := conn.Connect()
 		noError(t, err)
 		conn.Close()

@@ -66,7 +66,7 @@ func newSharedMesh(t *testing.T) *sharedMesh {
 
 func loginConfig(token string) *nsq.Config {
 	config := nsq.NewConfig()
-	config.AuthSecret = token
+	config.AuthSecret, config.Logger = token, nil
 	return config
 }
 
@@ -97,7 +97,6 @@ func (s subscription) next() string {
 func subscribe(t *testing.T, n testNode, token, topic, channel string) (subscription, error) {
 	s := subscription{frames: make(chan string, 16)}
 	c := nsq.NewConn(n.Addresses().TCP, loginConfig(token), s)
-	c.SetLogger(nil, nsq.LogLevelError, "")
 	if _, err := c.Connect(); err != nil {
 		return s, err
 	}
@@ -133,7 +132,6 @@ func (m *sharedMesh) checkTCP(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer stock.Stop()
-	stock.SetLogger(nil, nsq.LogLevelError)
 	ours, err := client.NewProducer(m.a.Addresses().TCP, loginConfig(m.team))
 	if err != nil {
 		t.Fatal(err)

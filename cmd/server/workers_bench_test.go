@@ -33,9 +33,9 @@ var benchWorkers = []struct {
 func consumeWithGoNSQ(b *testing.B, address string, handle func()) {
 	config := nsq.NewConfig()
 	config.MaxInFlight = 400
+	config.Logger = nil
 	c, err := nsq.NewConsumer("jobs", "c", config)
 	noError(b, err)
-	c.SetLogger(nil, nsq.LogLevelError)
 	c.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { handle(); return nil }))
 	noError(b, c.ConnectToNSQD(address))
 	b.Cleanup(c.Stop)

@@ -182,7 +182,7 @@ func (n *fakeNsqd) store(topic string, bodies []string) (refusal string) {
 }
 
 func readSized(in io.Reader) string {
-	data, _ := nsq.ReadResponse(in)
+	data, _ := nsq.ReadResponse(in, 0)
 	return string(data)
 }
 

@@ -158,7 +158,6 @@ func (s *session) close() error {
 
 // library holds the methods that the consumers of go-nsq and node/client have in common.
 type library interface {
-	SetLoggerLevel(lowest nsq.LogLevel)
 	AddConcurrentHandlers(h nsq.Handler, n int)
 	ConnectToNSQLookupds(addresses []string) error
 	ConnectToNSQD(address string) error
@@ -172,6 +171,7 @@ func newLibrary(ours bool, topic, channel string, inFlight int) (l library, stop
 	conf.LookupdPollInterval, conf.LookupdPollJitter = lookupPause, 0
 	conf.DialTimeout, conf.MsgTimeout = time.Second, messageTimeout
 	conf.HeartbeatInterval = 2 * time.Second
+	conf.Logger = nil
 	if ours {
 		c, err := nsqmesh.NewConsumer(topic, channel, conf)
 		if err != nil {
@@ -185,7 +185,6 @@ func newLibrary(ours bool, topic, channel string, inFlight int) (l library, stop
 		}
 		l, stopped = c, c.StopChan
 	}
-	l.SetLoggerLevel(nsq.LogLevelMax + 1) // nothing
 	return l, stopped, nil
 }
 

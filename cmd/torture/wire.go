@@ -56,7 +56,7 @@ func (w *wire) frame(wait time.Duration) (kind int32, data []byte, err error) {
 			return 0, nil, err
 		}
 		_ = w.SetReadDeadline(time.Now().Add(callPatience))
-		kind, data, err = nsq.ReadUnpackedResponse(w.in)
+		kind, data, err = nsq.ReadUnpackedResponse(w.in, 0)
 		if err != nil || kind != nsq.FrameTypeResponse || string(data) != "_heartbeat_" {
 			return kind, data, err
 		}

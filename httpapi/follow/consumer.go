@@ -247,8 +247,8 @@ func (c *Consumer) ChangeMaxInFlight(n int) {
 	c.Consumer.ChangeMaxInFlight(n)
 }
 
-// rebalanceRDY gives a new connection its share of max-in-flight. go-nsq lowers the RDY of the others and raises that of the new one in any
-// order; if the new one comes first, it would get nothing for five seconds.
+// rebalanceRDY gives a new connection its share of max-in-flight. Of two connections that begin at once, go-nsq may raise the RDY of one
+// before it has lowered that of the others, and that one would get too little for five seconds.
 func (c *Consumer) rebalanceRDY() {
 	c.rdyMu.Lock()
 	defer c.rdyMu.Unlock()

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -16,19 +17,15 @@ import (
 )
 
 // quiet discards go-nsq's log lines.
-type quiet struct{}
-
-func (quiet) Output(int, string) error { return nil }
-
 func follower(t testing.TB, m Mesh, handle nsq.HandlerFunc, set ...func(*Consumer)) *Consumer {
 	t.Helper()
 	config := nsq.NewConfig()
 	config.MaxInFlight, config.DialTimeout = 10, time.Minute // for a busy machine
+	config.Logger = nil
 	c, err := NewConsumer("t", "c", config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetLogger(quiet{}, nsq.LogLevelError)
 	c.AddHandler(handle)
 	for _, f := range set {
 		f(c)
@@ -206,30 +203,29 @@ func TestNewConnectionsGetTheirShareAtOnce(t *testing.T) {
 	var times []time.Duration
 	share := func(want string) {
 		t.Helper()
-		times = append(times, testkit.Wait(t, want+" in flight for everybody", func() bool {
+		times = append(times, testkit.Wait(t, "the shares "+want, func() bool {
+			var ready []string
 			for _, f := range all {
-				ready := ""
-				if f.set(func() { ready = f.ready }); ready != want {
-					return false
-				}
+				f.set(func() { ready = append(ready, f.ready) })
 			}
-			return true
+			slices.Sort(ready)
+			return strings.Join(ready, " ") == want
 		}))
 	}
-	for _, want := range []string{"10", "5", "3", "2", "2"} {
+	for _, want := range []string{"10", "5 5", "3 3 4", "2 2 3 3", "2 2 2 2 2"} {
 		f := startNsqd(t, "127.0.0.1:0")
 		d.add(f, "", "", "t")
 		all = append(all, f)
 		share(want)
 	}
 	c.ChangeMaxInFlight(0)
-	share("0")
+	share("0 0 0 0 0")
 	f := startNsqd(t, "127.0.0.1:0")
 	d.add(f, "", "", "t")
 	testkit.Wait(t, "a connection", func() bool { return f.subscribed() == 1 })
 	c.ChangeMaxInFlight(12)
 	all = append(all, f)
-	share("2")
+	share("2 2 2 2 2 2")
 	slices.Sort(times)
 	if median := times[len(times)/2]; median > 4*time.Second { // go-nsq would take five
 		t.Errorf("all connections had their share of max-in-flight only after %v", times)
@@ -258,11 +254,12 @@ func TestConsumerRejectsInvalidUse(t *testing.T) {
 	if _, err := NewConsumer("bad topic", "c", nsq.NewConfig()); err == nil {
 		t.Error("a topic name with a space was accepted")
 	}
-	c, err := NewConsumer("t", "c", nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.Logger = nil
+	c, err := NewConsumer("t", "c", config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetLogger(quiet{}, nsq.LogLevelError)
 	c.AddHandler(nsq.HandlerFunc(ignore)) // without a handler go-nsq never stops
 	if err := c.Follow(Mesh{}); !errors.Is(err, ErrLookup) {
 		t.Errorf("without lookups: %v", err)

@@ -16,11 +16,12 @@ func ExampleConsumer() {
 		Lookups: follow.ExampleLookups(), // "10.0.0.1:4161", "10.0.0.2:4161"
 		Log:     slog.New(slog.DiscardHandler),
 	}
-	consumer, err := follow.NewConsumer("orders", "billing", nsq.NewConfig())
+	config := nsq.NewConfig()
+	config.Logger = nil
+	consumer, err := follow.NewConsumer("orders", "billing", config)
 	if err != nil {
 		log.Fatal(err)
 	}
-	consumer.SetLoggerLevel(nsq.LogLevelError)
 	handled := make(chan string)
 	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		handled <- string(m.Body)

@@ -152,6 +152,7 @@ func (c *conn) identify(opening []byte, sourceTopic string, config *nsq.Config) 
 		"output_buffer_size": config.OutputBufferSize, "output_buffer_timeout": milliseconds(config.OutputBufferTimeout),
 		"msg_timeout": milliseconds(config.MsgTimeout), "report_duplicates": true, "reads_after_error": true, "report_retries": true,
 		"cancel": true, "epochs": true, "process_id": processID,
+		"topology_region": config.TopologyRegion, "topology_zone": config.TopologyZone,
 	}
 	if sourceTopic != "" {
 		fields["source_topic"] = sourceTopic

@@ -108,7 +108,7 @@ func NewProducer(addresses string, config *nsq.Config) (*Producer, error) {
 	p := &producer{config: *config, id: max(rand.Uint64(), 1), timeout: DefaultTimeout, nodesKnown: make(chan struct{})}
 	p.life, p.stop = context.WithCancel(context.Background())
 	p.publishes.New = func() any { return &publish{pool: &p.publishes, result: make(chan error, 1)} }
-	p.logs.start("")
+	p.logs.start(config)
 	for address := range strings.SplitSeq(addresses, ",") {
 		if address = strings.TrimSpace(address); address != "" {
 			p.nodes = append(p.nodes, &node{producer: p, address: address})

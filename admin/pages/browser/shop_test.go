@@ -42,8 +42,9 @@ func (s *shop) startTraffic(t testing.TB) {
 	closing := make(chan struct{})
 	var sellers sync.WaitGroup
 	for i, node := range s.nodes {
-		producer, _ := nsq.NewProducer(node.addr.TCP, nsq.NewConfig())
-		producer.SetLogger(nil, nsq.LogLevelError)
+		config := nsq.NewConfig()
+		config.Logger = nil
+		producer, _ := nsq.NewProducer(node.addr.TCP, config)
 		t.Cleanup(producer.Stop)
 		sellers.Go(func() { publishShopMessages(producer, i, closing) })
 	}
@@ -76,11 +77,11 @@ func (s *shop) consume(t testing.TB, topic, channel string, inFlight int, handle
 	t.Helper()
 	config := nsq.NewConfig()
 	config.MaxInFlight, config.LookupdPollInterval, config.MaxAttempts = inFlight, 200*time.Millisecond, 0
+	config.Logger = nil
 	c, err := nsq.NewConsumer(topic, channel, config)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetLogger(nil, nsq.LogLevelError)
 	c.AddHandler(handle)
 	t.Cleanup(c.Stop)
 	var addresses []string

@@ -17,12 +17,12 @@ func startNamedWorker(t *testing.T, node *process, name string) <-chan *nsq.Mess
 	config.ClientID = name
 	config.Hostname = "rack"
 	config.MsgTimeout = 10 * time.Minute
+	config.Logger = nil
 	c, err := nsq.NewConsumer("jobs", "workers", config)
 	if err != nil {
 		t.Fatal(err)
 	}
 	jobs := make(chan *nsq.Message, 1000)
-	c.SetLogger(nil, nsq.LogLevelError)
 	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		m.DisableAutoResponse()
 		jobs <- m

@@ -12,7 +12,7 @@ tool (
 
 require (
 	github.com/nats-io/nats.go v1.56.0
-	github.com/nsqio/go-nsq v1.1.0
+	github.com/nsqio/go-nsq v1.2.0
 	github.com/nsqmesh/nsqmesh v0.0.0
 	github.com/rabbitmq/amqp091-go v1.17.0
 	github.com/redis/go-redis/v9 v9.24.1
@@ -42,6 +42,7 @@ require (
 	github.com/synadia-io/orbit.go/natsext v0.1.3 // indirect
 	go.uber.org/atomic v1.12.0 // indirect
 	golang.org/x/crypto v0.62.0 // indirect
+	golang.org/x/sync v0.25.0 // indirect
 	golang.org/x/time v0.16.0 // indirect
 )
 

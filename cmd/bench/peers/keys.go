@@ -139,11 +139,11 @@ func (g growth) publish(n meshNode, count int) error {
 func (n meshNode) holdKeys(hold func(*nsq.Message), body string, arrived chan struct{}) (stop func(), err error) {
 	config := nsq.NewConfig()
 	config.MaxInFlight, config.MaxRequeueDelay = prefetch, time.Hour
+	config.Logger = nil
 	c, err := nsq.NewConsumer("bench", "c", config)
 	if err != nil {
 		return nil, err
 	}
-	c.SetLogger(nil, nsq.LogLevelError)
 	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		hold(m)
 		if string(m.Body) == body {

@@ -194,6 +194,7 @@ func post(url, body string) error {
 func (n nsqd) config() *nsq.Config {
 	config := nsq.NewConfig()
 	config.TlsV1, config.TlsConfig = n.tls != nil, n.tls
+	config.Logger = nil
 	return config
 }
 
@@ -207,7 +208,6 @@ func (n nsqd) newProducer() (producer, error) {
 	}
 	p, err := nsq.NewProducer(n.address, n.config())
 	if err == nil {
-		p.SetLogger(nil, nsq.LogLevelError)
 	}
 	return p, err
 }
@@ -260,11 +260,11 @@ func (n nsqd) consume(j *job, s subscription) (stop func(), err error) {
 		c.AddConcurrentHandlers(handler, handlers)
 		return func() { c.Stop(); <-c.StopChan }, c.ConnectToNSQD(n.address)
 	}
+	config.Logger = nil
 	c, err := nsq.NewConsumer(s.topic, s.channel(), config)
 	if err != nil {
 		return nil, err
 	}
-	c.SetLogger(nil, nsq.LogLevelError)
 	c.AddConcurrentHandlers(handler, handlers)
 	return func() { c.Stop(); <-c.StopChan }, c.ConnectToNSQD(n.address)
 }

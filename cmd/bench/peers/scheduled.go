@@ -87,6 +87,7 @@ func (c *calendar) setReplace(field string) error {
 func (c *calendar) connect() (err error) {
 	config := nsq.NewConfig()
 	config.OutputBufferSize = -1
+	config.Logger = nil
 	if c.producer, err = nsq.NewProducer(c.home.address, config); err != nil {
 		return err
 	}
@@ -94,8 +95,6 @@ func (c *calendar) connect() (err error) {
 	if err != nil {
 		return err
 	}
-	c.producer.SetLogger(nil, nsq.LogLevelError)
-	consumer.SetLogger(nil, nsq.LogLevelError)
 	consumer.AddHandler(nsq.HandlerFunc(func(*nsq.Message) error { c.delivered <- struct{}{}; return nil }))
 	return consumer.ConnectToNSQD(c.home.address)
 }

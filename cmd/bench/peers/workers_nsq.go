@@ -93,11 +93,11 @@ func (n nsqd) work(s subscription, w worker, handle func([]byte)) (stop func(), 
 	if !w.buffered {
 		config.OutputBufferSize = -1
 	}
+	config.Logger = nil
 	c, err := nsq.NewConsumer(s.topic, s.channel(), config)
 	if err != nil {
 		return nil, err
 	}
-	c.SetLogger(nil, nsq.LogLevelError)
 	c.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error { handle(m.Body); return nil }), w.handlers)
 	if n.lookup == "" {
 		err = c.ConnectToNSQD(n.address)

@@ -84,7 +84,7 @@ func subscribeRaw(t *testing.T, node *process, topic, channel string) net.Conn {
 	t.Cleanup(func() { conn.Close() })
 	_ = conn.SetDeadline(time.Now().Add(time.Minute))
 	fmt.Fprintf(conn, "  V2SUB %s %s\nRDY 1\n", topic, channel)
-	if _, answer, err := nsq.ReadUnpackedResponse(conn); string(answer) != "OK" {
+	if _, answer, err := nsq.ReadUnpackedResponse(conn, 0); string(answer) != "OK" {
 		t.Fatalf("SUB got %q, %v", answer, err)
 	}
 	return conn
@@ -93,7 +93,7 @@ func subscribeRaw(t *testing.T, node *process, topic, channel string) net.Conn {
 // readID returns the id of a connection's next message.
 func readID(t *testing.T, conn net.Conn) string {
 	t.Helper()
-	_, frame, err := nsq.ReadUnpackedResponse(conn)
+	_, frame, err := nsq.ReadUnpackedResponse(conn, 0)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -40,11 +40,11 @@ func followAll(t testing.TB, m follow.Mesh, topic string) *received {
 	t.Helper()
 	cfg := nsq.NewConfig()
 	cfg.MaxInFlight = 50
+	cfg.Logger = nil
 	c, err := follow.NewConsumer(topic, "c", cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetLogger(discardLogger{}, nsq.LogLevelError)
 	r := &received{bodies: map[string]time.Time{}}
 	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		r.mu.Lock()

@@ -90,13 +90,12 @@ func TestClientFigures(t *testing.T) {
 	config.MaxInFlight = 1000
 	clients := []goClient{{
 		func(a string) publisher {
+			config.Logger = nil
 			p, _ := nsq.NewProducer(a, config)
-			p.SetLogger(discardLogger{}, nsq.LogLevelError)
 			return p
 		},
 		func() subscriber {
 			c, _ := nsq.NewConsumer("t", "c", config)
-			c.SetLogger(discardLogger{}, nsq.LogLevelError)
 			return c
 		},
 	}, {

@@ -127,12 +127,12 @@ func TestKillsUnderLoadLoseNoDurableMessage(t *testing.T) {
 // publish goes on until the node is gone.
 func (l *ledger) publish(address string, sent *atomic.Int64) {
 	cfg := nsq.NewConfig()
+	cfg.Logger = nil
 	p, err := nsq.NewProducer(address, cfg)
 	if err != nil {
 		return
 	}
 	defer p.Stop()
-	p.SetLogger(nil, nsq.LogLevelMax)
 	for {
 		bodies := make([][]byte, 1+rand.IntN(5))
 		for i := range bodies {

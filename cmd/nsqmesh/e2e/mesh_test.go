@@ -182,15 +182,11 @@ func (p *process) awaitProducers(topic string, nodes ...*process) {
 	testkit.Wait(p.t, "the producers of "+topic, func() bool { return p.listsProducers(topic, nodes...) })
 }
 
-// discardLogger keeps what go-nsq logs about killed nodes out of the tests' output.
-type discardLogger struct{}
-
-func (discardLogger) Output(int, string) error { return nil }
-
 // clientConfig is go-nsq's default, without the limit of one second for a dial or a write.
 func clientConfig() *nsq.Config {
 	cfg := nsq.NewConfig()
 	cfg.DialTimeout, cfg.WriteTimeout = patience, patience
+	cfg.Logger = nil // go-nsq logs much about killed nodes
 	return cfg
 }
 
@@ -200,7 +196,6 @@ func newProducer(t testing.TB, address string) *nsq.Producer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.SetLogger(discardLogger{}, nsq.LogLevelError)
 	t.Cleanup(p.Stop)
 	return p
 }
@@ -217,11 +212,11 @@ func newConsumer(t testing.TB, topic, channel string, inFlight int, handle nsq.H
 	for _, change := range changes {
 		change(cfg)
 	}
+	cfg.Logger = nil
 	c, err := nsq.NewConsumer(topic, channel, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetLogger(discardLogger{}, nsq.LogLevelError)
 	c.AddHandler(handle)
 	t.Cleanup(func() {
 		c.Stop()

@@ -117,11 +117,11 @@ func (o *onCall) startTraffic() {
 
 	config := nsq.NewConfig()
 	config.AuthSecret, config.MaxAttempts, config.MaxInFlight, config.LookupdPollInterval = o.token, 0, 30, 200*time.Millisecond
+	config.Logger = nil
 	consumer, err := nsq.NewConsumer("orders", "billing", config)
 	if err != nil {
 		o.t.Fatal(err)
 	}
-	consumer.SetLogger(discardLogger{}, nsq.LogLevelError)
 	consumer.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		switch {
 		case string(m.Body) != poisonedOrder:

@@ -56,11 +56,11 @@ func consumeDefault(t *testing.T, topic, channel string, connect func(*nsq.Consu
 	a := &arrivals{latency: map[string]time.Duration{}}
 	cfg := clientConfig()
 	cfg.MsgTimeout = time.Minute // with the short one of relayMesh, a slow consumer would get duplicates
+	cfg.Logger = nil
 	c, err := nsq.NewConsumer(topic, channel, cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.SetLoggerLevel(nsq.LogLevelMax)
 	c.AddHandler(a)
 	if err := connect(c); err != nil {
 		t.Fatal(err)

@@ -72,7 +72,6 @@ func TestFollowWorksThroughAnExternalAddress(t *testing.T) {
 	}
 	defer c.Stop()
 	from := make(chan string, 1)
-	c.SetLogger(discardLogger{}, nsq.LogLevelError)
 	c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error {
 		from <- m.NSQDAddress
 		return nil

@@ -69,8 +69,8 @@ func (traffic *teamTraffic) join(channel, token string) *teamProgram {
 	config.MaxInFlight, config.MaxAttempts, config.LookupdPollInterval = 100, 0, retryPause
 	config.OutputBufferTimeout = 25 * time.Millisecond
 	for i, topic := range traffic.topics {
+		config.Logger = nil
 		c, _ := nsq.NewConsumer(topic, channel, config)
-		c.SetLogger(discardLogger{}, nsq.LogLevelError)
 		c.AddHandler(nsq.HandlerFunc(func(m *nsq.Message) error { return p.receive(i, m) }))
 		p.t.Cleanup(c.Stop)
 		p.consumers = append(p.consumers, c)
@@ -84,8 +84,8 @@ func (traffic *teamTraffic) join(channel, token string) *teamProgram {
 }
 
 func (p *teamProgram) publish(address, topic string, config *nsq.Config) {
+	config.Logger = nil
 	producer, _ := nsq.NewProducer(address, config)
-	producer.SetLogger(discardLogger{}, nsq.LogLevelError)
 	// If a stopping node hangs up right after the handshake, go-nsq's Publish can block until Stop.
 	context.AfterFunc(p.ctx, producer.Stop)
 	for sleep.For(p.ctx, 50*time.Millisecond) {

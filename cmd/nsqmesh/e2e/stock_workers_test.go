@@ -107,11 +107,11 @@ func (r *importRun) startWorkers(handler nsq.Handler, lookup *process, nodes []*
 		config.LowRdyTimeout /= speedUp
 		config.RDYRedistributeInterval /= speedUp
 		config.LookupdPollInterval /= speedUp
+		config.Logger = nil
 		c, err := nsq.NewConsumer(topic, "work", config)
 		if err != nil {
 			t.Fatal(err)
 		}
-		c.SetLogger(discardLogger{}, nsq.LogLevelError)
 		c.AddConcurrentHandlers(handler, row.handlers)
 		t.Cleanup(c.Stop)
 		if err := c.ConnectToNSQLookupd(lookup.addr.LookupHTTP); err != nil {

@@ -90,8 +90,8 @@ func measureReceiveRate(t *testing.T) {
 	config := nsq.NewConfig()
 	config.MaxInFlight = 400
 	goNSQ := goClient{consumer: func() subscriber {
+		config.Logger = nil
 		c, _ := nsq.NewConsumer("t", "c", config)
-		c.SetLogger(discardLogger{}, nsq.LogLevelError)
 		return c
 	}}
 	var ratios []float64

@@ -71,7 +71,7 @@ func publishUntilFailure(address string, acknowledged *atomic.Int64, topics ...s
 		}
 		_, _ = conn.Write(out.Bytes()) // the read fails too
 		for range round {
-			_, answer, err := nsq.ReadUnpackedResponse(conn)
+			_, answer, err := nsq.ReadUnpackedResponse(conn, 0)
 			if err != nil {
 				return
 			}

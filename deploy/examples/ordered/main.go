@@ -7,6 +7,7 @@ import (
 	"flag"
 	"fmt"
 	"log"
+	"log/slog"
 	"time"
 
 	"github.com/nsqio/go-nsq"
@@ -28,6 +29,7 @@ type event struct {
 func main() {
 	node := flag.String("node", "127.0.0.1:4150", "TCP address of any node")
 	flag.Parse()
+	slog.SetLogLoggerLevel(slog.LevelWarn) // go-nsq logs each connection
 	if err := publish(*node); err != nil {
 		log.Fatal(err)
 	}
@@ -45,7 +47,6 @@ func publish(node string) error {
 	if err != nil {
 		return err
 	}
-	producer.SetLoggerLevel(nsq.LogLevelWarning)
 	defer producer.Stop()
 	for step := 1; step <= steps; step++ {
 		for _, account := range accounts {
@@ -79,7 +80,6 @@ func consume(node string) (map[string][]int, error) {
 	if err != nil {
 		return nil, err
 	}
-	consumer.SetLoggerLevel(nsq.LogLevelWarning)
 	total := steps * len(accounts)
 	finished := make(chan event, total)
 	consumer.AddConcurrentHandlers(nsq.HandlerFunc(func(m *nsq.Message) error {

@@ -28,8 +28,8 @@ import (
 func (m *mesh) consume(node int, topic, channel string, answer func(*nsq.Message)) {
 	config := nsq.NewConfig()
 	config.MaxInFlight = 100
+	config.Logger = nil
 	c, _ := nsq.NewConsumer(topic, channel, config)
-	c.SetLogger(log.New(io.Discard, "", 0), nsq.LogLevelError)
 	c.AddHandler(nsq.HandlerFunc(func(message *nsq.Message) error { answer(message); return nil }))
 	if err := c.ConnectToNSQD(m.nodes[node].TCP); err != nil {
 		m.t.Fatal(err)

@@ -30,8 +30,8 @@ func TestConsumersFollowAMesh(t *testing.T) {
 	own := newConsumer(t, count(&handled[0]), 1)
 	config := nsq.NewConfig()
 	config.MaxInFlight = 10
+	config.Logger = nil
 	stock, _ := follow.NewConsumer("t", "other", config)
-	stock.SetLoggerLevel(nsq.LogLevelError)
 	stock.AddHandler(count(&handled[1]))
 	defer stock.Stop()
 	if own.Follow(mesh) != nil || stock.Follow(mesh) != nil {
