@@ -129,7 +129,7 @@ func TestChartsTokenForProgramsHandlesMessagesButIsNoAdmin(t *testing.T) {
 		status, out, errOut := nsqmesh(append(args, "--lookupd-http-address="+node.LookupHTTP, "--token-file="+file(token))...)
 		return status, out + errOut
 	}
-	for _, args := range [][]string{{"pub", "orders", "--message=an order"}, {"tail", "-n", "1", "orders/billing"}} {
+	for _, args := range [][]string{{"pub", "orders", "--message=an order"}, {"tail", "-n", "1", "orders/billing", "--consume"}} {
 		if status, said := as("token-programs", args...); status != 0 {
 			t.Fatalf("%q: %s", args, said)
 		}

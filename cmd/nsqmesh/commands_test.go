@@ -75,7 +75,8 @@ func TestAnySpellingOfAChannel(t *testing.T) {
 	}
 	o.post(0, "/pub?topic=t", "a/b")
 	o.await(0, `^a/b\n`, "message", "find", "t/c", "a/b", "--raw")
-	o.await(0, `^a/b\n`, "tail", "t/c", "-n1")
+	o.await(2, `would remove messages from t/c: add --consume`, "tail", "t/c", "-n1")
+	o.await(0, `^a/b\n`, "tail", "t/c", "-n1", "--consume")
 }
 
 func TestDoubtfulChannelIsNotGuessed(t *testing.T) {

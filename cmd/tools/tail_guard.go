@@ -36,7 +36,7 @@ func checkBacklogs(ctx context.Context, mesh *cluster.Cluster, topics []string) 
 			if !awaitsFirstChannel {
 				return nil
 			}
-			return fmt.Errorf("%s would drop the backlog of topic %s (%s), as a stock nsqd does: name a channel with --channel",
+			return fmt.Errorf("%s would drop the backlog of topic %s (%s), as a stock nsqd does: name a channel with --channel, and add --consume",
 				nodes[i].TCP(), topic, cli.Plural(stats.Topics[0].Depth, "message"))
 		})
 		if err := cmp.Or(errs...); err != nil {

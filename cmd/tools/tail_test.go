@@ -51,7 +51,7 @@ func TestTailFinishesOnlyWhatItHasPrinted(t *testing.T) {
 func TestTailAnswersItsLastMessageBeforeItEnds(t *testing.T) {
 	for last, answer := range map[string]string{"b": "REQ b", "c": "FIN c"} {
 		node := startNsqd(t, nil, "a", last)
-		start(t, Tail(), cli.Stdio{Out: new(flakyOutput)}, "t", "--channel=c", "-n=2", node.flag()).wantSuccess(t, last != "b")
+		start(t, Tail(), cli.Stdio{Out: new(flakyOutput)}, "t", "--channel=c", "--consume", "-n=2", node.flag()).wantSuccess(t, last != "b")
 		node.await(t, "FIN a", answer)
 	}
 }

@@ -52,7 +52,7 @@ func TestExamplesWork(t *testing.T) {
 	if fleet.wait() != 0 {
 		t.Fatalf("the fleet printed %s%s", fleet.out.String(), fleet.err.String())
 	}
-	if visits := nsqmesh("", "tail", "-n", "3", "visits/count"); strings.Count(visits, "a visit on web") != 3 {
+	if visits := nsqmesh("", "tail", "-n", "3", "visits/count", "--consume"); strings.Count(visits, "a visit on web") != 3 {
 		t.Errorf("got %q", visits)
 	}
 }

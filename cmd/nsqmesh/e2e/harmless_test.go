@@ -62,7 +62,7 @@ func TestFirstCommandsOfTheDocsLoseNoMessage(t *testing.T) {
 	}
 	missing := stop()
 	wantWords(t, succeed(t, mesh.nodes[0], "policy", "list", "orders"), "replicas=3", "retain=24h")
-	consumer := startTool(t, mesh.nodes[0], "tail", "orders", "--channel=billing")
+	consumer := startTool(t, mesh.nodes[0], "tail", "orders", "--channel=billing", "--consume")
 	testkit.Wait(t, "every acknowledged message in the first channel", func() bool {
 		for line := range strings.Lines(consumer.out.String()) {
 			delete(missing, strings.TrimSpace(line))
@@ -120,7 +120,7 @@ func TestCommandsSayWhatTheyTakeAway(t *testing.T) {
 			}
 		}
 	}
-	wantWords(t, succeed(t, first, "tail", "-n", "6", "kept", "--channel=billing"), "channel billing of topic kept is new")
+	wantWords(t, succeed(t, first, "tail", "-n", "6", "kept", "--channel=billing", "--consume"), "channel billing of topic kept is new")
 	wantWords(t, succeed(t, first, "replay", "kept", "--channel=biling", "--from=end"), "biling of topic kept is new (the topic has billing)")
 	succeed(t, first, "channel", "delete", "kept", "biling")
 

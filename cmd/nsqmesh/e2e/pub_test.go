@@ -18,7 +18,7 @@ import (
 // takeAll takes n messages of a topic with tail, on a channel that stays.
 func takeAll(t testing.TB, node *process, topic string, n int) []string {
 	t.Helper()
-	status, out, errOut := runTool(t, node, "", "tail", "--channel=drain", "-n", strconv.Itoa(n), topic)
+	status, out, errOut := runTool(t, node, "", "tail", "--channel=drain", "--consume", "-n", strconv.Itoa(n), topic)
 	if status != cli.ExitOK {
 		t.Fatalf("tail ended with %d: %s", status, errOut)
 	}

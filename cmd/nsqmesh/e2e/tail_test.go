@@ -34,7 +34,7 @@ func TestTail(t *testing.T) {
 		post(t, nodes[0].nsqd("/topic/create?topic=ten"), "")
 		post(t, nodes[0].nsqd("/channel/create?topic=ten&channel=c"), "")
 		post(t, nodes[0].nsqd("/mpub?topic=ten"), "0\n1\n2\n3\n4\n5\n6\n7\n8\n9")
-		status, out, errOut := runTool(t, nodes[1], "", "tail", "--channel=c", "-n", "3", "--print-topic", "ten")
+		status, out, errOut := runTool(t, nodes[1], "", "tail", "--channel=c", "--consume", "-n", "3", "--print-topic", "ten")
 		if status != cli.ExitOK || out != "ten | 0\nten | 1\nten | 2\n" {
 			t.Errorf("ended with %d, printed %q; %s", status, out, errOut)
 		}
