@@ -186,7 +186,7 @@ func (p *planner) actualPlan(ctx context.Context, nodes ...NodeResult) api.Plan 
 		return nodes[0].policy.Plan()
 	case p.act.Kind == PauseTopic, p.act.Kind == PauseChannel:
 		p.planPause(ctx)
-	case p.act.Kind == Replay:
+	case p.act.Kind == Replay, skipped > 0:
 		return api.Replay{Skipped: skipped}.Plan(p.act.Topic, p.act.Channel)
 	case p.act.Kind == DropWaiting && len(p.act.IDs) == 0:
 		p.countLost(p.act.Topic, p.act.Channel, api.Waiting, messages)

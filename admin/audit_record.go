@@ -156,7 +156,7 @@ func (n *NodeResult) recordAnswer(kind Kind, answer any) {
 	case api.PolicyChange:
 		n.Text, n.policy = describeChange(kind, answer), &answer
 	case *api.Replay:
-		if kind == Replay { // a new channel has nothing to skip
+		if kind == Replay || answer.Skipped > 0 { // only a topic's first channel can skip when it is created
 			n.Text = replayText(answer.Again, answer.Skipped)
 			n.Messages = answer.Again
 			n.skipped = answer.Skipped

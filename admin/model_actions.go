@@ -145,6 +145,10 @@ type Action struct {
 	// message.
 	From string `json:"from,omitempty"`
 
+	// Skip lets a replay drop the waiting messages that are older than From. Without it, only a replay
+	// from the end does so.
+	Skip bool `json:"skip,omitempty"`
+
 	// Client is the remote address of a connection.
 	Client string `json:"client,omitempty"`
 

@@ -99,11 +99,12 @@ var (
 			topicArg,
 			channelArg,
 			openapi.Text("from", "start, end, a time ago such as 2h, a time, or the id of a message").Required(),
+			openapi.Switch("skip", "drop the waiting messages that are older than from; only from=end does so without it"),
 			openapi.Switch("preview", "only say how many messages would come"),
 			scopeArg,
 		},
 		Answer: api.Replay{},
-		Errors: openapi.Errors{400: "INVALID_FROM", 404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 409: "NOT_RETAINED"},
+		Errors: openapi.Errors{400: "INVALID_FROM", 404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 409: "NOT_RETAINED, WOULD_SKIP"},
 	}
 	opRequeueInFlight = openapi.Operation{
 		ID: "requeueInFlight", Route: "POST /channel/requeue", Tag: openapi.Messages,

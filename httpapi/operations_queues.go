@@ -133,8 +133,9 @@ var (
 			topicArg,
 			channelArg,
 			openapi.Text("from", "begin in the retained messages, on all nodes, and answer as /channel/replay does; not in NSQ"),
+			openapi.Switch("skip", "let a topic's first channel drop the waiting messages that are older than from; not in NSQ"),
 		},
-		Errors: openapi.Errors{404: "TOPIC_NOT_FOUND", 409: "NOT_RETAINED", 429: "LIMIT_REACHED"},
+		Errors: openapi.Errors{404: "TOPIC_NOT_FOUND", 409: "NOT_RETAINED, WOULD_SKIP", 429: "LIMIT_REACHED"},
 	}
 	opPauseChannel = openapi.Operation{
 		ID: "pauseChannel", Route: "POST /channel/pause", Tag: openapi.Queues, Stock: true,

@@ -34,11 +34,11 @@ func replay(n *node.Node) executor {
 	}
 }
 
-// runReplay completes r with the request's channel and its parameter from, and moves that channel to that point among
-// its topic's retained messages.
+// runReplay completes r with the request's channel and its parameters from and skip, and moves that channel to that point
+// among its topic's retained messages.
 func runReplay(ctx context.Context, n *node.Node, q *params, r node.Replay) (any, error) {
 	r.Topic, r.Channel = q.channel()
-	r.From = q.required("from")
+	r.From, r.KeepWaiting = q.required("from"), !q.isOn("skip")
 	ctx = q.withScope(ctx)
 	if q.err != nil {
 		return nil, q.err

@@ -63,7 +63,7 @@ func TestDrainTakesTheHistoryAlong(t *testing.T) {
 	a.policies.Apply()
 	c := a.channel(t, "t", "c")
 	a.put(t, "t", "finished")
-	if _, _, err := durable.Of(a.broker.FindTopic("t")).Replay(c, journal.Point{End: true}, false); err != nil {
+	if _, _, err := durable.Of(a.broker.FindTopic("t")).Replay(c, journal.Point{End: true}, durable.SkipWaiting); err != nil {
 		t.Fatal(err)
 	}
 	a.put(t, "t", "waiting")
@@ -82,7 +82,7 @@ func TestDrainTakesTheHistoryAlong(t *testing.T) {
 	if here, got := a.history(t, "t"), b.history(t, "t"); here != nil || !slices.Equal(got, []string{"finished", "waiting", "own"}) || s.HistoryLeft != 0 {
 		t.Errorf("the history is %q here and %q there, want all of it there, once", here, got)
 	}
-	if moved, _, err := durable.Of(b.broker.FindTopic("t")).Replay(there, journal.Point{}, false); err != nil || moved.Again != 1 || there.Depth() != 3 {
+	if moved, _, err := durable.Of(b.broker.FindTopic("t")).Replay(there, journal.Point{}, durable.SkipWaiting); err != nil || moved.Again != 1 || there.Depth() != 3 {
 		t.Errorf("a replay repeats %d messages, want 1: %v", moved.Again, err)
 	}
 }

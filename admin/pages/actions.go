@@ -181,19 +181,30 @@ func (q confirmation) Warnings() []string {
 	})
 }
 
-// Consent returns a fingerprint of the action whose warnings the form shows. The form sends it back to say that the
-// user saw them.
-func (q confirmation) Consent() string { return consentFor(q.Action) }
+// Consent returns the value by which the form says that the user saw its warnings.
+func (q confirmation) Consent() string { return consentTo(q.Action, q.Plan) }
 
-// consentFor returns a fingerprint of the form's fields that affect the plan. If it changes, the user must see the warnings
-// again.
+// consentTo returns the consent to an action with a plan. If that plan drops no unfinished message, the
+// consent holds only as long as that is so.
+func consentTo(a admin.Action, plan api.Plan) string {
+	isLoss := func(d api.Drop) bool { return d.Messages > 0 && d.State != api.Retained }
+	consent := consentFor(a)
+	if consent != "" && !slices.ContainsFunc(plan.Drops, isLoss) {
+		consent += " without a loss"
+	}
+	return consent
+}
+
+// consentFor returns the consent to the losses of an action: a fingerprint of the form's fields that affect the plan. If
+// it changes, the user must see the warnings again. It is empty if the action needs no consent.
 func consentFor(a admin.Action) string {
 	switch {
 	case a.Pattern != "":
 		return fmt.Sprint(a.Pattern, " ", a.Policy, " ", a.Unset)
 	case a.Delete:
 		return "delete"
-	case a.Kind == admin.CancelJob, a.Kind == admin.RescheduleJob:
+	case a.Kind == admin.CancelJob, a.Kind == admin.RescheduleJob, a.Kind == admin.DropWaiting && len(a.IDs) == 0,
+		a.Kind == admin.EmptyTopic, a.Kind == admin.EmptyChannel, a.Kind == admin.DeleteTopic, a.Kind == admin.DeleteChannel:
 		return string(a.Kind)
 	}
 	return a.From + a.To
@@ -205,11 +216,16 @@ func (p *Pages) needsConsent(req *http.Request, a admin.Action) (bool, error) {
 	if a.Kind == admin.Replay && typedPoint(req) != "" {
 		return true, nil
 	}
-	if req.FormValue("consent") == consentFor(a) {
+	if acceptsLosses(req, a) {
 		return false, nil
 	}
 	plan, err := p.planOf(req.Context(), a)
-	return len(plan.Warnings()) > 0, err
+	return len(plan.Warnings()) > 0 && req.FormValue("consent") != consentTo(a, plan), err
+}
+
+// acceptsLosses reports whether a form was submitted from a question that named the losses of its action.
+func acceptsLosses(req *http.Request, a admin.Action) bool {
+	return req.FormValue("consent") == consentFor(a)
 }
 
 // planOf returns the preview of an action. The note that the target of a move may overflow becomes a warning, because
@@ -359,6 +375,7 @@ func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
 	if a.Kind == admin.Disconnect { // a connection belongs to a node; the channel only serves the redirect
 		what.Topic, what.Channel = "", ""
 	}
+	what.Skip = a.Kind == admin.Replay && acceptsLosses(req, a)
 	mustAsk, err := p.needsConsent(req, a)
 	if mustAsk || problem != "" {
 		p.page("confirm", "", p.showConfirmation)(w, req)

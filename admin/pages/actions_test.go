@@ -2,10 +2,15 @@ package pages
 
 import (
 	"net/http"
+	"net/url"
+	"regexp"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
 func TestDialogShowsThePlanBeforeAnyLoss(t *testing.T) {
@@ -28,6 +33,82 @@ func TestDialogShowsThePlanBeforeAnyLoss(t *testing.T) {
 	}
 }
 
+var consentField = regexp.MustCompile(`name="consent" value="([^"]*)"`)
+
+// consentIn returns the consent that the form of a question sends, as a field to append to the others.
+func consentIn(t *testing.T, h http.Handler, path string) string {
+	t.Helper()
+	_, page := read(t, h, path)
+	if found := consentField.FindStringSubmatch(page); found != nil {
+		return "&consent=" + url.QueryEscape(found[1])
+	}
+	return ""
+}
+
+func TestQuestionThatNamedNoLossComesAgainWhenMessagesHaveArrived(t *testing.T) {
+	type object = map[string]any
+	const topic, channel = "topic=orders", "topic=orders&channel=billing"
+	for _, tc := range []struct {
+		kind, form, route string
+		consumers         int // a delete warns of them, but that names no loss
+	}{
+		{"empty-topic", topic, "/topic/empty", 0}, {"empty-channel", channel, "/channel/empty", 0},
+		{"delete-topic", topic, "/topic/delete", 0}, {"delete-topic", topic, "/topic/delete", 1},
+		{"delete-channel", channel, "/channel/delete", 0}, {"delete-channel", channel, "/channel/delete", 1},
+		{"drop-waiting", channel, "/channel/waiting/drop", 0},
+	} {
+		var depth atomic.Int64
+		var done atomic.Bool
+		h := site(t, singleNode(fakeNode{
+			"GET /lookup": struct{}{}, "GET /channels": object{"channels": []string{"billing"}},
+			"GET /nodes": object{"producers": []object{{"broadcast_address": "10.0.0.1", "http_port": 4151, "tcp_port": 4150, "topics": []string{"orders"}}}},
+			"POST " + tc.route: func(*http.Request) any { done.Store(true); return object{} },
+			"GET /stats": func(*http.Request) any {
+				billing := object{"channel_name": "billing", "depth": depth.Load(), "client_count": tc.consumers}
+				return object{"health": "OK", "topics": []object{{"topic_name": "orders", "depth": depth.Load(), "channels": []object{billing}}}}
+			},
+		}), admin.AdminRole)
+		path := "/actions/" + tc.kind
+		harmless := tc.form + consentIn(t, h, path+"?"+tc.form)
+		if text := send(t, h, path, harmless); !done.Swap(false) {
+			t.Errorf("%+v is not done while nothing waits: %s", tc, text)
+		}
+		depth.Store(250)
+		if text := send(t, h, path, harmless); done.Load() || !strings.Contains(text, "This drops ") {
+			t.Errorf("%+v does not ask again: %s", tc, text)
+		}
+		accepted := tc.form + consentIn(t, h, path+"?"+tc.form)
+		depth.Store(300)
+		if text := send(t, h, path, accepted); !done.Load() {
+			t.Errorf("%+v is not done after a question that named a loss: %s", tc, text)
+		}
+	}
+}
+
+func TestReplaySkipsOnlyAfterAQuestionThatSaidSo(t *testing.T) {
+	var skipped atomic.Int64
+	var sent []string
+	h := site(t, singleNode(fakeNode{
+		"GET /stats": map[string]any{"topics": []api.Topic{{Name: "orders", Channels: []api.Channel{{Name: "billing"}}}}},
+		"POST /channel/replay": func(req *http.Request) any {
+			if req.FormValue("preview") == "" {
+				sent = append(sent, req.FormValue("skip"))
+			}
+			return api.Replay{Skipped: skipped.Load(), Nodes: []api.ReplayNode{{Node: "n1"}}}
+		},
+	}), admin.AdminRole)
+	const path, form = "/actions/replay", "topic=orders&channel=billing&from=1h"
+	send(t, h, path, form)
+	skipped.Store(3)
+	if text := send(t, h, path, form); !strings.Contains(text, "This skips 3 messages") {
+		t.Errorf("the loss is not shown first: %s", text)
+	}
+	send(t, h, path, form+consentIn(t, h, path+"?"+form))
+	if !slices.Equal(sent, []string{"", "true"}) {
+		t.Errorf("the replays had skip=%q, want it only in the second", sent)
+	}
+}
+
 func TestNoActionReturnsToAPageThatItMayHaveRemoved(t *testing.T) {
 	p := &Pages{}
 	for _, tc := range []struct {
@@ -45,7 +126,7 @@ func TestNoActionReturnsToAPageThatItMayHaveRemoved(t *testing.T) {
 			t.Errorf("%v ends on %s", tc, got)
 		}
 	}
-	if text := send(t, site(t, singleNode(nil), admin.AdminRole), "/actions/delete-topic", "topic=old"); !strings.Contains(text, "old is already gone") {
+	if text := send(t, site(t, singleNode(nil), admin.AdminRole), "/actions/delete-topic", "topic=old&consent=delete-topic"); !strings.Contains(text, "old is already gone") {
 		t.Errorf("a repeated delete ends on: %s", text)
 	}
 }

@@ -120,7 +120,7 @@ func TestEmptyBesideAStoppedNodeIsShownAsPartlyDone(t *testing.T) {
 	node := withAnAbsentNode("left")
 	node["POST /topic/empty"] = api.Dropped{}
 	h, w := site(t, node, admin.AdminRole), httptest.NewRecorder()
-	req := httptest.NewRequest(http.MethodPost, "/actions/empty-topic", strings.NewReader("topic=orders&back=/"))
+	req := httptest.NewRequest(http.MethodPost, "/actions/empty-topic", strings.NewReader("topic=orders&back=/&consent=empty-topic"))
 	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	h.ServeHTTP(w, req)
 	if text, page := read(t, h, w.Header().Get("Location")); !strings.Contains(page, `data-key="result" class="notice warn"`) {

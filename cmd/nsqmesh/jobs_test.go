@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/nsqio/go-nsq"
 
@@ -115,6 +116,33 @@ func TestScheduledWorkIsShownAndAReplayWarns(t *testing.T) {
 	o.shows("/actions/replay?topic=t&channel=c", revives)
 	o.says(0, "note: a replay also "+revives, "channel", "replay", "t/c", "--from=1h", "--preview")
 	o.says(0, "note: a replay also "+revives, "channel", "replay", "t/c", "--from=1h")
+}
+
+func TestReplaySkipsOnlyIfItIsToldTo(t *testing.T) {
+	o := startOperator(t)
+	o.setPolicy("*", "retain=1h")
+	o.run("channel", "create", "t", "c", "d", "e", "f")
+	o.publish(1, "t", "old", 3)
+	o.publish(2, "unread", "old", 3)
+	at, point := o.nodes[0].HTTP, time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
+	for _, queue := range []string{"t/c", "unread/first"} {
+		o.await(0, "3 messages skipped", "channel", "replay", queue, "--from="+point, "--preview")
+		o.says(1, "would drop 3 waiting messages of "+queue, "channel", "replay", queue, "--from="+point, "--yes", "--create")
+	}
+	o.answers(at+"/channel/replay?topic=t&channel=c&from="+point, "", http.StatusConflict, "WOULD_SKIP")
+	o.answers(at+"/channel/replay?topic=unread&channel=first&from="+point, "", http.StatusConflict, "WOULD_SKIP")
+	action := `{"kind":"replay","topic":"t","channel":"e","from":"` + point + `"`
+	o.answers(at+"/api/v1/actions", action+"}", http.StatusOK, "409 WOULD_SKIP")
+	if kept := o.found("message", "list", "t/c"); len(kept) != 3 {
+		t.Errorf("%d messages are left after the refusals, want 3", len(kept))
+	}
+
+	o.says(0, "0 messages skipped", "channel", "replay", "t/new", "--from="+point, "--create")
+	o.says(0, "3 messages skipped", "channel", "replay", "t/c", "--from="+point, "--skip")
+	o.says(0, "3 messages skipped", "channel", "replay", "unread/first", "--from="+point, "--skip")
+	o.answers(at+"/channel/replay?topic=t&channel=d&skip=true&from="+point, "", http.StatusOK, `"skipped":3`)
+	o.answers(at+"/api/v1/actions", action+`,"skip":true}`, http.StatusOK, "skips 3 messages")
+	o.answers(at+"/channel/replay?topic=t&channel=f&from=end", "", http.StatusOK, `"skipped":3`)
 }
 
 func TestJobsAreCancelledAtAnyNode(t *testing.T) {

@@ -32,7 +32,7 @@ func strikeOperator(t *torture, ctx context.Context, _ *node, d time.Duration, r
 	case 4: // its consumers create it again
 		t.operate(ctx, n, "delete?", topic, spare, func(m *model.Model) func(model.Outcome) { return m.Delete(n.index, topic, spare) })
 	case 5: // refused unless the topic retains messages
-		t.operate(ctx, n, "replay?from=3s&", topic, spare, func(m *model.Model) func(model.Outcome) { return m.Replay(topic, spare, 3*time.Second) })
+		t.operate(ctx, n, "replay?from=3s&skip=true&", topic, spare, func(m *model.Model) func(model.Outcome) { return m.Replay(topic, spare, 3*time.Second) })
 	}
 	return nil
 }

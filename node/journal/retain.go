@@ -289,6 +289,18 @@ func (t *Topic) Count(from uint64) int64 {
 	return t.countFrom(max(from, t.oldest()))
 }
 
+// WaitingBefore returns how many messages the first channel skips if it begins at a sequence number:
+// those that wait in the topic before it, and are not deferred.
+func (t *Topic) WaitingBefore(number uint64) int64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	first := t.released + 1
+	if number <= first {
+		return 0
+	}
+	return t.count(first, number) - t.runTable.countDeferred(t.clock(), &t.header, first, number)
+}
+
 // History calls yield with the retained and the unfinished messages from a sequence number on, as they were published,
 // until it returns false. It returns the sequence number at which to continue: that of the message for which yield
 // returned false, or of the next one to be published.

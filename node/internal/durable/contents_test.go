@@ -242,7 +242,7 @@ func operations() map[string]func(*filled) []string {
 		},
 		"drop the last and skip to the end": func(f *filled) []string {
 			f.withdraw(queue.Withdrawal{IDs: []message.ID{f.ids["e0"]}}, "e0")
-			moved, _, err := Of(f.tp).Replay(f.c, journal.Point{End: true}, false)
+			moved, _, err := Of(f.tp).Replay(f.c, journal.Point{End: true}, SkipWaiting)
 			if f.settings == "" {
 				moved.Skipped, err = f.c.SkipVolatile(false)
 			}

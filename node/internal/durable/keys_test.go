@@ -186,12 +186,12 @@ func TestOperatorsActionsReachMessagesBehindTheirKeys(t *testing.T) {
 			must(t, err)
 		}, slices.Delete(hundred("a"), 80, 81)[1:]},
 		"replay": {func(t *testing.T, _ *testBroker, tp *queue.Topic, c *queue.Channel) {
-			_, _, err := Of(tp).Replay(c, journal.Point{}, false)
+			_, _, err := Of(tp).Replay(c, journal.Point{}, SkipWaiting)
 			must(t, err)
 		}, hundred("a")},
 		"skip ahead": {func(t *testing.T, _ *testBroker, tp *queue.Topic, c *queue.Channel) {
 			some, _, _ := c.Peek(queue.Waiting, 100)
-			moved, _, err := Of(tp).Replay(c, journal.Point{ID: some[79].ID, Time: some[79].ID.Time()}, false)
+			moved, _, err := Of(tp).Replay(c, journal.Point{ID: some[79].ID, Time: some[79].ID.Time()}, SkipWaiting)
 			if err != nil || moved != (journal.Moved{Skipped: 79}) {
 				t.Errorf("got %+v (%v), want 79 skipped", moved, err)
 			}

@@ -26,9 +26,9 @@ func drained(n int) []message.Message {
 // mustReplay previews a replay and makes it. Both must count these messages as delivered again.
 func mustReplay(t *testing.T, tp *queue.Topic, c *queue.Channel, from journal.Point, again int64) {
 	t.Helper()
-	for _, preview := range []bool{true, false} {
-		if moved, _, err := Of(tp).Replay(c, from, preview); err != nil || moved.Again != again {
-			t.Fatalf("with preview=%v the replay reports %+v (%v), want %d again", preview, moved, err, again)
+	for _, mode := range []ReplayMode{Preview, SkipWaiting} {
+		if moved, _, err := Of(tp).Replay(c, from, mode); err != nil || moved.Again != again {
+			t.Fatalf("with preview=%v the replay reports %+v (%v), want %d again", mode == Preview, moved, err, again)
 		}
 	}
 }
@@ -63,7 +63,7 @@ func TestReplayAroundARaiseDeliversEachMessageOnce(t *testing.T) {
 			s.Close()
 			b.setPolicy(policy.Limits{Durability: policy.Synced, Retain: time.Hour})
 			testkit.Wait(t, "messages to move", func() bool { return b.topicStats(tp).LessSafe <= left })
-			_, _, err := Of(tp).Replay(c, journal.Point{}, false)
+			_, _, err := Of(tp).Replay(c, journal.Point{}, SkipWaiting)
 			must(t, err)
 			awaitSafe(t, b, tp)
 			if c.Depth() != count {
@@ -82,7 +82,7 @@ func TestNodeThatMovesItsMessagesAwayAsksToReplayAgain(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), retaining)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	b.Suspend(true)
-	if _, _, err := Of(tp).Replay(c, journal.Point{}, false); err != errLeaving {
+	if _, _, err := Of(tp).Replay(c, journal.Point{}, SkipWaiting); err != errLeaving {
 		t.Errorf("got %v, want %v", err, errLeaving)
 	}
 }

@@ -29,10 +29,28 @@ func (c *cursor) seekToStart() error {
 	return err
 }
 
+// ReplayMode says what a replay may change.
+type ReplayMode uint8
+
+const (
+	// Preview only reports the effect.
+	Preview ReplayMode = iota
+
+	// KeepWaiting fails with ErrWouldSkip at a journal in which the channel would skip a waiting message.
+	KeepWaiting
+
+	// SkipWaiting drops the waiting messages before the point.
+	SkipWaiting
+)
+
+// ErrWouldSkip means that a replay would drop waiting messages, and its sender has not asked for that.
+var ErrWouldSkip = errors.New("the replay would drop waiting messages that are older than its start")
+
 // Replay moves a channel to a point in the topic's history: all messages published from there on are delivered, again if necessary.
-// Older messages that the channel already holds stay. With preview it only reports the effect. It skips the journals in without and
-// returns the names of the others, except those that another node now leads.
-func (t *Topic) Replay(c *queue.Channel, p journal.Point, preview bool, without ...string) (all journal.Moved, journals []string, err error) {
+// Older messages that the channel already holds stay. It skips the journals in without and returns the names of the others, except
+// those that another node now leads.
+func (t *Topic) Replay(c *queue.Channel, p journal.Point, mode ReplayMode, without ...string) (all journal.Moved, journals []string, err error) {
+	preview := mode == Preview
 	if !preview {
 		c.ForgetAnswers()
 	}
@@ -41,7 +59,7 @@ func (t *Topic) Replay(c *queue.Channel, p journal.Point, preview bool, without 
 		withChannel = c.WhileFrozen
 	}
 	err = withChannel(func() error {
-		all, journals, err = t.moveCursors(c, p, preview, without)
+		all, journals, err = t.moveCursors(c, p, mode, without)
 		// Messages that are in no journal are skipped once, in the first round in which this node answers for a journal.
 		answered := func(cur *cursor) bool { return slices.Contains(without, cur.stream.journal.name) }
 		isFirst := len(without) == 0 || (len(journals) > 0 && !slices.ContainsFunc(cursorsOf(c), answered))
@@ -62,7 +80,7 @@ var errLeaving = errors.New("the node is draining or stopping: replay again afte
 
 // moveCursors moves the channel's cursor to p in each journal that retains messages, or in all if p is the end. It
 // skips the journals in without and those that another node now leads, and returns the names of the others.
-func (t *Topic) moveCursors(c *queue.Channel, p journal.Point, preview bool, without []string) (all journal.Moved, journals []string, _ error) {
+func (t *Topic) moveCursors(c *queue.Channel, p journal.Point, mode ReplayMode, without []string) (all journal.Moved, journals []string, _ error) {
 	retained := len(without) > 0 && !c.Ephemeral() // the journals in without were replayed, so no ErrNotRetained
 	for _, cur := range cursorsOf(c) {
 		j := cur.stream.journal
@@ -71,7 +89,7 @@ func (t *Topic) moveCursors(c *queue.Channel, p journal.Point, preview bool, wit
 		}
 		if cur.Retains() || p.End {
 			retained = true
-			moved, err := cur.moveTo(p, preview)
+			moved, err := cur.moveTo(p, mode)
 			if t.hasLostLeadership(j, err) {
 				continue
 			}
@@ -92,15 +110,29 @@ func (t *Topic) moveCursors(c *queue.Channel, p journal.Point, preview bool, wit
 }
 
 // moveTo seeks to a point, and returns how many messages are repeated or skipped. A preview only counts them.
-func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, error) {
+func (c *cursor) moveTo(p journal.Point, mode ReplayMode) (journal.Moved, error) {
 	to, err := c.Find(p)
 	if err != nil {
 		return journal.Moved{}, fmt.Errorf("find the position in the journal: %w", err)
 	}
-	if !preview {
-		c.Halt()
-		defer c.Resume()
+	const countOnly = true
+	if mode == Preview {
+		return c.skipTo(p, to, countOnly), nil
 	}
+	c.Halt()
+	defer c.Resume()
+	if mode == KeepWaiting && c.skipTo(p, to, countOnly).Skipped > 0 {
+		return journal.Moved{}, ErrWouldSkip
+	}
+	moved := c.skipTo(p, to, !countOnly)
+	toReadAgain := c.Move(to)
+	c.channel.Forget(c, toReadAgain)
+	return moved, c.Flush()
+}
+
+// skipTo returns the effect of a move to the point p, which has the sequence number to. Unless it is a
+// preview, it also drops the messages before p that the cursor has read and no consumer has had.
+func (c *cursor) skipTo(p journal.Point, to uint64, preview bool) journal.Moved {
 	moved := c.Preview(to)
 	// Preview takes all messages behind the cursor for delivered, but some have yet to reach a consumer. Those before
 	// the point are skipped too, and the others are no repeats.
@@ -111,15 +143,11 @@ func (c *cursor) moveTo(p journal.Point, preview bool) (journal.Moved, error) {
 	skippedInJournal, keptInJournal := c.SkipUnseen(to, preview)
 	moved.Again = max(moved.Again-keptInMemory-keptInJournal, 0)
 	moved.Skipped += skippedInMemory + skippedInJournal
-	if preview {
-		return moved, nil
-	}
-	toReadAgain := c.Move(to)
-	c.channel.Forget(c, toReadAgain)
-	return moved, c.Flush()
+	return moved
 }
 
-// PreviewNew is the preview of Replay for a channel that does not exist yet.
+// PreviewNew is the preview of Replay for a channel that does not exist yet. The first channel takes the
+// messages that wait in the topic, so it skips those before the point.
 func (t *Topic) PreviewNew(p journal.Point, without ...string) (all journal.Moved, journals []string, err error) {
 	retained := len(without) > 0 // the journals in without were counted, so no ErrNotRetained
 	for _, s := range t.streams() {
@@ -133,6 +161,9 @@ func (t *Topic) PreviewNew(p journal.Point, without ...string) (all journal.Move
 				return all, journals, fmt.Errorf("find the position in the journal: %w", err)
 			}
 			all.Again += s.stored.Count(from)
+			if len(s.stored.Channels()) == 0 && !t.queue.Paused() {
+				all.Skipped += s.stored.WaitingBefore(from)
+			}
 		}
 		journals = append(journals, s.label())
 	}

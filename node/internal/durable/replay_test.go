@@ -25,7 +25,7 @@ func TestReplayWhileConsuming(t *testing.T) {
 	finishAll(t, s, takeBodies(t, s, 2))
 	inHand := takeBodies(t, s, 2) // 3 and 4
 	all := bodiesOf(inHand)
-	if moved, _, err := Of(tp).Replay(c, journal.Point{ID: inHand[1].ID, Time: inHand[1].ID.Time()}, false); err != nil || moved.Skipped != 0 {
+	if moved, _, err := Of(tp).Replay(c, journal.Point{ID: inHand[1].ID, Time: inHand[1].ID.Time()}, SkipWaiting); err != nil || moved.Skipped != 0 {
 		t.Errorf("moved %+v, %v", moved, err)
 	}
 	finishAll(t, s, inHand[:1])
@@ -43,10 +43,10 @@ func TestReplayWhileConsuming(t *testing.T) {
 		t.Errorf("got %q, want [3 4 4 5]", all)
 	}
 
-	if moved, _, err := Of(tp).Replay(c, journal.Point{}, true); err != nil || moved != (journal.Moved{Again: 5}) || c.Depth() != 0 {
+	if moved, _, err := Of(tp).Replay(c, journal.Point{}, Preview); err != nil || moved != (journal.Moved{Again: 5}) || c.Depth() != 0 {
 		t.Errorf("the preview says %+v, %v, and the depth is %d", moved, err, c.Depth())
 	}
-	if _, _, err := Of(tp).Replay(c, journal.Point{}, false); err != nil {
+	if _, _, err := Of(tp).Replay(c, journal.Point{}, SkipWaiting); err != nil {
 		t.Fatal(err)
 	}
 	b = durableBroker(t, crashedDataDir(t, b), limits)
@@ -120,9 +120,9 @@ func TestReplayToEndSkipsNonDurableMessages(t *testing.T) {
 	putBodies(t, tp, "1", "2", "3", "4", "5")
 	b.setPolicy(policy.Limits{Durability: policy.Synced, Retain: time.Hour})
 	putBodies(t, tp, "6", "7")
-	for _, preview := range []bool{true, false} {
-		if moved, _, err := Of(tp).Replay(c, journal.Point{End: true}, preview); err != nil || moved != (journal.Moved{Skipped: 7}) {
-			t.Errorf("preview %v: %+v, %v", preview, moved, err)
+	for _, mode := range []ReplayMode{Preview, SkipWaiting} {
+		if moved, _, err := Of(tp).Replay(c, journal.Point{End: true}, mode); err != nil || moved != (journal.Moved{Skipped: 7}) {
+			t.Errorf("preview %v: %+v, %v", mode == Preview, moved, err)
 		}
 	}
 	if d := c.Depth(); d != 0 {
@@ -143,7 +143,7 @@ func TestReplayToEndSkipsNonDurableMessagesInTheFirstRoundThatReachesTheNode(t *
 	putBodies(t, tp, "3")
 	answered := []string{"another node's journal"}
 	for round, want := range []int64{3, 0} {
-		moved, journals, err := Of(tp).Replay(c, journal.Point{End: true}, true, answered...)
+		moved, journals, err := Of(tp).Replay(c, journal.Point{End: true}, Preview, answered...)
 		if err != nil || moved.Skipped != want {
 			t.Errorf("retry %d skips %d messages, want %d: %v", round+1, moved.Skipped, want, err)
 		}
@@ -151,14 +151,32 @@ func TestReplayToEndSkipsNonDurableMessagesInTheFirstRoundThatReachesTheNode(t *
 	}
 }
 
+func TestReplayThatKeepsWaitingMessagesSkipsNone(t *testing.T) {
+	b := durableBroker(t, t.TempDir(), policy.Limits{Durability: policy.Synced, Retain: time.Hour})
+	tp, c := durableChannel(t, b, "orders", "billing")
+	putBodies(t, tp, "1", "2")
+	later := journal.Point{Time: time.Now().Add(time.Hour).UnixNano()}
+	if _, _, err := Of(tp).Replay(c, later, KeepWaiting); !errors.Is(err, ErrWouldSkip) || c.Depth() != 2 {
+		t.Errorf("got %v and a depth of %d, want ErrWouldSkip and 2", err, c.Depth())
+	}
+	s := subscribe(t, c, 2)
+	finishAll(t, s, takeBodies(t, s, 2))
+	if moved, _, err := Of(tp).Replay(c, later, KeepWaiting); err != nil || moved != (journal.Moved{}) {
+		t.Errorf("with nothing to skip: %+v, %v", moved, err)
+	}
+	if moved, _, err := Of(tp).Replay(c, journal.Point{}, KeepWaiting); err != nil || moved != (journal.Moved{Again: 2}) {
+		t.Errorf("from the start: %+v, %v", moved, err)
+	}
+}
+
 func TestReplayWithoutRetentionCanOnlySkipToEnd(t *testing.T) {
 	b := durableBroker(t, t.TempDir(), synced)
 	tp, c := durableChannel(t, b, "orders", "billing")
 	putBodies(t, tp, "1", "2")
-	if _, _, err := Of(tp).Replay(c, journal.Point{}, false); !errors.Is(err, ErrNotRetained) || c.Depth() != 2 {
+	if _, _, err := Of(tp).Replay(c, journal.Point{}, SkipWaiting); !errors.Is(err, ErrNotRetained) || c.Depth() != 2 {
 		t.Errorf("%v, and the depth is %d", err, c.Depth())
 	}
-	if moved, _, err := Of(tp).Replay(c, journal.Point{End: true}, false); err != nil || moved.Skipped != 2 || c.Depth() != 0 {
+	if moved, _, err := Of(tp).Replay(c, journal.Point{End: true}, SkipWaiting); err != nil || moved.Skipped != 2 || c.Depth() != 0 {
 		t.Errorf("%+v, %v, and the depth is %d", moved, err, c.Depth())
 	}
 }
@@ -175,7 +193,7 @@ func TestDeferredMessagesStayDeferredThroughReplays(t *testing.T) {
 				putDeferred(t, tp, "later")
 				putBodies(t, tp, "1", "2")
 				for _, skipped := range []int64{2, 0, 2} {
-					moved, _, err := Of(tp).Replay(c, journal.Point{End: skipped > 0}, false)
+					moved, _, err := Of(tp).Replay(c, journal.Point{End: skipped > 0}, SkipWaiting)
 					if err != nil || moved.Skipped != skipped {
 						t.Errorf("skipped %d messages, want %d: %v", moved.Skipped, skipped, err)
 					}

@@ -109,7 +109,7 @@ func TestOperatorsActionsReachRestingKeys(t *testing.T) {
 			must(t, err)
 		}, "1234", ""},
 		"skip to the end": {func(t *testing.T, s scene) {
-			_, _, err := Of(s.tp).Replay(s.c, journal.Point{End: true}, false)
+			_, _, err := Of(s.tp).Replay(s.c, journal.Point{End: true}, SkipWaiting)
 			must(t, err)
 		}, "", "14"},
 	} {

@@ -16,6 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // The history of a topic is in the journals of several nodes. To read it, or to move a channel in it, a node asks all nodes that have
@@ -27,6 +28,9 @@ type Reading = durable.Reading
 
 // ErrNotRetained means that a topic keeps no finished messages to read or deliver again.
 var ErrNotRetained = durable.ErrNotRetained
+
+// ErrWouldSkip means that a replay with KeepWaiting would drop waiting messages.
+var ErrWouldSkip = durable.ErrWouldSkip
 
 // Replay moves a channel to a point in the history of its topic.
 type Replay struct {
@@ -40,6 +44,21 @@ type Replay struct {
 
 	// New restricts the replay to the nodes that lack the channel.
 	New bool
+
+	// KeepWaiting refuses to skip waiting messages, unless From is the end, which asks for just that.
+	// A node of release 1.2 ignores it.
+	KeepWaiting bool
+}
+
+// mode returns what the replay may change on its way to a point.
+func (r *Replay) mode(to journal.Point) durable.ReplayMode {
+	switch {
+	case r.Preview:
+		return durable.Preview
+	case r.KeepWaiting && !to.End:
+		return durable.KeepWaiting
+	}
+	return durable.SkipWaiting
 }
 
 const (
@@ -49,6 +68,10 @@ const (
 
 	// lastRound is the last part of historyTimeout, in which no further round begins.
 	lastRound = time.Second
+
+	// skipCheckTimeout limits the preview before a replay with KeepWaiting. A node that takes longer
+	// still refuses its own part.
+	skipCheckTimeout = 2 * time.Second
 )
 
 // answerHistory serves a node's request to replay a channel or to read a topic's retained messages, from the journals
@@ -86,7 +109,7 @@ func (in *Inspector) answerHistory(_ context.Context, q question) (a answer, _ e
 	if err != nil {
 		a.Error = err.Error()
 	}
-	if err != nil && !a.Unknown && !a.NotRetained {
+	if err != nil && !a.Unknown && !a.NotRetained && !errors.Is(err, ErrWouldSkip) {
 		in.o.Log.Error("failed to read or replay topic history", "topic", q.Topic, "err", err)
 	}
 	return a, nil
@@ -145,11 +168,34 @@ func (in *Inspector) uncovered(c *peers.Coverage, topic string) map[string]error
 
 // Replay moves a channel to a point among its topic's retained messages, like an offset reset, and creates it where it
 // is missing. It asks all nodes with the topic, or this one alone; each resolves the point by its own clock. Errors of
-// single nodes are in the result.
+// single nodes are in the result. It returns ErrWouldSkip before any node has moved the channel.
 func (in *Inspector) Replay(ctx context.Context, r Replay, alone bool) (*api.Replay, error) {
-	if _, err := journal.ParsePoint(r.From, time.Now()); err != nil {
+	point, err := journal.ParsePoint(r.From, time.Now())
+	if err != nil {
 		return nil, err
 	}
+	if isStart := point == (journal.Point{}); r.mode(point) == durable.KeepWaiting && !isStart {
+		if skipped := in.countSkipped(ctx, r, alone); skipped > 0 {
+			return nil, fmt.Errorf("%w (%s): begin earlier, or add skip=true", ErrWouldSkip, typed.Grouped(skipped))
+		}
+	}
+	return in.replayOnHolders(ctx, r, alone)
+}
+
+// countSkipped returns how many waiting messages a replay would skip on the nodes that answer at once.
+func (in *Inspector) countSkipped(ctx context.Context, r Replay, alone bool) int64 {
+	ctx, cancel := context.WithTimeout(ctx, skipCheckTimeout)
+	defer cancel()
+	r.Preview = true
+	preview, err := in.replayOnHolders(ctx, r, alone)
+	if err != nil { // the replay itself reports it
+		return 0
+	}
+	return preview.Skipped
+}
+
+// replayOnHolders sends a replay to the nodes of its topic, and adds up their answers.
+func (in *Inspector) replayOnHolders(ctx context.Context, r Replay, alone bool) (*api.Replay, error) {
 	all, err := map[string]*api.ReplayNode{}, queue.ErrTopicNotFound
 	missing := in.askHolders(ctx, question{Topic: r.Topic, Replay: &r}, alone, func(h peers.Member, a answer) {
 		one := all[h.Name]
@@ -199,21 +245,26 @@ func (in *Inspector) replayHere(t *queue.Topic, q question, skip []string, a *an
 	}
 	c := t.FindChannel(r.Channel)
 	if c != nil && r.New { // r.New leaves an existing channel alone, but the answer must still name its journals
-		const preview = true
-		_, a.Journals, _ = durable.Of(t).Replay(c, point, preview, skip...)
+		_, a.Journals, _ = durable.Of(t).Replay(c, point, durable.Preview, skip...)
 		return nil
 	}
+	mode := r.mode(point)
 	if c == nil {
 		a.Created = true
 		if a.Moved, a.Journals, err = durable.Of(t).PreviewNew(point, skip...); err != nil || r.Preview {
 			return err
 		}
+		if mode == durable.KeepWaiting && a.Moved.Skipped > 0 {
+			a.Created, a.Moved = false, journal.Moved{}
+			return ErrWouldSkip
+		}
+		mode = durable.SkipWaiting // a policy may let the channel begin earlier, but nobody waits for those messages
 		if c, err = t.Channel(r.Channel); err != nil {
 			return err
 		}
 		in.o.Created(r.Topic)
 	}
-	moved, journals, err := durable.Of(t).Replay(c, point, r.Preview, skip...)
+	moved, journals, err := durable.Of(t).Replay(c, point, mode, skip...)
 	a.Journals = journals
 	if !a.Created { // a new channel keeps the count from PreviewNew
 		a.Moved = moved

@@ -302,7 +302,7 @@ func (w *world) replay(s Step) {
 	}
 	w.judged(func(m *model.Model) func(model.Outcome) { return m.Replay(s.topic(), channel, age) }, func() model.Outcome {
 		var moved api.Replay
-		if !w.call(s.node(), nsqdPort, "POST /channel/replay", "", "topic", s.topic(), "channel", channel, "from", from).into(&moved) {
+		if !w.call(s.node(), nsqdPort, "POST /channel/replay", "", "topic", s.topic(), "channel", channel, "from", from, "skip", "true").into(&moved) {
 			return model.Unknown
 		}
 		for _, n := range moved.Nodes {
