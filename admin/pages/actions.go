@@ -47,12 +47,14 @@ func parseAction(req *http.Request) admin.Action {
 
 // parseDelay reads a duration or, as /pub does, a number of milliseconds. It returns -1 for any other text, which the action refuses.
 func parseDelay(text string) time.Duration {
-	for _, form := range []string{text, "0" + text + "ms"} { // the 0 makes an empty field mean no delay
-		if d, err := typed.Duration(form); err == nil {
-			return d
-		}
+	if strings.Trim(text, "0123456789") == "" {
+		text = "0" + text + "ms" // the 0 makes an empty field mean no delay
 	}
-	return -1
+	d, err := typed.Duration(text)
+	if err != nil || typed.CheckDuration(text) != nil {
+		return -1
+	}
+	return d
 }
 
 func formValues(req *http.Request, name string) []string {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -61,7 +62,7 @@ func TestQuestionThatNamedNoLossComesAgainWhenMessagesHaveArrived(t *testing.T) 
 		var done atomic.Bool
 		h := site(t, singleNode(fakeNode{
 			"GET /lookup": struct{}{}, "GET /channels": object{"channels": []string{"billing"}},
-			"GET /nodes": object{"producers": []object{{"broadcast_address": "10.0.0.1", "http_port": 4151, "tcp_port": 4150, "topics": []string{"orders"}}}},
+			"GET /nodes":       object{"producers": []object{{"broadcast_address": "10.0.0.1", "http_port": 4151, "tcp_port": 4150, "topics": []string{"orders"}}}},
 			"POST " + tc.route: func(*http.Request) any { done.Store(true); return object{} },
 			"GET /stats": func(*http.Request) any {
 				billing := object{"channel_name": "billing", "depth": depth.Load(), "client_count": tc.consumers}
@@ -106,6 +107,16 @@ func TestReplaySkipsOnlyAfterAQuestionThatSaidSo(t *testing.T) {
 	send(t, h, path, form+consentIn(t, h, path+"?"+form))
 	if !slices.Equal(sent, []string{"", "true"}) {
 		t.Errorf("the replays had skip=%q, want it only in the second", sent)
+	}
+}
+
+func TestDelayIsMillisecondsOnlyIfItIsAPlainNumber(t *testing.T) {
+	for text, want := range map[string]time.Duration{
+		"": 0, "1500": 1500 * time.Millisecond, "1h 30m": 90 * time.Minute, "1h30": -1, "1,500": -1, "1h.30m": -1,
+	} {
+		if got := parseDelay(text); got != want {
+			t.Errorf("%q is read as %v, want %v", text, got, want)
+		}
 	}
 }
 

@@ -36,10 +36,19 @@ func (p *plan) set(pattern string, settings policy.Policy) {
 	p.rules = p.rules.With(pattern, policy.Change{Verb: policy.Merge, Set: settings}.Apply(p.rules.Of(pattern)))
 }
 
+// rules returns the policies of a backup, in a form that a restore can set.
+func (c *Catalog) rules() policy.Rules {
+	all := withoutMarks(c.Policies)
+	for i := range all {
+		all[i].Policy = policy.WithoutSlips(all[i].Policy)
+	}
+	return all
+}
+
 // newPlan returns the policies for a full restore, with notes for the user on what differs from the backup. Rules that
 // the mesh would refuse are left out.
 func newPlan(c *Catalog, s *survey) *plan {
-	p, original := &plan{}, withoutMarks(c.Policies)
+	p, original := &plan{}, c.rules()
 	fitted, forKeys := p.fitRules(original, s), map[string]policy.Policy{}
 	for _, rule := range slices.Backward(fitted) { // the most specific first, as in setPolicies
 		forKeys[rule.Pattern] = takeKeySettings(rule.Policy)

@@ -38,7 +38,8 @@ func TestPoliciesAreAdaptedToTheMesh(t *testing.T) {
 		"no such file":        {"file o* durability=disk max-depth=1, mesh o* max-depth=2", "", 2, "mesh o* durability=disk max-depth=2", 1},
 		"homes": {"mesh a key=body home=node/x, mesh b home=node/y, mesh c home=node/x", "", 2,
 			"mesh a key=body home=node1, mesh b home=node2, mesh c home=node1", 0},
-		"an unknown setting": {"mesh o* colour=blue durability=disk, mesh p* relay=false", "", 1, "mesh o* durability=disk, mesh p* relay=false", 1},
+		"a spelling that is refused now": {"mesh o* retain=1h.30m", "", 1, "mesh o* retain=1h0m18s", 0},
+		"an unknown setting":             {"mesh o* colour=blue durability=disk, mesh p* relay=false", "", 1, "mesh o* durability=disk, mesh p* relay=false", 1},
 	} {
 		s := &survey{}
 		for i := range c.nodes {

@@ -13,7 +13,7 @@ import (
 // settings that differ now, in a policy for its own name, because a pattern would change other topics too.
 func planSingleTopics(c *choice, s *survey) (*plan, error) {
 	p := &plan{rules: slices.DeleteFunc(withoutMarks(s.policies()), func(r policy.Rule) bool { return r.Source != policy.Mesh })}
-	original := withoutMarks(c.Policies)
+	original := c.rules()
 	for _, t := range c.Topics {
 		old := c.oldName[t.Name]
 		for _, channel := range channelPatterns(original, old, t.Channels) {

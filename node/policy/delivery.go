@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode"
 
 	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/typed"
@@ -101,7 +102,7 @@ func rate(store func(*Limits, Rate)) setter {
 // no duration.
 func parseRate(text string) (Rate, error) {
 	count, per, _ := strings.Cut(text, "/")
-	if per = strings.TrimSpace(per); per != "" && (per[0] < '0' || per[0] > '9') {
+	if per = strings.TrimSpace(per); strings.IndexFunc(per, unicode.IsLetter) == 0 {
 		per = "1" + per
 	}
 	var r Rate

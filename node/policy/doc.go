@@ -10,6 +10,7 @@
 //
 //	policy, setting   a Policy, Limits, and the table of all settings
 //	value, lists      parsing values, and warning of mistyped lists
+//	slips             values that would be read as other values
 //	delivery, retries retry-delay, rates and filters, and how long a message is retried
 //	home, fields      key, dedupe and replace, and the home that they need
 //	keys              key-weight and key-rate

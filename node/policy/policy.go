@@ -29,7 +29,7 @@ func Check(pattern string, p Policy) error {
 		return fmt.Errorf("%w: %s sets nothing", ErrInvalid, pattern)
 	}
 	for _, name := range slices.Sorted(maps.Keys(p)) {
-		if err := checkSetting(pattern, name, p[name]); err != nil {
+		if err := checkNewSetting(pattern, name, p[name]); err != nil {
 			return fmt.Errorf("%w: %s: %w", ErrInvalid, pattern, err)
 		}
 	}
@@ -63,7 +63,7 @@ func (p Policy) excess() (advice string, tooLong bool) {
 }
 
 // Normal returns the policy in its canonical spelling: Message_TTL=7d becomes message-ttl=168h. A setting that is
-// invalid, or given in two spellings, stays as it is for Check to refuse.
+// invalid, a slip, or given in two spellings, stays as it is for Check to refuse.
 func (p Policy) Normal() Policy {
 	normal := Policy{}
 	for _, name := range slices.Sorted(maps.Keys(p)) {
@@ -72,7 +72,7 @@ func (p Policy) Normal() Policy {
 		_, alsoSpeltRight := p[usual]
 		if s, err := findSetting(usual); err == nil && (name == usual || (!alreadyAdded && !alsoSpeltRight)) {
 			name = usual
-			if value, err := s.set(&Limits{}, text); err == nil {
+			if value, err := s.set(&Limits{}, text); err == nil && s.checkSlip(text) == nil {
 				text = value
 			}
 		}

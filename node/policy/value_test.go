@@ -1,6 +1,7 @@
 package policy
 
 import (
+	"errors"
 	"regexp"
 	"strconv"
 	"strings"
@@ -18,6 +19,7 @@ func TestTypedSettingsAreStoredInTheirNormalForm(t *testing.T) {
 		"dead_letter_topic=Dead_Orders": "dead-letter-topic=Dead_Orders",
 		"retry-delay=1 s .. 10 min":     "retry-delay=1s..10m", "retry-delay=off": "retry-delay=0s", "max-rate=1k / Second": "max-rate=1000/s",
 		"max-rate=30/min": "max-rate=30/m", "max-rate=1/10s": "max-rate=1/10s", "max-rate=5/d": "max-rate=5/24h", "max-rate=off": "max-rate=0",
+		"max-rate=5/.5s": "max-rate=5/500ms", "retry-delay=10s..0.5m": "retry-delay=10s..30s",
 		"filter=/Type != Paid, new": "filter=/Type!=Paid,new", "filter=none": "filter=off",
 	} {
 		name, value, _ := strings.Cut(typed, "=")
@@ -47,6 +49,31 @@ func TestDoubtfulSettingsAreRefusedWithTheCause(t *testing.T) {
 		if err := Check("orders", p.Normal()); err == nil || !strings.Contains(err.Error(), cause) {
 			t.Errorf("%v: %v, want an error with %q", p, err, cause)
 		}
+	}
+}
+
+func TestSlipsAreRefusedButStillLoad(t *testing.T) {
+	for _, c := range []struct{ name, slip, cause, meaning string }{
+		{retryDelay, "10s...5m", "two points", "10s..30s"},
+		{retryDelay, "10s.5m", "a point after a unit", "40s"},
+		{retryDelay, "1s..1m5m", "add up", "1s..6m"},
+		{retryDelay, "Never", "no delay", "0"},
+		{retryDelay, "forever", "no delay", "0"},
+		{MessageTTL, "1h.30m", "a point after a unit", "1h0m18s"},
+		{retain, "30m1h", "add up", "1h30m"},
+		{dedupeWindow, "5m5m", "add up", "10m"},
+	} {
+		slipped := Policy{c.name: c.slip}
+		if err := Check("orders", slipped.Normal()); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), c.cause) {
+			t.Errorf("%v: %v, want an error with %q", slipped, err, c.cause)
+		}
+		stored, meant := Rule{Pattern: "orders", Policy: slipped}, Rule{Pattern: "orders", Policy: Policy{c.name: c.meaning}}
+		if got, want := NewRules([]Rule{stored}).For("orders"), NewRules([]Rule{meant}).For("orders"); got != want || len(Ignored(stored)) > 0 {
+			t.Errorf("the stored %v no longer means %s", slipped, c.meaning)
+		}
+	}
+	if err := Check("orders", Policy{newChannelFrom: "+2h"}.Normal()); err == nil {
+		t.Error("a start that no new channel could use was accepted")
 	}
 }
 

@@ -86,6 +86,29 @@ func Duration(text string) (time.Duration, error) {
 	return time.Duration(n), nil
 }
 
+var (
+	pointAfterUnit = regexp.MustCompile(`\pL ?\.\d`)
+	unitName       = regexp.MustCompile(`\pL+`)
+)
+
+// CheckDuration returns an error for a text that Duration reads although it looks like a slip: 1h.30m is an hour and 18
+// seconds, and the parts of 10s5m add up. Duration accepts those because Go does, and stored values may have them.
+func CheckDuration(text string) error {
+	if pointAfterUnit.MatchString(text) {
+		return ambiguous("a point after a unit begins a fraction such as 0.5, so leave it out or write the 0")
+	}
+	if _, err := time.ParseDuration(text); err != nil { // Duration itself checks the order in other spellings
+		return nil
+	}
+	units := unitName.FindAllString(text, -1)
+	for i := 1; i < len(units); i++ {
+		if durationUnits[units[i]] >= durationUnits[units[i-1]] {
+			return ambiguous("its parts would add up, so write each unit once, and the largest first")
+		}
+	}
+	return nil
+}
+
 // FormatDuration writes a duration exactly, in a form that time.ParseDuration reads, and without zeros at the end: 168h, 1h30m.
 func FormatDuration(d time.Duration) string {
 	text := d.String()

@@ -12,6 +12,7 @@ var (
 	errCount    = errors.New("must be a whole number, such as 500 or 100k")
 	errSize     = errors.New("must be a size, such as 500MB or 1.5GiB")
 	errTooLarge = errors.New("is too large")
+	errGroups   = ambiguous("its last digits would count as a fraction, so write the number without groups")
 )
 
 var countUnits = map[string]int64{"": 1, "k": 1e3, "thousand": 1e3, "m": 1e6, "million": 1e6, "g": 1e9, "billion": 1e9}
@@ -52,6 +53,12 @@ func FormatSize(bytes int64) string {
 
 var quantityForm = regexp.MustCompile(`^([+-]?)([\d.,_' ]+?(?:e\+?\d\d?)?) ?([a-z]*)$`)
 
+// These match misplaced marks of thousands, which would pass for the start of a fraction: 1000,000 and 10,00.
+var (
+	longGroup  = regexp.MustCompile(`^\d{4,},\d{3}$`)
+	strayZeros = regexp.MustCompile(`^(\d+,(00?|0{4,})|\d{4,}\.000)$`)
+)
+
 // quantity reads a number with one of units. invalid is the error for a text that has another form.
 func quantity(text string, units map[string]int64, invalid error) (int64, error) {
 	if n, err := strconv.ParseInt(text, 10, 64); err == nil {
@@ -63,6 +70,9 @@ func quantity(text string, units map[string]int64, invalid error) (int64, error)
 	}
 	unit := units[parts[3]]
 	mustBeWhole := unit == 1
+	if longGroup.MatchString(parts[2]) || (mustBeWhole && strayZeros.MatchString(parts[2])) {
+		return 0, errGroups
+	}
 	n, err := number(parts[2], mustBeWhole, invalid)
 	if err != nil {
 		return 0, err

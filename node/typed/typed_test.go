@@ -36,12 +36,19 @@ func TestDuration(t *testing.T) {
 	})
 }
 
+func TestDurationsThatLookLikeSlips(t *testing.T) {
+	check(t, func(text string) (string, error) { return "fine", CheckDuration(text) }, map[string]string{
+		"1h.30m": "!a point", "1d .5h": "!a point", "10s.5m": "!a point", "10s5m": "!add up", "1m5m": "!add up", "1us1µs": "!add up",
+		"1h30m": "fine", ".5h": "fine", "1m0.5s": "fine", "1 day, 2 hours and 3 seconds": "fine", "P1DT1.5S": "fine", "0": "fine",
+	})
+}
+
 func TestSize(t *testing.T) {
 	check(t, func(text string) (string, error) { n, err := Size(text); return FormatSize(n), err }, map[string]string{
 		"0": "0", "50": "50B", "50 bytes": "50B", "1,048,576": "1MiB", "50 GB": "50GB", "50gb": "50GB", "50G": "50GB", "100k": "100kB",
 		"50Gi": "50GiB", "64kib": "64KiB", "1.5GB": "1500MB", "1,5 GB": "1500MB", ".5Mi": "512KiB", "1.1KiB": "1126B", "-1MB": "-1MB",
 		"": "!size", "GB": "!size", "1.5": "!size", "0.0001KiB": "!size", "5 Gbit": "!size", "1 5GB": "!size", "1.2.3MB": "!size",
-		"1,500MB": "!1500 or 1.5", "10000PB": "!too large", "9223372036854775808": "!too large",
+		"1500,000kB": "!without groups", "1,0GB": "1GB", "2048.000MB": "2048MB", "1,500MB": "!1500 or 1.5", "10000PB": "!too large", "9223372036854775808": "!too large",
 	})
 }
 
@@ -50,6 +57,7 @@ func TestCount(t *testing.T) {
 		"010": "10", "+5": "5", "-3": "-3", "100k": "100000", "1.5M": "1500000", "2 million": "2000000", "1e+06": "1000000", "5.0": "5",
 		"100,000": "100000", "100_000": "100000", "1 000 000": "1000000", "1'000": "1000",
 		"": "!whole", "1.5": "!whole", "1,5": "!whole", "1,00,0": "!whole", "1.0005k": "!whole", "10MB": "!whole", "0x10": "!whole",
+		"1000,000": "!without groups", "10,00": "!without groups", "10,0000": "!without groups", "1000.000": "!without groups",
 		"100.000": "!100000 or 100", "1e19": "!too large", strings.Repeat("9", 1000): "!whole",
 	})
 }
