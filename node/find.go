@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -50,15 +51,26 @@ func (n *Node) findJobHere(topic, typed string) (*message.Message, error) {
 	if err := queue.CheckOpen(topic, &limits); err != nil {
 		return nil, err
 	}
-	id, err := limits.JobField().ParseValue(typed)
+	id, err := limits.JobField().ParseID(typed)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", queue.ErrNoField, err)
 	}
 	if t := n.broker.FindTopic(topic); t != nil {
-		return durable.Of(t).FindJob(id)
+		return findByValues(durable.Of(t), id)
 	}
 	if n.homes.IsEmptyHere(topic) {
 		return nil, nil
 	}
 	return nil, queue.ErrAway
+}
+
+// findByValues looks for a job under each value that its id may have.
+func findByValues(t *durable.Topic, id field.TypedID) (*message.Message, error) {
+	for i, value := range id.Values() {
+		m, err := t.FindJob(value)
+		if err != nil || (m != nil && (i == 0 || id.Matches(m.Body))) {
+			return m, err
+		}
+	}
+	return nil, nil
 }

@@ -47,6 +47,19 @@ func TestFindCreatesNoTopic(t *testing.T) {
 	})
 }
 
+func TestJobIsFoundByTheValueThatWasPublished(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		away, home, _ := awayAndHome(t, policy.Policy{"replace": "/id"})
+		away.mesh.alsoCalls.set(home)
+		const number, text = `{"id":1017.0}`, `{"id":"1.1"}`
+		home.put(t, "t", number)
+		home.put(t, "t", text)
+		away.wantJob(t, "1017.0", number, nil)
+		away.wantJob(t, "1.1", text, nil)
+		away.wantJob(t, "1.10", "", nil)
+	})
+}
+
 func TestFindFailsWithoutTheHome(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		away, home, streams := awayAndHomeOfJobs(t)

@@ -5,7 +5,7 @@ import (
 	"strings"
 )
 
-// FormatJobID returns the text that ParseValue reads as the JobID of a body. It is empty unless that id is Set, and can
+// FormatJobID returns the text that ParseID reads as the JobID of a body. It is empty unless that id is Set, and can
 // be typed.
 func (f Field) FormatJobID(body string, required bool) string {
 	value, presence := f.JobID(body, required)
@@ -23,7 +23,7 @@ func (f Field) FormatJobID(body string, required bool) string {
 	var line strings.Builder
 	_ = csv.NewWriter(&line).WriteAll([][]string{values}) // writing to memory cannot fail
 	text := strings.TrimSuffix(line.String(), "\n")
-	if parsed, err := f.ParseValue(text); err != nil || parsed != value { // CSV loses the \r of a line end
+	if parsed, err := f.ParseID(text); err != nil || parsed.Values()[0] != value { // CSV loses the \r of a line end
 		return ""
 	}
 	return text

@@ -1,8 +1,6 @@
 package field
 
 import (
-	"encoding/csv"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -31,7 +29,8 @@ const (
 )
 
 // Value returns the key or id in a body, normalized so that 7, 7.0 and "7" are equal, and escapes, spaces and member
-// order do not count. A composite field is missing, blank or zero if any of its parts is.
+// order do not count. A composite field is missing, blank or zero if any of its parts is. But beside a part that is
+// set, an empty list or object is a value like any other, as the arguments of a call without any are.
 //
 // The value may share the body's memory.
 func (f Field) Value(body string) (string, Presence) {
@@ -39,7 +38,8 @@ func (f Field) Value(body string) (string, Presence) {
 	if presence != Missing || !f.Several() { // "/a,/b" is first tried as one pointer, into a member "a,"
 		return value, presence
 	}
-	joined, least := make([]byte, 0, 128), Set
+	joined, least, most := make([]byte, 0, 128), Set, Blank
+	hasEmpty := false
 	for _, p := range f.several.Value() {
 		if p.kind == none { // the unused rest of a fixed array
 			break
@@ -49,10 +49,20 @@ func (f Field) Value(body string) (string, Presence) {
 			return "", Missing
 		}
 		joined = append(strconv.AppendQuote(joined, value), ',')
-		least = min(least, presence)
+		most = max(most, presence)
+		if presence != Blank || !isEmptyCollection(value) {
+			least = min(least, presence)
+		} else {
+			hasEmpty = true
+		}
+	}
+	if hasEmpty && most != Set {
+		least = Blank
 	}
 	return string(joined[:len(joined)-1]), least
 }
+
+func isEmptyCollection(value string) bool { return value == "{}" || value == "[]" }
 
 // JobID is like Value for the field of replace, where only an id that is Set replaces others. If publishers are required
 // to send the field, a part that is 0 counts as meant, unless all parts are.
@@ -67,25 +77,6 @@ func (f Field) JobID(body string, required bool) (string, Presence) {
 		}
 	}
 	return id, Zero
-}
-
-// ParseValue returns the Value that a user means by a text. The parts of a composite field are separated by commas, and
-// may be quoted as in CSV.
-func (f Field) ParseValue(text string) (string, error) {
-	if !f.Several() {
-		return text, nil
-	}
-	r := csv.NewReader(strings.NewReader(text))
-	r.FieldsPerRecord = len(f.parts())
-	lines, err := r.ReadAll()
-	if err != nil || len(lines) != 1 {
-		return "", fmt.Errorf("an id for %v needs %d values, separated by commas and quoted as in CSV", f, r.FieldsPerRecord)
-	}
-	values := lines[0]
-	for i, value := range values {
-		values[i] = strconv.Quote(value)
-	}
-	return strings.Join(values, ","), nil
 }
 
 // value returns one part of a key or id, and whether it looks set. A range of zero bytes counts like the number 0.

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -22,8 +23,10 @@ func (uniqueError) Unwrap() error { return ErrNoReplace }
 
 // Canceller is a Stream that knows the ids of its unfinished messages, if the policy has replace or unique.
 type Canceller interface {
-	// Cancel durably finishes the messages with an id, which has the form of field.Field.Value, and
-	// counts them.
+	// Resolve returns the form of field.Field.Value in which the job with an id is known.
+	Resolve(field.TypedID) (string, error)
+
+	// Cancel durably finishes the messages with an id in that form, and counts them.
 	Cancel(id string) (messages int, _ message.Cancellation, _ error)
 
 	// JobIDs returns how many ids are in memory.
@@ -47,9 +50,13 @@ func (t *Topic) Cancel(typed string) (message.Cancellation, error) {
 	if !hasJobIDs(r.policy) || !isDurable {
 		return message.NotFound, ErrNoReplace
 	}
-	id, err := r.policy.JobField().ParseValue(typed)
+	wanted, err := r.policy.JobField().ParseID(typed)
 	if err != nil {
 		return message.NotFound, fmt.Errorf("%w: %w", ErrNoField, err)
+	}
+	id, err := sink.Resolve(wanted)
+	if err != nil {
+		return message.NotFound, err
 	}
 	n, outcome, err := sink.Cancel(id)
 	if err != nil {

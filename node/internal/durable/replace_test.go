@@ -64,6 +64,21 @@ func TestRemindersAreRescheduledAndCancelledInEveryChannel(t *testing.T) {
 	}
 }
 
+func TestJobIsCancelledByTheValueThatWasPublished(t *testing.T) {
+	withKeys(t, "replace=/id ", func(t *testing.T, _ *testBroker, tp *queue.Topic, c *queue.Channel) {
+		putBodies(t, tp, `{"id":7.0}`)
+		wantNow(t, subscribe(t, c, 1), `{"id":7.0}`)
+		wantCancel(t, tp, "7.0", message.Running)
+		wantCancel(t, tp, "7.0", message.Running)
+
+		putBodies(t, tp, `{"id":"1.10"}`, `{"id":"1.1"}`, `{"id":[17, "eu"]}`)
+		wantCancel(t, tp, `[17, "eu"]`, message.Cancelled)
+		wantCancel(t, tp, "1.10", message.Cancelled)
+		wantCancel(t, tp, "1.10", message.NotFound) // the string 1.1 is another id
+		wantCancel(t, tp, "1.1", message.Cancelled)
+	})
+}
+
 func TestRevokedJobRunsOnAndIsNotRetried(t *testing.T) {
 	ends := map[string]func(*testing.T, *queue.Subscription, message.Message){
 		"requeue": func(t *testing.T, s *queue.Subscription, m message.Message) { requeueAs(t, s, m, queue.Requeued, 0) },

@@ -91,16 +91,10 @@ type matcher struct {
 	text textMatcher
 
 	// jobs holds the wanted job id for each field, by the field's name. It is nil unless a job is wanted.
-	jobs map[string]jobID
+	jobs map[string]field.TypedID
 
 	period  Period
 	origins Origins
-}
-
-// jobID is the value that a field must have.
-type jobID struct {
-	field field.Field
-	value string
 }
 
 func newMatcher(q *Question, origins Origins) matcher {
@@ -116,13 +110,13 @@ func newMatcher(q *Question, origins Origins) matcher {
 }
 
 // jobIDs returns the wanted job for each field of the scopes that can hold its id.
-func (q *Query) jobIDs() map[string]jobID {
-	all := map[string]jobID{}
+func (q *Query) jobIDs() map[string]field.TypedID {
+	all := map[string]field.TypedID{}
 	for i := range q.Scopes {
 		for _, name := range q.Scopes[i].JobFields {
 			f, badField := field.Parse(name)
-			if value, badID := f.ParseValue(string(q.Job)); badField == nil && badID == nil {
-				all[name] = jobID{f, value}
+			if id, badID := f.ParseID(string(q.Job)); badField == nil && badID == nil {
+				all[name] = id
 			}
 		}
 	}
@@ -141,9 +135,7 @@ func (w *matcher) matches(scope *Scope, m *message.Message) bool {
 // isJob reports whether one of the scope's JobFields has the wanted job id in a body.
 func (w *matcher) isJob(scope *Scope, body string) bool {
 	return slices.ContainsFunc(scope.JobFields, func(name string) bool {
-		wanted := w.jobs[name]
-		value, presence := wanted.field.Value(body)
-		return presence.Given() && value == wanted.value
+		return w.jobs[name].Matches(body)
 	})
 }
 
