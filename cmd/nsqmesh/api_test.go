@@ -214,7 +214,9 @@ func TestClientsNeedNoLibraryOfTheServer(t *testing.T) {
 		}
 	}
 	got := slices.Compact(slices.Sorted(strings.FieldsSeq(goList(t, args...))))
-	if want := []string{"github.com/golang/snappy", "github.com/nsqio/go-nsq", strings.TrimSuffix(module, "/")}; !slices.Equal(got, want) {
+	ofGoNSQ := strings.FieldsSeq(goList(t, "-deps", "-f={{with .Module}}{{.Path}}{{end}}", "github.com/nsqio/go-nsq"))
+	want := slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq([]string{strings.TrimSuffix(module, "/")}, ofGoNSQ))))
+	if !slices.Equal(got, want) {
 		t.Errorf("the client's packages and their tests need %v, want %v; tests with real nodes belong in node/client/integration", got, want)
 	}
 }

@@ -3,6 +3,7 @@ package tools
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"fmt"
 	"io"
@@ -14,45 +15,44 @@ import (
 // keys stay as they are; only the spaces between tokens go.
 type jsonRecords struct {
 	in      *countingReader
-	decoder *json.Decoder
-	inArray bool
+	decoder *jsontext.Decoder
 }
 
 func newJSONRecords(text io.Reader, linesBefore int) *jsonRecords {
 	in := &countingReader{in: text, lines: linesBefore}
-	return &jsonRecords{in: in, decoder: json.NewDecoder(in)}
+	// The strict check of UTF-8 would also refuse the escape of a lone surrogate, so value checks the bytes itself.
+	return &jsonRecords{in: in, decoder: jsontext.NewDecoder(in, jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))}
 }
+
+func (j *jsonRecords) inArray() bool { return j.decoder.StackDepth() > 0 }
 
 // next returns the next top-level JSON value. A top-level array is unpacked, so that each element becomes a message.
 func (j *jsonRecords) next() ([]byte, error) {
 	for {
-		more := j.decoder.More()
-		if more && (j.inArray || j.peek() != '[') {
+		kind := j.decoder.PeekKind()
+		if kind != ']' && (kind != '[' || j.inArray()) {
 			return j.value()
 		}
-		_, err := j.decoder.Token() // a bracket, or the error that More has met
-		if err != nil {
+		if _, err := j.decoder.ReadToken(); err != nil {
 			return nil, j.explain(err)
 		}
-		j.inArray = more // true after "[", and false after "]"
 	}
 }
 
 func (j *jsonRecords) value() ([]byte, error) {
-	var raw json.RawMessage
-	if err := j.decoder.Decode(&raw); err != nil {
+	raw, err := j.decoder.ReadValue()
+	if err != nil {
 		return nil, j.explain(err)
 	}
-	last := raw[len(raw)-1]
-	isNumber := '0' <= last && last <= '9'
-	if j.inArray && isNumber && j.peek() == 0 { // the input ends in a number, which may be cut off
+	unread := j.decoder.UnreadBuffer()
+	if j.inArray() && raw.Kind() == '0' && len(unread) == 0 { // the input ends in a number, which may be cut off
 		return nil, j.explain(io.ErrUnexpectedEOF)
 	}
 	if !utf8.Valid(raw) {
-		return nil, fmt.Errorf("line %d: %w", j.lineOf(slices.Concat(raw, j.unread())), errNotUTF8)
+		return nil, fmt.Errorf("line %d: %w", j.lineOf(slices.Concat(raw, unread)), errNotUTF8)
 	}
 	var compact bytes.Buffer
-	err := json.Compact(&compact, raw)
+	err = json.Compact(&compact, raw)
 	return compact.Bytes(), err
 }
 
@@ -61,33 +61,18 @@ func (j *jsonRecords) lineOf(rest []byte) int { return j.in.lines + 1 - bytes.Co
 
 var newline = []byte{'\n'}
 
-// peek returns the next byte if it has arrived, or 0.
-func (j *jsonRecords) peek() byte {
-	var b [1]byte
-	_, _ = j.decoder.Buffered().Read(b[:])
-	return b[0]
-}
-
-func (j *jsonRecords) unread() []byte {
-	rest, _ := io.ReadAll(j.decoder.Buffered())
-	return rest
-}
-
 // explain adds the line number to an error of the decoder. It returns io.EOF at the proper end of the input.
 func (j *jsonRecords) explain(err error) error {
-	if errors.Is(err, io.EOF) && !j.inArray {
-		return io.EOF
-	}
-	rest := bytes.TrimLeft(j.unread(), ", \t\r\n")
-	if _, syntax := errors.AsType[*json.SyntaxError](err); syntax {
-		// The decoder's own offset leaves out the bytes between records, so the record is read again.
-		if at, ok := errors.AsType[*json.SyntaxError](json.NewDecoder(bytes.NewReader(rest)).Decode(new(json.RawMessage))); ok {
-			rest = rest[at.Offset-1:] // from the offending byte on
-		}
-		err = fmt.Errorf("not JSON: %w", err)
-	}
-	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
+	unread := j.decoder.UnreadBuffer()
+	rest := bytes.TrimLeft(unread, ", \t\r\n") // from the record on
+	switch syntax, isSyntax := errors.AsType[*jsontext.SyntacticError](err); {
+	case errors.Is(err, io.ErrUnexpectedEOF):
 		err = errors.New("the JSON ends in the middle, so the input is cut off")
+	case errors.Is(err, io.EOF):
+		return io.EOF
+	case isSyntax:
+		rest = unread[min(max(syntax.ByteOffset-j.decoder.InputOffset(), 0), int64(len(unread))):]
+		err = fmt.Errorf("not JSON: %w", syntax.Err)
 	}
 	return fmt.Errorf("line %d: %w", j.lineOf(rest), err)
 }

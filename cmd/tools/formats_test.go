@@ -52,6 +52,7 @@ func TestJSONIsPublishedRecordByRecord(t *testing.T) {
 		"an array a page":     {in: "[{\"a\":1}]\n[]\n[{\"b\":[2]}]\n", want: two},
 		"UTF-16":              {in: utf16Text(`["é😀"]`), want: `"é😀"`},
 		"values as they are":  {in: `[12345678901234567890123, 1.10, "\u00e9<", null, [1]]`, want: `12345678901234567890123 1.10 "\u00e9<" null [1]`},
+		"what JSON tolerates": {in: `[{"a":1,"a":2}, "\ud800"]`, want: `{"a":1,"a":2} "\ud800"`},
 		"nothing":             {in: " \n"},
 		"cut in a record":     {in: "[{\"a\":1},\n{\"b\":", want: `{"a":1}`, err: "line 2: the JSON ends in the middle"},
 		"cut after a record":  {in: `[{"a":1}`, want: `{"a":1}`, err: "cut off"},
