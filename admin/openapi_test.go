@@ -128,11 +128,7 @@ func TestTheReferenceOffersNothingThatARouteLacks(t *testing.T) {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]bool{"/topic/empty": false, "/channel/empty": false, "/channel/pause": true} {
-		route := document.Paths[path].Post
-		if !bytes.Contains(route, []byte(`"mesh"`)) {
-			t.Errorf("%s no longer allows scope=mesh, which generated clients may send", path)
-		}
-		if got := !bytes.Contains(route, []byte(`"x-retired"`)); got != want {
+		if got := bytes.Contains(document.Paths[path].Post, []byte(`"mesh"`)); got != want {
 			t.Errorf("%s offers scope=mesh: %t", path, got)
 		}
 	}

@@ -53,6 +53,10 @@ func TestTopicsAndChannels(t *testing.T) {
 			post("/channel/replay?topic=a&channel=c&from=end&scope=locl", 400, errInvalidScope.text),
 			post("/channel/create?topic=a&channel=n&from=start&scope=locl", 400, errInvalidScope.text),
 		}, "a(c d) b()"},
+		"refuse to empty the whole mesh": {steps{
+			post("/topic/empty?topic=a&scope=mesh", 400, errEmptyOfMesh.text),
+			post("/channel/empty?topic=a&channel=c&scope=mesh", 400, errEmptyOfMesh.text),
+		}, "a(c d) b()"},
 		"refuse to empty a topic": {steps{
 			post("/topic/empty", 400, "MISSING_ARG_TOPIC"),
 			post("/topic/empty?topic=", 400, "INVALID_TOPIC"),

@@ -6,6 +6,8 @@ import (
 )
 
 // The routes for stored messages.
+const notStored = "NOT_STORED: the messages have left the queue, but may come back"
+
 var (
 	peekMaxArg = openapi.Number("max", "messages, 1 to 100; 10 by default. Of a body 64 KiB are shown")
 	idsArg     = openapi.Text("id", "only these messages; `ids`, `id[]` and ids in the body are refused").Repeated()
@@ -149,7 +151,7 @@ var (
 		Summary: "Move messages in flight on this node to another topic",
 		Args:    []openapi.Arg{topicArg, channelArg, toArg, idsArg, clientArg, originArg},
 		Answer:  api.Affected{},
-		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND"},
+		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 500: notStored},
 	}
 	opMoveFromChannel = openapi.Operation{
 		ID: "moveFromChannel", Route: "POST /channel/waiting/move", Tag: openapi.Messages,
@@ -157,7 +159,7 @@ var (
 		Details: "Deferred messages stay, unless `id` names them. A drop then also takes those in flight.",
 		Args:    []openapi.Arg{topicArg, channelArg, toArg, idsArg, timesArg, originArg},
 		Answer:  api.Affected{},
-		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 409: "BUSY"},
+		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 409: "BUSY", 500: notStored},
 	}
 	opDropFromChannel = openapi.Operation{
 		ID: "dropFromChannel", Route: "POST /channel/waiting/drop", Tag: openapi.Messages,
@@ -165,7 +167,7 @@ var (
 		Details: opMoveFromChannel.Details,
 		Args:    []openapi.Arg{topicArg, channelArg, idsArg, timesArg, originArg},
 		Answer:  api.Affected{},
-		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 409: "BUSY"},
+		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 409: "BUSY", 500: notStored},
 	}
 	opSendBackFromChannel = opDropFromChannel.Like("sendBackFromChannel", "POST /channel/waiting/return",
 		"Send a channel's dead letters on this node back to where they failed")
@@ -175,7 +177,7 @@ var (
 		Details: "These wait because the topic is paused or has no channel. Deferred ones go too.",
 		Args:    []openapi.Arg{topicArg, toArg, idsArg, timesArg, originArg},
 		Answer:  api.Affected{},
-		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND", 409: "BUSY"},
+		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND", 409: "BUSY", 500: notStored},
 	}
 	opDropFromTopic = openapi.Operation{
 		ID: "dropFromTopic", Route: "POST /topic/waiting/drop", Tag: openapi.Messages,
@@ -183,7 +185,7 @@ var (
 		Details: opMoveFromTopic.Details,
 		Args:    []openapi.Arg{topicArg, idsArg, timesArg, originArg},
 		Answer:  api.Affected{},
-		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND", 409: "BUSY"},
+		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND", 409: "BUSY", 500: notStored},
 	}
 	opSendBackFromTopic = opDropFromTopic.Like("sendBackFromTopic", "POST /topic/waiting/return",
 		"Send a topic's dead letters on this node back to where they failed")

@@ -15,8 +15,7 @@ var (
 	epochArg   = openapi.Text("producer_epoch", "HEX.NUMBER: a random id of up to 16 hex digits, and how many of its tries were given up; "+
 		"a topic with replace or unique then refuses its lower numbers; not in NSQ")
 
-	// emptyScopeArg does not offer mesh. An empty accepts that word, but reaches no further with it.
-	emptyScopeArg = openapi.Text("scope", "local is this node alone, without the topic's home; not in NSQ", "local").Retired("mesh")
+	emptyScopeArg = openapi.Text("scope", "local is this node alone, without the topic's home; not in NSQ", "local")
 
 	opPublish = openapi.Operation{
 		ID: "publish", Route: "POST /pub", Tag: openapi.Publishing, Stock: true,

@@ -93,11 +93,8 @@ func settingsPage() string {
 type explained struct {
 	Name, Description string
 	Required          bool
-	Schema            struct {
-		Enum    []string
-		Retired []string `json:"x-retired"`
-	}
-	Headers map[string]explained
+	Schema            struct{ Enum []string }
+	Headers           map[string]explained
 }
 
 type referenceRoute struct {
@@ -155,8 +152,7 @@ func (r referenceRoute) print(w io.Writer) {
 // items returns a line for each argument, error and header of the answer.
 func (r referenceRoute) items() (all []string) {
 	for _, p := range r.Parameters {
-		offered := slices.DeleteFunc(slices.Clone(p.Schema.Enum), func(word string) bool { return slices.Contains(p.Schema.Retired, word) })
-		name := "`" + strings.TrimSuffix(p.Name+"="+strings.Join(offered, "|"), "=") + "`"
+		name := "`" + strings.TrimSuffix(p.Name+"="+strings.Join(p.Schema.Enum, "|"), "=") + "`"
 		if p.Required {
 			name += " (required)"
 		}

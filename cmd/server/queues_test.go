@@ -277,3 +277,17 @@ func TestNoCountLeavesOutAnUnreadableQueue(t *testing.T) {
 		m.start(1).wantQueueCall("counts", plainQueue, nothingChanged)
 	})
 }
+
+func TestDropAtALeaderThatHasLostItsFollowersFails(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		nodes := m.startReplicated()
+		m.net.Split([]*simnet.Host{nodes[0].host}, []*simnet.Host{nodes[1].host, nodes[2].host})
+		status, text := nodes[0].call("POST", "/channel/waiting/drop?"+ordersQueue, "")
+		if status != http.StatusInternalServerError || !strings.Contains(text, "NOT_STORED") {
+			t.Errorf("the drop is answered with %d %s", status, text)
+		}
+		time.Sleep(time.Minute)
+		nodes[1].wantQueueCall("counts", ordersQueue, counted(12, 0, 0, false))
+	})
+}

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 )
@@ -100,10 +99,7 @@ func setUnlessZero[T comparable](o object, key string, value T) {
 func (a Arg) parameter() object {
 	schema := object{"type": a.jsonType}
 	if a.enum != nil {
-		schema["enum"] = slices.Concat(a.enum, a.retired)
-	}
-	if a.retired != nil {
-		schema["x-retired"] = a.retired
+		schema["enum"] = a.enum
 	}
 	if a.repeated {
 		schema = object{"type": "array", "items": schema}

@@ -96,21 +96,12 @@ type Arg struct {
 	// enum lists the allowed values. It is nil if any will do.
 	enum []string
 
-	// retired lists further values, which stay allowed only for existing programs.
-	retired []string
-
 	required, repeated, header bool
 }
 
 // Text returns an argument that is any text, or one of some words.
 func Text(name, help string, words ...string) Arg {
 	return Arg{name: name, help: help, jsonType: "string", enum: words}
-}
-
-// Retired returns the argument with further words, which stay allowed but are no longer offered.
-func (a Arg) Retired(words ...string) Arg {
-	a.retired = words
-	return a
 }
 
 // Number returns an argument that is a whole number.

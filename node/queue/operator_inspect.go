@@ -209,7 +209,10 @@ func (c *Channel) Move(r Reclaim, topic string) (n int, err error) {
 	// A relayed message is left to the node that stores it, unless r names its consumer.
 	named := func(f *flight) bool { return ids[f.id] && (f.isOwn() || r.Consumer != "") }
 	sel := selection{states: isInFlight, wantsFlight: named, onMoved: func(m *message.Message) { c.answerRelay(m, Dropped, 0) }}
-	n, err = c.contents.moveOut(sel, func(batch []message.Message) error { return c.contents.republish(topic, "", batch) })
+	q := &c.contents
+	n, err = q.removeForGood(func() (int, error) {
+		return q.moveOut(sel, func(batch []message.Message) error { return q.republish(topic, "", batch) })
+	})
 	c.moved.Add(uint64(n))
 	return n, err
 }

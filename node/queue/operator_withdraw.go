@@ -2,6 +2,7 @@ package queue
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -15,6 +16,9 @@ import (
 
 // ErrBusy means that messages cannot be withdrawn now, because the node drains.
 var ErrBusy = errors.New("messages are being moved already")
+
+// ErrRemovalNotStored means that messages have left their queue, but a restart or a failover may bring them back.
+var ErrRemovalNotStored = errors.New("failed to store the removal of messages")
 
 // Withdrawal says which waiting messages are taken out of a queue, and where they go. Without To and
 // Back they are dropped.
@@ -50,21 +54,46 @@ func (b *Broker) Withdraw(t *Topic, c *Channel, w Withdrawal) (n int, err error)
 	case w.To != "":
 		send = func(batch []message.Message) error { return q.republish(w.To, "", batch) }
 	}
-	if c != nil {
+	n, err = q.removeForGood(func() (n int, err error) {
+		if c == nil {
+			return t.withdraw(sel, send)
+		}
 		err = c.WhileFrozen(func() (err error) {
-			n, err = c.contents.moveOut(sel, send)
+			n, err = q.moveOut(sel, send)
 			return err
 		})
-	} else {
-		n, err = t.withdraw(sel, send)
-	}
+		return n, err
+	})
 	if w.drops() {
 		q.emptied.Add(uint64(n))
 	} else if c != nil {
 		c.moved.Add(uint64(n))
 	}
-	if n > 0 { // a crash or a failover right after the answer would bring the last ones back
-		flushRemovals(q.backlogs(sel))
+	return n, err
+}
+
+// removeForGood calls remove, which takes messages out of the queue for a user, and then waits until that is stored. After
+// ErrRemovalNotStored a second try finds no messages, so it fails too until the first removal is stored.
+func (q *contents) removeForGood(remove func() (int, error)) (int, error) {
+	stores := q.backlogs(everything) // a journal that loses its leader meanwhile leaves the queue
+	n, err := remove()
+	q.mu.Lock()
+	isPending := n > 0 || q.removalNotStored
+	q.mu.Unlock()
+	if !isPending {
+		return 0, err
+	}
+	for _, b := range q.backlogs(everything) {
+		if !slices.ContainsFunc(stores, func(known backlog) bool { return known.Backlog == b.Backlog }) {
+			stores = append(stores, b)
+		}
+	}
+	failed := flushRemovals(stores)
+	q.mu.Lock()
+	q.removalNotStored = failed != nil
+	q.mu.Unlock()
+	if failed != nil {
+		return n, fmt.Errorf("%w: %w", ErrRemovalNotStored, errors.Join(failed, err))
 	}
 	return n, err
 }

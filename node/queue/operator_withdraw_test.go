@@ -306,3 +306,36 @@ func TestUnreadableQueueDoesNotPassForOneWithoutTheWantedMessages(t *testing.T) 
 	_, _, err := locateWanted(func() ([]message.Message, error) { return nil, testdisk.Err }, everyMessage, 1)
 	wantError(t, err, testdisk.Err)
 }
+
+func TestRemovalThatIsNotStoredIsAnError(t *testing.T) {
+	withdraw := func(w Withdrawal) func(*scene) (int, error) {
+		return func(s *scene) (int, error) { return s.Withdraw(s.topic(), s.channel(), w) }
+	}
+	for name, remove := range map[string]func(*scene) (int, error){
+		"drop": withdraw(Withdrawal{}), "move": withdraw(Withdrawal{To: "other"}),
+		"move in flight": func(s *scene) (int, error) {
+			consumer, _ := subscribe(s.t, s.channel(), 3, Terms{})
+			synctest.Wait()
+			take(consumer)
+			return s.channel().Move(Reclaim{}, "other")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, "durability=disk", func(t *testing.T, s *scene) {
+				s.fill("a", "b", "c")
+				s.options.Republish = func(Again) error { return nil }
+				s.disk.Fail(testdisk.Write, "*")
+				for _, want := range []int{3, 0} { // the second try finds nothing, but a crash would still bring all back
+					n, err := remove(s)
+					if wantError(t, err, ErrRemovalNotStored); n != want {
+						t.Errorf("%d messages have left, want %d", n, want)
+					}
+				}
+				s.disk.Mend()
+				time.Sleep(time.Minute)
+				_, err := remove(s)
+				succeed(t, err)
+			})
+		})
+	}
+}
