@@ -89,7 +89,7 @@ func (t *table) updateAbsent(k knownMember) {
 	// Without its generation, a run that this node has seen or saved may be later than the peer's.
 	if !r.shown.met() && r.generation() != 0 {
 		if k.Generation > r.generation() {
-			r.since, r.lastCount, r.shown.sidecar = monotonic(k.LostAt), lastCount{}, k.Sidecar
+			r.since, r.lastCount, r.shown.sidecar, r.note = monotonic(k.LostAt), lastCount{}, k.Sidecar, k.Note
 		}
 		r.lastRun = r.lastRun.merge(k.lastRun())
 		t.reevaluate(r)

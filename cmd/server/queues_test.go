@@ -291,3 +291,86 @@ func TestDropAtALeaderThatHasLostItsFollowersFails(t *testing.T) {
 		nodes[1].wantQueueCall("counts", ordersQueue, counted(12, 0, 0, false))
 	})
 }
+
+// A policy that was raised while a node was down says nothing about that node's jobs.
+func TestRestartOfTheOthersKeepsWhatADeadNodeHadReplicated(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		nodes := m.startReplicated()
+		nodes[2].mustPost("/pub?topic=plain", "x")
+		time.Sleep(time.Minute)
+		nodes[2].host.Crash()
+		_ = nodes[2].end()
+		time.Sleep(time.Minute)
+		for _, isRaised := range []bool{false, true} {
+			if isRaised {
+				nodes[0].mustPost("/policy/set?pattern=plain", `{"replicas":"3"}`)
+				time.Sleep(time.Second)
+			}
+			m.restartTogether(nodes[:2])
+			time.Sleep(time.Minute)
+			nodes[0].wantQueueCall("counts", ordersQueue, counted(12, 0, 0, false))
+			for _, verb := range []string{"counts", "jobs", "drop-waiting"} {
+				nodes[0].wantQueueCall(verb, plainQueue, nothingChanged)
+			}
+			var found api.Found
+			if nodes[1].decode("GET", "/messages/find?topic=plain", "", &found); len(found.Missing) != 1 {
+				t.Errorf("a search names %v as missing", found.Missing)
+			}
+		}
+		newcomer := m.start(4)
+		time.Sleep(time.Minute)
+		newcomer.wantQueueCall("counts", ordersQueue, counted(12, 0, 0, false))
+		newcomer.wantQueueCall("counts", plainQueue, nothingChanged)
+	})
+}
+
+func TestSearchAndReplayNameAJournalThatIsLedBeyondAPartition(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		var nodes []virtualNode
+		for i := range 5 {
+			nodes = append(nodes, m.start(i+1))
+		}
+		first := nodes[0]
+		first.mustPost("/policy/set?pattern=*", `{"replicas":"3","retain":"1h"}`)
+		time.Sleep(time.Second)
+		first.mustPost("/pub?topic=early", "x")
+		time.Sleep(time.Minute)
+		var own struct{ Journals []api.Journal }
+		first.decode("GET", "/journals", "", &own)
+		members := own.Journals[slices.IndexFunc(own.Journals, func(j api.Journal) bool { return j.Owner == "n1" })].Members
+		partner := members[slices.IndexFunc(members, func(c api.JournalCopy) bool { return c.Node != "n1" })].Node
+		var small, large []*simnet.Host
+		var asked virtualNode
+		for _, n := range nodes {
+			if name := n.opts.NodeName; name == "n1" || name == partner {
+				small = append(small, n.host)
+			} else if large = append(large, n.host); !slices.ContainsFunc(members, func(c api.JournalCopy) bool { return c.Node == name }) {
+				asked = n
+			}
+		}
+		m.net.Split(small, large)
+		time.Sleep(time.Minute)
+		first.mustPost("/pub?topic=orders", "beyond")
+		asked.mustPost("/pub?topic=orders", "here")
+		time.Sleep(time.Minute)
+
+		want := func(messages int, missing string) {
+			t.Helper()
+			var found api.Found
+			asked.decode("GET", "/messages/find?topic=orders", "", &found)
+			if len(found.Messages) != messages || slices.ContainsFunc(found.Missing, func(u api.Unsearched) bool { return u.Node == "n1" }) != (missing != "") {
+				t.Errorf("a search finds %d messages and misses %v, want %d and %q", len(found.Messages), found.Missing, messages, missing)
+			}
+			_, text := asked.call("POST", "/channel/replay?from=start&preview=true&scope=mesh&"+ordersQueue, "")
+			if strings.Contains(text, "replay again") != (missing != "") {
+				t.Errorf("a replay answers %s, want %q missing", text, missing)
+			}
+		}
+		want(1, "n1")
+		m.net.Heal()
+		time.Sleep(2 * time.Minute)
+		want(2, "")
+	})
+}

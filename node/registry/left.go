@@ -17,6 +17,8 @@ type lastRuns interface {
 	LastRun(owner string) (left, empty bool)
 	SetSidecar(owner string, sidecar bool)
 	IsSidecar(owner string) bool
+	SetNote(owner, note string)
+	Note(owner string) string
 }
 
 // SetLeft publishes that this node is stopping cleanly, and whether it is known to hold nothing that the mesh would
@@ -50,7 +52,29 @@ func (r *Registry) reportLastRun(d *document) {
 		left, empty := d.left()
 		runs.SetLastRun(d.owner, d.generation, left, empty)
 		runs.SetSidecar(d.owner, d.node.Sidecar)
+		runs.SetNote(d.owner, d.note(ReplicatedNote))
 	}
+}
+
+// reportReplicated has gossip save a node's new ReplicatedNote, which is needed when that node is down and its
+// document is gone. r.mu is held.
+func (r *Registry) reportReplicated(d *document, e entry) {
+	if runs, ok := r.members.(lastRuns); ok {
+		runs.SetNote(d.owner, e.value)
+	}
+}
+
+// LastReplicatedNote returns the ReplicatedNote of a node or, if its document is missing, the one that gossip has saved.
+func (r *Registry) LastReplicatedNote(owner string) string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if d := r.docs.all[owner]; d != nil {
+		return d.note(ReplicatedNote)
+	}
+	if runs, ok := r.members.(lastRuns); ok {
+		return runs.Note(owner)
+	}
+	return ""
 }
 
 // Owners yields the owner and the generation of each document in a digest.

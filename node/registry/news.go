@@ -29,8 +29,15 @@ func (r *Registry) News(topic, channel string) (digest, latest []byte) {
 func (r *Registry) NoteOf(owner string, kind NoteKind) string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if d := r.docs.all[owner]; d != nil && !d.entries[string(kind)].deleted {
-		return d.entries[string(kind)].value
+	if d := r.docs.all[owner]; d != nil {
+		return d.note(kind)
+	}
+	return ""
+}
+
+func (d *document) note(kind NoteKind) string {
+	if e := d.entries[string(kind)]; !e.deleted {
+		return e.value
 	}
 	return ""
 }

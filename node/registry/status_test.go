@@ -62,6 +62,8 @@ func (*rememberedMembers) LastRun(owner string) (left, empty bool) {
 }
 func (*rememberedMembers) SetLastRun(string, uint64, bool, bool) {}
 func (*rememberedMembers) SetSidecar(string, bool)               {}
+func (*rememberedMembers) SetNote(string, string)                {}
+func (*rememberedMembers) Note(string) string                    { return "" }
 func (*rememberedMembers) IsSidecar(string) bool                 { return false }
 
 func TestNodeWithoutADocumentMayHoldAnything(t *testing.T) {

@@ -44,6 +44,11 @@ func TestSearchesKeepTheirFormat(t *testing.T) {
 		"journals":["j"],"copies":[{"Journal":"j","Owner":"o","Led":true}],"error":"e"}`)
 }
 
+func TestOtherJournalsKeepTheirFormat(t *testing.T) {
+	wiretest.JSON(t, otherJournals{[]peers.Copy{{Journal: "j", Owner: "o", Led: true}}, []string{"j"}},
+		`{"copies":[{"Journal":"j","Owner":"o","Led":true}],"led":["j"]}`)
+}
+
 func TestAttemptsKeepTheirFormat(t *testing.T) {
 	wiretest.JSON(t, roundQuestion{Attempts: []wantedAttempts{{"t", "c", []message.ID{1}}}},
 		`{"query":{"scopes":null},"cursor":{},"most":0,"attempts":[{"topic":"t","channel":"c","ids":[1]}]}`)

@@ -79,6 +79,7 @@ const (
 func (in *Inspector) answerHistory(_ context.Context, q question) (a answer, _ error) {
 	// The asker retries journals that are in a.Copies but in nobody's a.Journals. The replicas are listed first, so that
 	// this includes a journal whose leader changes during the call.
+	began := time.Now()
 	a.Copies = in.o.Copies(q.Topic)
 	var skip []string
 	for _, name := range q.Without {
@@ -105,6 +106,7 @@ func (in *Inspector) answerHistory(_ context.Context, q question) (a answer, _ e
 	for i := range a.Journals {
 		a.Journals[i] = in.meshName(a.Journals[i])
 	}
+	a.Others = in.listOtherJournals([]string{q.Topic}, a.Copies, began)
 	a.Unknown, a.NotRetained = errors.Is(err, queue.ErrTopicNotFound), errors.Is(err, ErrNotRetained)
 	if err != nil {
 		a.Error = err.Error()
@@ -131,11 +133,19 @@ func (in *Inspector) askHolders(ctx context.Context, q question, alone bool, tak
 	covered := peers.Cover(ctx, began.Add(historyTimeout-lastRound), func(c *peers.Coverage) (mayRetry bool) {
 		q.Waited, q.Without = time.Since(began), c.Claims.Journals() // a replay must not move a journal twice
 		holders := in.o.Peers.Holders(q.Topic).Where(func(m peers.Member) bool { return m.Self || !alone })
-		answers, missing := in.historyCall.AskAll(ctx, in.o.Peers, holders, q)
-		c.Missing = missing
+		lacksTopic := func(m peers.Member) bool {
+			_, hasIt := holders.Find(m.ID)
+			return !hasIt
+		}
+		// Only their replicas may tell of a journal that has got the topic beyond a partition.
+		others := in.o.Peers.Members().Where(func(m peers.Member) bool { return !alone && limits.Replicas > 1 && !m.NoReplicas && lacksTopic(m) })
+		answers, missing := in.historyCall.AskAll(ctx, in.o.Peers, slices.Concat(holders, others), q)
+		lacksMembers := len(missing) > 0
+		c.Missing = slices.DeleteFunc(missing, func(m peers.Absence) bool { return lacksTopic(m.Member) })
 		for _, a := range answers {
 			take(a.From, a.Value)
-			c.Add(a.From, slices.DeleteFunc(a.Value.Journals, c.Claims.Has), a.Value.Copies) // a journal is done with its first answer
+			journals, copies := in.withOtherJournals(a.Value.Journals, a.Value.Copies, a.Value.Others, lacksMembers)
+			c.Add(a.From, slices.DeleteFunc(journals, c.Claims.Has), copies) // a journal is done with its first answer
 			someRetainNothing = someRetainNothing || a.Value.NotRetained
 			someSucceeded = someSucceeded || a.Value.Error == ""
 		}

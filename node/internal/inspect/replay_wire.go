@@ -39,6 +39,8 @@ type answer struct {
 	// Copies lists the node's replicas of journals that may have messages of the topic.
 	Copies []peers.Copy
 
+	Others otherJournals
+
 	// Moved counts the messages that a replay delivers again or skips.
 	Moved journal.Moved
 

@@ -169,16 +169,17 @@ type absentNode struct {
 }
 
 // lastKnown reads a member's note. It presumes that the member has this node's config file, and takes
-// the mesh's policies from the member's own document, since they may have changed in its absence.
+// the mesh's policies from the member's own document, since they may have changed in its absence. Without
+// that document it tries the present ones.
 func (in *Inspector) lastKnown(m peers.Absence) absentNode {
-	all := slices.DeleteFunc(slices.Clone(in.o.Policies()), func(r policy.Rule) bool { return r.Source == policy.Mesh })
+	all := slices.DeleteFunc(slices.Clone(in.o.Policies()), func(r policy.Rule) bool { return r.Source == policy.Mesh && !m.Remembered })
 	for pattern, text := range in.o.Registry.PoliciesOf(m.ID) {
 		if settings, err := policy.Decode(text); err == nil {
 			all = append(all, policy.Rule{Pattern: pattern, Policy: settings, Source: policy.Mesh})
 		}
 	}
 	rules := policy.NewRules(replicaRules(all))
-	return absentNode{m, in.o.Registry.NoteOf(m.ID, registry.ReplicatedNote), rules, digestOf(rules)}
+	return absentNode{m, in.o.Registry.LastReplicatedNote(m.ID), rules, digestOf(rules)}
 }
 
 // replicas returns the number of replicas that the member's note states for a topic.
@@ -198,9 +199,5 @@ func (n absentNode) replicas(topic string) int {
 // mayHaveUnreplicated reports whether the member may have messages of a topic that no other node has.
 // limits is the topic's present policy.
 func (n absentNode) mayHaveUnreplicated(topic string, limits policy.Limits, c *peers.Coverage) bool {
-	replicas := limits.Replicas
-	if hasDocument := !n.Remembered; hasDocument { // the member has gossiped how many replicas it really achieved
-		replicas = min(replicas, n.replicas(topic))
-	}
-	return names.Ephemeral(topic) || !c.CanIgnore(n.Absence, replicas)
+	return names.Ephemeral(topic) || !c.CanIgnore(n.Absence, min(limits.Replicas, n.replicas(topic)))
 }
