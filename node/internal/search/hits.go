@@ -1,15 +1,18 @@
 package search
 
 import (
+	"bytes"
 	"cmp"
+	"encoding/base64"
 	"maps"
 	"slices"
+	"unicode/utf8"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
-// pageBytes is the size of the bodies at which a page is full.
+// pageBytes is the encodedSize of the bodies at which a page is full.
 const pageBytes = 4 << 20
 
 // Hit is a message that matches, with the places where it was seen.
@@ -62,7 +65,7 @@ type hitSet struct {
 
 	all map[identity]*Hit
 
-	// bytes is the size of the bodies in all.
+	// bytes is the encodedSize of the bodies in all.
 	bytes int
 
 	// through is the id up to which the set is complete. It is maxID until hits are dropped for lack
@@ -86,7 +89,7 @@ func (s *hitSet) add(h Hit) {
 		h.addLocations(locations)
 	}
 	s.all[h.identity()] = &h
-	if s.bytes += len(h.Body); len(s.all) > 2*s.most || s.bytes > 2*pageBytes {
+	if s.bytes += encodedSize(h.Body); len(s.all) > 2*s.most || s.bytes > 2*pageBytes {
 		s.result() // drops the surplus, to bound the memory
 	}
 }
@@ -106,7 +109,7 @@ func (s *hitSet) result() (hits []Hit, through message.ID) {
 			continue
 		}
 		hits = append(hits, *s.all[key])
-		s.bytes += len(s.all[key].Body)
+		s.bytes += encodedSize(s.all[key].Body)
 	}
 	return hits, s.through
 }
@@ -139,15 +142,36 @@ func mergeHits(page, more []Hit) []Hit {
 
 // roomFor returns how many hits like these fill a page of up to most.
 func roomFor(hits []Hit, most int) int {
-	if bytes := bytesOf(hits); bytes > len(hits) {
-		return min(most, (pageBytes-1)/(bytes/len(hits))+1)
+	if size := bytesOf(hits); size > len(hits) {
+		return min(most, (pageBytes-1)/(size/len(hits))+1)
 	}
 	return most
 }
 
 func bytesOf(hits []Hit) (n int) {
 	for i := range hits {
-		n += len(hits[i].Body)
+		n += encodedSize(hits[i].Body)
+	}
+	return n
+}
+
+// encodedSize returns how many bytes a body takes in the JSON of a page, which can be six times its length.
+func encodedSize(body []byte) int {
+	if !utf8.Valid(body) {
+		return base64.StdEncoding.EncodedLen(len(body))
+	}
+	const escape = len(`\u0000`)
+	n := len(body)
+	for _, c := range body {
+		switch {
+		case c == '"', c == '\\', c == '\b', c == '\f', c == '\n', c == '\r', c == '\t':
+			n++
+		case c < ' ', c == '<', c == '>', c == '&':
+			n += escape - 1
+		}
+	}
+	for _, separator := range []string{"\u2028", "\u2029"} {
+		n += bytes.Count(body, []byte(separator)) * (escape - len(separator))
 	}
 	return n
 }
