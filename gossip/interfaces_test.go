@@ -6,5 +6,6 @@ import "github.com/nsqmesh/nsqmesh/node/registry"
 var (
 	_ history    = (*registry.Registry)(nil)
 	_ ownedState = (*registry.Registry)(nil)
+	_ rejoiner   = (*registry.Registry)(nil)
 	_ ownedState = (*counterState)(nil)
 )

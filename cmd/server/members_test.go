@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -151,5 +152,34 @@ func TestStartingNodeHearsFromTheMeshBeforeItAnswersForIt(t *testing.T) {
 		n.wantAnswer("/receive?topic=ended&channel=c", http.StatusNotFound, "deleted a moment ago")
 		restart("any")
 		wantServed(t, n.lookupdAPI, "POST", "/mesh/forget?node=n1", http.StatusConflict, "NODE_ALIVE")
+	})
+}
+
+// A node that was down while a forgotten member came back still has the forget in its file.
+func TestDeathOfANodeThatWasForgottenAndCameBackIsReported(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		first, second, returning := m.start(1), m.start(2), m.start(3)
+		m.net.Split([]*simnet.Host{returning.host}, []*simnet.Host{first.host, second.host})
+		time.Sleep(time.Minute)
+		wantServed(t, first.lookupdAPI, "POST", "/mesh/forget?node=n3", http.StatusOK, "")
+		time.Sleep(time.Minute)
+		second.stop()
+		m.net.Heal()
+		time.Sleep(2 * time.Minute)
+		returning.host.Crash()
+		_ = returning.end()
+		time.Sleep(time.Minute)
+		second = m.start(2)
+		time.Sleep(time.Minute)
+		for _, n := range []virtualNode{first, second} {
+			members := n.node.Members()
+			if !slices.ContainsFunc(members, func(m api.Member) bool { return m.Name == "n3" && m.Status != "alive" }) {
+				t.Errorf("%s does not miss n3: %+v", n.opts.NodeName, members)
+			}
+		}
+		if n := strings.Count(returning.log.String(), "rejoined the mesh"); n != 1 {
+			t.Errorf("the node has rejoined %d times", n)
+		}
 	})
 }

@@ -238,13 +238,29 @@ func (r *Registry) refute(theirs digestEntry) {
 		return // a clone does the same, and the two would never stop
 	}
 	r.refuted = append(r.refuted, r.clock.now())
-	r.own.restart(theirs.generation + 1)
-	r.index.markDocument(r.own)
-	r.saveWithin(saveSoon)
+	r.beginGeneration(theirs.generation + 1)
 	r.log.Warn("another copy of this node's document was newer", "id", r.opts.ID, "generation", r.own.generation)
 	if r.hasClone() {
 		r.log.Error("another node uses the id of this one; give one of them its own data directory", "id", r.opts.ID)
 	}
+}
+
+// Rejoin begins a new generation if the mesh has forgotten the present one, as a restart would. Forgets that other
+// nodes have saved no longer apply then.
+func (r *Registry) Rejoin(forgotten uint64) {
+	r.mu.Lock()
+	defer r.commitAndUnlock()
+	if forgotten == r.own.generation && forgotten < maxNumber {
+		r.beginGeneration(forgotten + 1)
+		r.log.Info("rejoined the mesh, which had forgotten this node", "generation", r.own.generation)
+	}
+}
+
+// beginGeneration publishes this node's document again, under a higher generation. r.mu is held.
+func (r *Registry) beginGeneration(generation uint64) {
+	r.own.restart(generation)
+	r.index.markDocument(r.own)
+	r.saveWithin(saveSoon)
 }
 
 // hasClone reports whether another process seems to run under this node's id: peers have lately shown several versions
