@@ -18,11 +18,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 const (
 	drainPollInterval = 200 * time.Millisecond // interval between progress requests
 	leaveTimeout      = 10 * time.Second       // how long a drained node may take to stop
+	stallTimeout      = time.Minute            // how long a node that may still run is asked in vain
 )
 
 const drainManual = `nsqmesh node drain empties a node, stops it and waits until it has left the
@@ -48,9 +50,10 @@ host:port of the nsqd's HTTP API for a node without a mesh. A message is removed
 only after another node has stored it, so none is lost, but there may be
 duplicates. --grace and --timeout default to the node's --drain-wait and
 --drain-timeout. The command fails (exit status 1) if messages remain, if the
-node cannot count them, or if it stops first. It warns if too few nodes remain
-for all replicas, if ephemeral queues have messages, or if the node is the only
-voter of a catalog group without a spare. At a terminal it then asks first.
+node cannot count them, if it stops first, or if it is silent for a minute. It
+warns if too few nodes remain for all replicas, if ephemeral queues have
+messages, or if the node is the only voter of a catalog group without a spare.
+At a terminal it then asks first.
 `
 
 func Drain() cli.Command {
@@ -165,7 +168,7 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 	shown.Store(last)
 	end := console.Follow(func() string { return shown.Load().line() })
 	defer end()
-	for {
+	for answeredAt := time.Now(); ; {
 		switch {
 		case last.State == "failed":
 			return last, fmt.Errorf("%s is not empty: %s", node.Name, last.Error)
@@ -183,6 +186,12 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 			if ctx.Err() != nil {
 				continue // the sleep above reports the interruption
 			}
+			if mayBeStalled(ctx, c, node, last, err) {
+				if time.Since(answeredAt) < stallTimeout {
+					continue
+				}
+				return last, fmt.Errorf("%s does not answer, and may still be draining: %w", node.Name, err)
+			}
 			if last.State != "drained" {
 				if !leftDrained(ctx, c, node) {
 					return last, fmt.Errorf("%s stopped before it was empty: %w", node.Name, err)
@@ -192,9 +201,24 @@ func (t *drainTool) watch(ctx context.Context, c *cluster.Cluster, node cluster.
 			last.State = "left"
 			return last, nil
 		}
-		last = next
+		last, answeredAt = next, time.Now()
 		shown.Store(last)
 	}
+}
+
+// mayBeStalled reports whether a node may still run, although a request to it has failed with err. The mesh lists a node
+// that stalls as dead, so only a closed port or a goodbye shows that it has stopped.
+func mayBeStalled(ctx context.Context, c *cluster.Cluster, node cluster.Member, last *drainReport, err error) bool {
+	if syserr.Refused(err) || errors.Is(err, nodehttp.ErrWrongNode) {
+		return false
+	}
+	if node.ID != "" {
+		if report, err := c.Mesh(ctx); err == nil {
+			m, err := report.Find(node.ID)
+			return !cli.IsNotFound(err) && m.Status != "left"
+		}
+	}
+	return last.State != "drained" // which is the last word of a node that stops
 }
 
 // leftDrained reports whether a node has completed its drain between two requests for its progress.

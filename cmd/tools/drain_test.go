@@ -2,6 +2,9 @@ package tools
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -37,6 +40,40 @@ func TestDrainSucceedsOnlyIfItsNodeIsKnownToBeEmpty(t *testing.T) {
 				t.Errorf("%s: got %v", name, err)
 			}
 		})
+	}
+}
+
+func TestDrainTakesNoSilenceForAStop(t *testing.T) {
+	moving, silence := api.Drain{State: "moving"}, make([]any, int(stallTimeout/drainPollInterval)*2/3)
+	for name, c := range map[string]struct {
+		answers      []any
+		status, want string
+	}{
+		"stalls twice":         {slices.Concat(silence, []any{moving}, silence, []any{api.Drain{State: "drained", Stay: true}}), "dead", "<nil>"},
+		"stays silent":         {[]any{moving, nil}, "suspect", "does not answer"},
+		"is empty, and stalls": {[]any{api.Drain{State: "drained"}, nil}, "alive", "does not answer"},
+		"says goodbye":         {[]any{moving, nil}, "left", "stopped before it was empty"},
+	} {
+		m := startMesh(t, map[string][]any{"drain": c.answers, "mesh": {api.Mesh{Members: []api.Member{{ID: "id", Status: c.status}}}}})
+		m.onVirtualTime(t, func(t *testing.T, mesh *cluster.Cluster) {
+			node := cluster.Member{ID: "id", Name: "a", HTTP: m.Listener.Addr().String()}
+			if _, err := new(drainTool).watch(t.Context(), mesh, node, new(drainReport), cli.NewConsole(silent)); !strings.Contains(fmt.Sprint(err), c.want) {
+				t.Errorf("a node that %s: got %v, want %s", name, err, c.want)
+			}
+		})
+	}
+}
+
+func TestDrainTakesAClosedPortForAStop(t *testing.T) {
+	m, stopped := startMesh(t, map[string][]any{"mesh": {api.Mesh{Members: []api.Member{{ID: "id", Status: "dead"}}}}}), startMesh(t, nil)
+	flags := cluster.NewFlags()
+	flags.Lookupds = []string{m.URL}
+	mesh, err := flags.Open(silent)
+	succeed(t, err)
+	node := cluster.Member{ID: "id", Name: "a", HTTP: stopped.Listener.Addr().String()}
+	stopped.Close()
+	if _, err := new(drainTool).watch(t.Context(), mesh, node, new(drainReport), cli.NewConsole(silent)); !strings.Contains(fmt.Sprint(err), "a stopped before") {
+		t.Errorf("got %v", err)
 	}
 }
 
