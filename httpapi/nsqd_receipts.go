@@ -197,7 +197,7 @@ func resultOf(receipts []node.Receipt, causes []node.Cause) (api.Receipts, int) 
 	}
 	switch {
 	case result.Accepted+len(result.Stale) < len(receipts):
-		result.Message = "NODE_UNREACHABLE: the node that has delivered a message does not answer; it is safe to ask again"
+		result.Message = "NODE_UNREACHABLE: the node that has delivered or stores a message does not answer; it is safe to ask again"
 		return result, http.StatusServiceUnavailable
 	case result.Accepted == 0:
 		result.Message = "STALE_RECEIPT: " + causes[0].Explanation()

@@ -374,3 +374,47 @@ func TestSearchAndReplayNameAJournalThatIsLedBeyondAPartition(t *testing.T) {
 		want(2, "")
 	})
 }
+
+func TestFinishUnderUniqueIsAcceptedOnlyOnceTheHomeKnowsIt(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		const job = `{"id":1}`
+		home, worker, third := m.start(1), m.start(2), m.start(3)
+		home.mustPost("/policy/set?pattern=orders", `{"unique":"/id","home":"n1"}`)
+		time.Sleep(time.Second)
+		home.mustPost("/pub?topic=orders", job)
+		finish := func(got api.ReceivedMessage, want int) time.Duration {
+			t.Helper()
+			began := time.Now()
+			if status, text := worker.call("POST", "/finish?receipt="+got.Receipt, ""); status != want {
+				t.Errorf("the finish is answered with %d %s, want %d", status, text, want)
+			}
+			return time.Since(began)
+		}
+
+		const roundTrip = 20 * time.Millisecond
+		m.net.SetLatency(roundTrip / 2)
+		for range 3 { // each receive needs the publish before it
+			if took := finish(worker.receiveOne(ordersQueue), http.StatusOK); took > 4*roundTrip { // its request takes two
+				t.Errorf("a finish takes %v, where a round trip takes %v", took, roundTrip)
+			}
+			home.mustPost("/pub?topic=orders", job)
+		}
+
+		got := worker.receiveOne(ordersQueue)
+		m.net.Split([]*simnet.Host{worker.host}, []*simnet.Host{home.host, third.host}) // so it cannot tell that the home is gone
+		finish(got, http.StatusServiceUnavailable)
+		finish(got, http.StatusServiceUnavailable)
+		m.net.Heal()
+		time.Sleep(time.Minute)
+		finish(got, http.StatusGone)
+		home.mustPost("/pub?topic=orders", job)
+
+		got = worker.receiveOne(ordersQueue)
+		m.net.Split([]*simnet.Host{home.host}, []*simnet.Host{worker.host, third.host})
+		time.Sleep(time.Minute)
+		if took := finish(got, http.StatusServiceUnavailable) + finish(got, http.StatusGone); took > time.Second {
+			t.Errorf("a home that is gone holds the worker up for %v", took)
+		}
+	})
+}

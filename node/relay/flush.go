@@ -2,8 +2,12 @@ package relay
 
 import (
 	"context"
+	"maps"
+	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -43,4 +47,47 @@ func (u *upstream) awaitsConfirmation(last uint64) bool {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.stream != nil && len(u.answers) > 0 && u.answers[0].number <= last
+}
+
+// AwaitFinishes returns when the source nodes have applied the finishes of some messages, or ctx is done. It returns the
+// source node of each message whose finish is still on its way. It does not wait for a node that isGone.
+func (r *Relay) AwaitFinishes(ctx context.Context, ids []message.ID, isGone func(node string) bool) map[message.ID]string {
+	r.mu.Lock()
+	upstreams := slices.Collect(maps.Values(r.upstreams))
+	r.mu.Unlock()
+	unconfirmed := map[message.ID]string{}
+	for _, u := range upstreams {
+		left, confirmed := u.askToConfirm(ids)
+		for len(left) > 0 && !isGone(u.node) && sleep.Until(ctx, confirmed) {
+			left, confirmed = u.askToConfirm(left)
+		}
+		for _, id := range left {
+			unconfirmed[id] = u.node
+		}
+	}
+	return unconfirmed
+}
+
+// askToConfirm returns those of some messages whose finishes the source node has yet to confirm. If there are any, it asks
+// the node to do so at once, and also returns a channel that is closed at its next confirmation.
+func (u *upstream) askToConfirm(ids []message.ID) (left []message.ID, confirmed <-chan struct{}) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	for _, f := range u.answers {
+		for _, a := range f.answers {
+			if a.Outcome == queue.Finished && slices.Contains(ids, a.ID) {
+				left = append(left, a.ID)
+			}
+		}
+	}
+	if len(left) == 0 {
+		return nil, nil
+	}
+	if u.confirmed == nil {
+		u.confirmed = make(chan struct{})
+	}
+	if u.stream != nil {
+		u.stream.send(frameConfirm, appendNumber(0))
+	}
+	return left, u.confirmed
 }

@@ -30,6 +30,7 @@ const (
 	frameMessages    = 'm' // number, whether there are more, records
 	frameReclaimed   = 'b' // number, then id, timestamp and attempt of each delivery that an operator has taken back
 	frameReceived    = 'r' // number of a frame of answers
+	frameConfirm     = 'c' // 0: somebody waits for the confirmation of the answers so far
 	frameEnd         = 'e' // number: the channel was deleted, or cannot be had
 )
 

@@ -75,6 +75,9 @@ type upstream struct {
 	// repeats them.
 	answers []answerFrame
 
+	// confirmed is closed at the next confirmation of answers. It is nil while nobody waits for one.
+	confirmed chan struct{}
+
 	// failures say which workers have failed relayed messages, and why. They wait here to be sent
 	// with the next frame of answers.
 	failures []failure
@@ -323,6 +326,10 @@ func (u *upstream) receive(kind byte, r *frame) error {
 	}
 	if kind == frameReceived {
 		u.answers = slices.DeleteFunc(u.answers, func(f answerFrame) bool { return f.number <= number })
+		if u.confirmed != nil {
+			close(u.confirmed)
+			u.confirmed = nil
+		}
 	}
 	sub := u.channels[number]
 	if kind == frameEnd {

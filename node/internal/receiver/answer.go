@@ -12,6 +12,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/internal/abridge"
 	"github.com/nsqmesh/nsqmesh/node/internal/traces"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -85,8 +86,8 @@ const (
 	NodeRestarted Cause = "node_restarted"
 	NodeGone      Cause = "node_gone"
 
-	// Unanswered means that the delivering node may be alive but did not reply, so the answer may
-	// have had its effect.
+	// Unanswered means that the delivering node, or a home that must confirm a finish, did not reply. So the
+	// answer may have had its effect.
 	Unanswered Cause = "unanswered"
 )
 
@@ -176,7 +177,39 @@ func (s *Service) AnswerHere(a Answer, receipts []Receipt) []Cause {
 			}
 		}
 	}
+	if a.Verb == Finish && s.o.AwaitFinishes != nil {
+		s.confirmFinishes(receipts, causes)
+	}
 	return causes
+}
+
+// confirmTimeout is below answerTimeout, so that a node which has passed a finish on learns of its result.
+const confirmTimeout = 3 * time.Second
+
+// confirmFinishes waits until the homes of topics with unique know of some finishes, because they leave out publishes of
+// those jobs until then. It changes the causes of the others to Unanswered. That includes a repeated finish, unless its
+// home is gone, which would hold the worker up for nothing.
+func (s *Service) confirmFinishes(receipts []Receipt, causes []Cause) {
+	var ids []message.ID
+	for start, end := range runs(receipts, func(r Receipt) *origin { return r.origin }) {
+		if s.o.IsUnique(receipts[start].topic) {
+			for _, r := range receipts[start:end] {
+				ids = append(ids, r.id)
+			}
+		}
+	}
+	if len(ids) == 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), confirmTimeout)
+	defer cancel()
+	unconfirmed := s.o.AwaitFinishes(ctx, ids, s.o.Mesh.IsGone)
+	for i, r := range receipts {
+		home, isOnItsWay := unconfirmed[r.id]
+		if isOnItsWay && (causes[i] == Accepted || (causes[i] == Ended && !s.o.Mesh.IsGone(home))) {
+			causes[i] = Unanswered
+		}
+	}
 }
 
 // answer applies an answer to the worker's jobs, and sets the cause of each receipt that is stale.

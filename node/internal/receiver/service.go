@@ -15,6 +15,7 @@ package receiver
 
 import (
 	"cmp"
+	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -26,6 +27,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -48,6 +50,12 @@ type Options struct {
 
 	// Channel returns a channel, and creates a missing one as SUB does.
 	Channel func(topic, channel string) (*queue.Channel, error)
+
+	// IsUnique reports whether a topic has the setting unique.
+	IsUnique func(topic string) bool
+
+	// AwaitFinishes is that of the relay. It is nil if the node does not relay.
+	AwaitFinishes func(ctx context.Context, ids []message.ID, isGone func(node string) bool) map[message.ID]string
 
 	Mesh          Mesh
 	MaxMsgTimeout time.Duration
