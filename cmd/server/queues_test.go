@@ -418,3 +418,47 @@ func TestFinishUnderUniqueIsAcceptedOnlyOnceTheHomeKnowsIt(t *testing.T) {
 		}
 	})
 }
+
+// The old node is asked first, so each message is in the sum at least once.
+func TestDepthHasAllMessagesWhileTheyMove(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct{ policy, path, body string }{
+		"drain":    {`{"durability":"fsync"}`, "/drain?stay=true&wait=1ms", ""},
+		"handover": {`{"replace":"/id","home":"n1"}`, "/policy/set?pattern=*", `{"replace":"/id","home":"n2"}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+				from, to := m.start(1), m.start(2)
+				from.mustPost("/policy/set?pattern=*", c.policy)
+				time.Sleep(time.Second)
+				from.mustPost("/mpub?topic=plain", "1\n2\n3")
+				from.mustPost("/mpub?topic=orders", "1\n2\n3")
+				from.mustPost("/channel/create?"+ordersQueue, "")
+				from.mustPost("/pub?topic=orders&defer=3600000", "4")
+				time.Sleep(time.Minute)
+				m.net.SetLatency(20 * time.Millisecond)
+				count := func(nodes ...virtualNode) (inTopics, waiting, deferred int64) {
+					for _, n := range nodes {
+						for _, topic := range n.node.Stats("", "") {
+							inTopics += topic.Depth
+							for _, channel := range topic.Channels {
+								waiting, deferred = waiting+channel.Depth, deferred+channel.Deferred
+							}
+						}
+					}
+					return inTopics, waiting, deferred
+				}
+				from.mustPost(c.path, c.body)
+				for range 2000 {
+					if inTopics, waiting, deferred := count(from, to); inTopics < 3 || waiting < 3 || waiting+deferred < 4 {
+						t.Fatalf("%d messages are in topics, %d wait in channels and %d are deferred", inTopics, waiting, deferred)
+					}
+					time.Sleep(5 * time.Millisecond)
+				}
+				if got := fmt.Sprint(count(from)) + ", " + fmt.Sprint(count(to)); got != "0 0 0, 3 3 1" {
+					t.Errorf("in the end the nodes count %s", got)
+				}
+			})
+		})
+	}
+}

@@ -357,9 +357,29 @@ func (t *Topic) Unfinished() int64 {
 	defer t.mu.Unlock()
 	n := t.countFrom(t.released + 1)
 	for _, c := range t.cursors {
-		n += c.depth() + int64(c.lent.count+c.parked.count+c.aside.count)
+		n += c.unfinished()
 	}
 	return n
+}
+
+// unfinished counts the messages that the channel holds or has yet to get. Topic.mu is held.
+func (c *Cursor) unfinished() int64 {
+	return c.depth() + int64(c.lent.count+c.parked.count+c.aside.count)
+}
+
+// UnfinishedByChannel counts the unfinished messages of each channel. Those that it holds count as waiting.
+func (t *Topic) UnfinishedByChannel() map[string]Counts {
+	t.mu.Lock()
+	cursors := maps.Clone(t.cursors)
+	t.mu.Unlock()
+	all := make(map[string]Counts, len(cursors))
+	for name, c := range cursors {
+		deferred := c.Count().Deferred
+		t.mu.Lock()
+		all[name] = Counts{Waiting: max(c.unfinished()-deferred, 0), Deferred: deferred}
+		t.mu.Unlock()
+	}
+	return all
 }
 
 // Waiting returns the number of messages that wait in the topic and not in its channels.

@@ -31,6 +31,11 @@ type SubscriptionStats struct {
 // ""); with such a name, topics without that channel are left out. It is nil if the topic is
 // unknown. They are for display: a decision takes an Inventory.
 func (b *Broker) Stats(topic, channel string) []api.Topic {
+	return b.statsBy(topic, channel, (*Topic).statsWithMoving)
+}
+
+// statsBy is Stats with a choice of the function that describes a topic.
+func (b *Broker) statsBy(topic, channel string, describe func(*Topic, string) api.Topic) []api.Topic {
 	var topics []*Topic
 	if topic == "" {
 		topics = b.Topics()
@@ -43,12 +48,36 @@ func (b *Broker) Stats(topic, channel string) []api.Topic {
 	}
 	all := make([]api.Topic, 0, len(topics))
 	for _, t := range topics {
-		s := t.stats(channel)
+		s := describe(t, channel)
 		if channel == "" || len(s.Channels) > 0 {
 			all = append(all, s)
 		}
 	}
 	return all
+}
+
+// statsWithMoving is stats with the messages that no queue has during the last step of their move. Their new journal
+// may count them too, which misleads less than a depth of zero.
+func (t *Topic) statsWithMoving(only string) api.Topic {
+	moving := t.durable.Moving()
+	s := t.stats(only)
+	if moving == nil { // the step may have begun meanwhile
+		moving = t.durable.Moving()
+	}
+	for _, m := range moving {
+		var replicated int64
+		if m.Replicated {
+			replicated = m.Waiting + m.Deferred
+		}
+		if m.Channel == "" {
+			s.Depth, s.BackendDepth, s.Replicated = s.Depth+m.Waiting, s.BackendDepth+m.Waiting, s.Replicated+replicated
+		} else if i := slices.IndexFunc(s.Channels, func(c api.Channel) bool { return c.Name == m.Channel }); i >= 0 {
+			c := &s.Channels[i]
+			c.Depth, c.BackendDepth, c.Replicated = c.Depth+m.Waiting, c.BackendDepth+m.Waiting, c.Replicated+replicated
+			c.Deferred += m.Deferred
+		}
+	}
+	return s
 }
 
 // stats describes the topic and its channels. If only is not empty, it lists just the channel of that name.
@@ -253,7 +282,7 @@ func (b *Broker) Moved(marks Marks) (moved []api.Topic, gone []string) {
 		if before, known := marks[t.name]; known && before == now && now != alwaysChanged {
 			continue
 		}
-		s := t.stats("")
+		s := t.statsWithMoving("")
 		if s.LessSafe > 0 {
 			now = alwaysChanged
 		}
@@ -283,7 +312,7 @@ func (t *Topic) statsHash() uint64 {
 		int64(t.messages.Load()), int64(t.refusals.Load()), t.depth(), t.queue.lost().Total(), t.oldestWaiting(),
 		s.RememberedIDs, s.Duplicates, s.RefusedWithoutField, s.JobIDs, s.CancelledCount, int64(len(s.MissingFields)), // these also change when no message is stored
 	})
-	hash = mixHash(hash, [...]bool{t.Paused(), restoring(r.policy), s.OtherBodiesLately, s.ForgottenIDsLately})
+	hash = mixHash(hash, [...]bool{t.Paused(), restoring(r.policy), s.OtherBodiesLately, s.ForgottenIDsLately, t.durable.Moving() != nil})
 	if p := r.policy; p != nil { // with these, messages can become less safe; counting those was most of the cost
 		hash = mixHash(hash, [...]int{p.Replicas, int(p.Durability), int(p.HomeSafety), len(r.streams)})
 	}

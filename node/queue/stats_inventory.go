@@ -24,10 +24,10 @@ type Inventory struct {
 	Uncounted api.UncountedStores
 }
 
-// Inventory returns Stats together with Uncounted.
+// Inventory returns Stats together with Uncounted. It leaves out the messages of Durable.Moving, which no queue can act on.
 func (b *Broker) Inventory(topic, channel string) Inventory {
 	uncounted := b.Uncounted(topic, channel) // first, because a store may become readable meanwhile
-	topics := b.Stats(topic, channel)
+	topics := b.statsBy(topic, channel, (*Topic).stats)
 	if len(uncounted) == 0 { // a journal may have lost its leader meanwhile
 		uncounted = b.Uncounted(topic, channel)
 	}

@@ -142,15 +142,49 @@ func (l Log) Hide(destination string) error {
 	return nil
 }
 
-// countLeaving updates the count that Leaving returns. t.opening is held.
+// countLeaving updates the counts that Leaving and Moving return. t.opening is held.
 func (t *Topic) countLeaving() {
 	var n int64
+	var moving []queue.MovingCounts
 	for _, l := range t.Logs() {
 		if l.Stage() == journal.Leaving {
 			n += l.Export().Remaining()
+			moving = appendUnfinished(moving, l.Topic)
+		}
+	}
+	for _, part := range t.js.Hidden(t.name) {
+		if markIn(part.host.Journal, t.name) != Copy { // whose original still counts
+			moving = appendUnfinished(moving, part.Streams()...)
 		}
 	}
 	t.leaving.Store(n)
+	if moving == nil {
+		t.moving.Store(nil)
+	} else {
+		t.moving.Store(new(moving))
+	}
+}
+
+// appendUnfinished appends the counts of those queues that have unfinished messages in some logs.
+func appendUnfinished(all []queue.MovingCounts, logs ...*journal.Topic) []queue.MovingCounts {
+	for _, log := range logs {
+		queues := log.UnfinishedByChannel()
+		queues[""] = journal.Counts{Waiting: log.Waiting()}
+		for channel, n := range queues {
+			if n.Waiting+n.Deferred > 0 {
+				all = append(all, queue.MovingCounts{Channel: channel, Waiting: n.Waiting, Deferred: n.Deferred, Replicated: log.Replicated()})
+			}
+		}
+	}
+	return all
+}
+
+// Moving implements queue.Durable.
+func (t *Topic) Moving() []queue.MovingCounts {
+	if moving := t.moving.Load(); moving != nil {
+		return *moving
+	}
+	return nil
 }
 
 // detach disconnects the log from the topic and its channels. Topic.opening is held.
