@@ -29,10 +29,13 @@ func (r *router) change(op openapi.Operation, kind admin.Kind, do executor) {
 		}
 		reports := op.Takes("report") && q.isOn("report")
 		answer, err := r.events.Execute(req, act, func() (any, error) { return do(req, q, act) })
-		if _, dropped := answer.(api.Dropped); dropped && !reports { // NSQ answers without a body
-			return nil, err
+		switch dropped, isReport := answer.(api.Dropped); {
+		case !isReport || reports:
+			return answer, err
+		case len(dropped.KeptBy) > 0:
+			return api.Dropped{KeptBy: dropped.KeptBy}, err
 		}
-		return answer, err
+		return nil, err // NSQ answers without a body
 	})
 }
 

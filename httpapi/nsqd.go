@@ -113,8 +113,9 @@ type NsqdOptions struct {
 
 	Limits Limits
 
-	// LocalDeletes makes a delete without a scope apply to this node alone.
-	LocalDeletes bool
+	// DefaultScope is "local" or "mesh" for a delete that names no scope. If it is empty, such a delete takes no
+	// backlog from another node.
+	DefaultScope string
 
 	// Refused is called for each publish that gets an error: with a reason if the protocol refuses it, else with the error of the node.
 	// It may be nil.

@@ -101,13 +101,13 @@ var (
 	}
 	opDeleteTopic = openapi.Operation{
 		ID: "deleteTopic", Route: "POST /topic/delete", Tag: openapi.Queues, Stock: true,
-		Summary: "Delete a topic with its channels and messages, on all nodes",
-		Details: "Without `scope`, the nsqd port deletes it only on this node under `--default-scope=local`, if the node is tombstoned " +
-			"for the topic, or if the header `Accept` has `application/vnd.nsq`, as from stock nsqadmin. Lookups then still know the name, " +
-			"and in the first two cases also the channels. Replicated messages that the node has taken over from another stay, and keep " +
-			"the topic there.",
+		Summary: "Delete a topic with its channels and messages",
+		Details: "The lookup port and `scope=mesh` delete it on all nodes. Without `scope`, the nsqd port deletes it only on this node, and " +
+			"`kept_by` in the answer names the nodes that keep it. Lookups then still know the name and, unless the header `Accept` has " +
+			"`application/vnd.nsq` as from stock nsqadmin, the channels. Replicated messages that the node has taken over from another stay, " +
+			"and keep the topic there. `--default-scope` names another default, but not for stock nsqadmin or a tombstoned node.",
 		Args:   []openapi.Arg{topicArg, scopeArg, reportArg},
-		Errors: openapi.Errors{404: "TOPIC_NOT_FOUND, on the nsqd port", 503: "NO_QUORUM"},
+		Errors: openapi.Errors{400: "MISSING_ARG_SCOPE, for a topic with a home", 404: "TOPIC_NOT_FOUND, on the nsqd port", 503: "NO_QUORUM"},
 	}
 	opPauseTopic = openapi.Operation{
 		ID: "pauseTopic", Route: "POST /topic/pause", Tag: openapi.Queues, Stock: true,
@@ -144,11 +144,13 @@ var (
 	}
 	opDeleteChannel = openapi.Operation{
 		ID: "deleteChannel", Route: "POST /channel/delete", Tag: openapi.Queues, Stock: true,
-		Summary: "Delete a channel with its messages, on all nodes",
-		Details: "Without `scope`, the nsqd port deletes it only on this node under `--default-scope=local`. While other nodes have the " +
-			"channel and the relay is on, it returns with this node's next message.",
+		Summary: "Delete a channel with its messages",
+		Details: "The lookup port, `scope=mesh` and stock nsqadmin delete it on all nodes. Without `scope`, the nsqd port does so only if no " +
+			"other node has a consumer, and either none has a backlog or this node's last consumer has left within ten seconds. Otherwise " +
+			"it deletes the channel on this node, and `kept_by` in the answer names the nodes that keep it. While the relay is on, it then " +
+			"returns with this node's next message. `--default-scope` names another default.",
 		Args:   []openapi.Arg{topicArg, channelArg, scopeArg, reportArg},
-		Errors: opPauseChannel.Errors,
+		Errors: openapi.Errors{400: "MISSING_ARG_SCOPE, for a topic with a home", 404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 503: "NO_QUORUM"},
 	}
 	opUnpauseChannel = opPauseChannel.Like("unpauseChannel", "POST /channel/unpause", "Resume a channel on all nodes")
 	opEmptyChannel   = openapi.Operation{

@@ -89,6 +89,13 @@ func Alone(ctx context.Context) context.Context { return intents.Alone(ctx) }
 // Everywhere returns a context for a change on all nodes, even if this one is tombstoned.
 func Everywhere(ctx context.Context) context.Context { return intents.Everywhere(ctx) }
 
+// Sparing returns a context for a delete that takes no backlog from another node. A topic then goes on this node alone. So does a
+// channel, unless the others have no use for it. Either is refused with ErrNeedsScope if the topic's home stores for other nodes too.
+func Sparing(ctx context.Context) context.Context { return intents.Sparing(ctx) }
+
+// ErrNeedsScope refuses a delete from Sparing.
+var ErrNeedsScope = intents.ErrNeedsScope
+
 // KeepChannelNames returns a context in which lookups keep the channels of a topic that is deleted on this node alone, as
 // an nsqlookupd does.
 func KeepChannelNames(ctx context.Context) context.Context { return intents.KeepChannelNames(ctx) }

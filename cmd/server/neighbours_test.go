@@ -39,7 +39,7 @@ func (n testNode) depth(topic, channel string) int64 {
 func mustDelete(t *testing.T, address, topic string) {
 	t.Helper()
 	testkit.Wait(t, "a delete to succeed", func() bool {
-		status, text := call(t, "", "POST", address+"/topic/delete?topic="+topic, "")
+		status, text := call(t, "", "POST", address+"/topic/delete?scope=mesh&topic="+topic, "")
 		if status != http.StatusOK && !strings.Contains(text, "NO_QUORUM") {
 			t.Fatalf("delete %s at %s: %d %s", topic, address, status, text)
 		}

@@ -45,7 +45,8 @@ func TestScopeOfATopicDelete(t *testing.T) {
 		tombstone     bool
 		status, left  int
 	}{
-		"plain":                {"", "", false, 200, 0},
+		"plain":                {"", "", false, 200, 1},
+		"mesh":                 {"mesh", "", false, 200, 0},
 		"local":                {"local", "", false, 200, 1},
 		"nsqadmin":             {"", asNsqadmin, false, 200, 1},
 		"tombstoned":           {"", "", true, 200, 1},
@@ -165,23 +166,19 @@ func TestDeletesUnderTheDefaultScopeLocal(t *testing.T) {
 	wantDepths("cleaned", 1, gone)
 }
 
-func TestANodeNamedNsqdAdvisesAScopeOnceItHasPeers(t *testing.T) {
+func TestDeletesUnderTheDefaultScopeMesh(t *testing.T) {
 	t.Parallel()
-	const advice = "--default-scope=local"
-	alone := startNode(t, func(o *Options) { o.NamedNsqd = true })
-	a, b := startWith(t, func(o *Options) { o.NamedNsqd = true }, func(o *Options) { o.NamedNsqd, o.DefaultScope = true, "mesh" })
-	testkit.Wait(t, "the advice", func() bool { return strings.Contains(a.log.String(), advice) })
-	for n, want := range map[*testNode]int{&alone: 0, &a: 1, &b: 0} {
-		n.warnAboutScope()
-		if got := strings.Count(n.log.String(), advice); got != want {
-			t.Errorf("%d times the advice, want %d:\n%s", got, want, n.log)
-		}
+	a, b := startWith(t, nil, func(o *Options) { o.DefaultScope = "mesh" })
+	for _, kind := range []string{"topic", "channel"} {
+		fill(t, kind, a, b)
+		b.post(t, "/"+kind+"/delete?channel=c&topic="+kind)
+		testkit.Wait(t, "the delete of the "+kind, func() bool { return a.depth(kind, "c") == -1 })
 	}
 }
 
 func TestAScriptActsOnEachNodeOfASidecarsLookup(t *testing.T) {
 	t.Parallel()
-	for _, scope := range []string{"mesh", "local"} {
+	for _, scope := range []string{"", "mesh", "local"} {
 		permanent, sidecar := startWith(t, func(o *Options) { o.DefaultScope = scope }, func(o *Options) { o.DefaultScope, o.Sidecar = scope, true })
 		for i, paths := range []string{
 			"channel/pause channel/unpause channel/empty topic/pause topic/unpause topic/empty channel/delete topic/delete",

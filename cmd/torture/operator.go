@@ -30,7 +30,7 @@ func strikeOperator(t *torture, ctx context.Context, _ *node, d time.Duration, r
 	case 3:
 		t.operate(ctx, n, "empty?", topic, spare, func(m *model.Model) func(model.Outcome) { return m.Remove(topic, spare) })
 	case 4: // its consumers create it again
-		t.operate(ctx, n, "delete?", topic, spare, func(m *model.Model) func(model.Outcome) { return m.Delete(n.index, topic, spare) })
+		t.operate(ctx, n, "delete?scope=mesh&", topic, spare, func(m *model.Model) func(model.Outcome) { return m.Delete(n.index, topic, spare) })
 	case 5: // refused unless the topic retains messages
 		t.operate(ctx, n, "replay?from=3s&skip=true&", topic, spare, func(m *model.Model) func(model.Outcome) { return m.Replay(topic, spare, 3*time.Second) })
 	}

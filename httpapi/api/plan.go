@@ -56,6 +56,9 @@ type Dropped struct {
 
 	// UncountedStores lists the stores whose messages Topics may lack.
 	UncountedStores UncountedStores `json:"uncounted_stores,omitempty"`
+
+	// KeptBy names the nodes that keep the topic or channel after a delete without a scope.
+	KeptBy []string `json:"kept_by,omitempty"`
 }
 
 // Add adds the report of other nodes.
@@ -64,6 +67,7 @@ func (d *Dropped) Add(e Dropped) {
 	d.UncountedStores = append(d.UncountedStores, e.UncountedStores...)
 	d.Retained += e.Retained
 	d.Uncounted = union(d.Uncounted, e.Uncounted)
+	d.KeptBy = union(d.KeptBy, e.KeptBy)
 }
 
 // AddDrop adds dropped messages to the plan. Drops without a text are summed by queue and state, and left out if they are 0.

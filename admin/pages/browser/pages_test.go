@@ -286,7 +286,7 @@ func testTasks(t *testing.T, page *tab, s *shop) {
 	page.says("/topics/quotes/ui", "1 expired")
 
 	t.Log("find a message, a consumer and a deleted topic with one search")
-	post(t, bert.nsqd("/topic/delete?topic=wrong"), "")
+	post(t, bert.nsqd("/topic/delete?topic=wrong&scope=mesh"), "")
 	testkit.Wait(t, "the pages to miss the topic", func() bool { // or the search leads to its page
 		page.visit("/topics?q=wrong")
 		return strings.Contains(page.text("main"), "No topic matches")

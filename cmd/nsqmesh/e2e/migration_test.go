@@ -98,7 +98,7 @@ func TestDeletesAndPausesApplyToAllNodes(t *testing.T) {
 	}
 	post(t, one.nsqd("/topic/create?topic=orders"), "")
 	testkit.Wait(t, "the new topic", func() bool { return two.listsProducers("orders", nodes...) })
-	post(t, two.nsqd("/topic/delete?topic=orders"), "")
+	post(t, two.nsqd("/topic/delete?topic=orders&scope=mesh"), "")
 	testkit.Wait(t, "its end everywhere", func() bool { return one.topic("orders").Name == "" })
 	if status, _ := request(http.MethodPost, one.nsqd("/pub?topic=orders"), strings.NewReader("x")); status != http.StatusOK {
 		t.Errorf("/pub after the delete: %d", status)

@@ -97,7 +97,7 @@ func TestDeletesAndPausesGoThroughRaft(t *testing.T) {
 		for _, other := range nodes {
 			testkit.Wait(t, "the channel is paused everywhere", func() bool { return other.topic(topic).channel("c").Paused })
 		}
-		post(t, p.nsqd("/topic/delete?topic="+topic), "")
+		post(t, p.nsqd("/topic/delete?scope=mesh&topic="+topic), "")
 		if p.topic(topic).Name != "" {
 			t.Errorf("node %d has the topic that it was asked to delete", i)
 		}

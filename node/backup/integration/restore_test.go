@@ -116,7 +116,7 @@ func TestOneTopicComesBackIntoARunningMesh(t *testing.T) {
 	was := policy.NewRules(m.state().Policies)
 	plain.finish(file, topics{"orders": "copy"})
 
-	m.post(0, "/topic/delete?topic=orders", "")
+	m.post(0, "/topic/delete?topic=orders&scope=mesh", "")
 	m.post(0, "/policy/change?pattern=o*", `{"filter":"body=old,new"}`)
 	m.create("orders", `{"key":"topic"}`, "c", "late")
 	m.consume(1, "orders", "c", func(message *nsq.Message) { t.Errorf("a consumer of the empty topic got %s", message.Body) })

@@ -52,6 +52,6 @@ func TestConsumersFollowAMesh(t *testing.T) {
 	nodes[1].Restart()
 	served(nodes[1])
 	testkit.Wait(t, "connections to both nodes again", connected(2))
-	post("/topic/delete?topic=t")
+	post("/topic/delete?topic=t&scope=mesh")
 	testkit.Wait(t, "no connection", connected(0))
 }

@@ -9,6 +9,7 @@
 //	provisional.go                    settles the channels that a restarted node has made from its cache
 //	replicated.go                     takes a new channel to the nodes with its replicas
 //	transfers.go                      orders deletes and the messages that travel between nodes
+//	sparing.go                        decides how far a delete without a scope may go
 //	local_deletes.go                  deletes a channel on this node alone, and creates it again
 //	ephemeral.go                      ends the pause of an ephemeral queue that is gone
 //	empty.go, dropcounts.go           empty a queue, and count what a change has dropped

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"strings"
 	"testing"
 	"time"
 
@@ -45,7 +46,11 @@ func (m meeting) group(size, voters int, apartFrom []*node) (first int) {
 func (m meeting) do(node int, topic string, paths ...string) {
 	m.t.Helper()
 	for _, path := range paths {
-		if a := m.call(node, nsqdPort, "POST "+path, "x", "topic", topic, "channel", "c"); a.outcome != model.OK {
+		scope := ""
+		if strings.HasSuffix(path, "/delete") {
+			scope = "mesh"
+		}
+		if a := m.call(node, nsqdPort, "POST "+path, "x", "topic", topic, "channel", "c", "scope", scope); a.outcome != model.OK {
 			m.t.Errorf("node %d: %s of %s: %s", node, path, topic, a.text)
 		}
 	}

@@ -225,7 +225,7 @@ func (w *world) create(s Step) {
 
 func (w *world) delete(s Step) {
 	call := func() model.Outcome {
-		return w.post(s.node(), s, about(s, "delete"), "scope", s.text("scope", "")).outcome
+		return w.post(s.node(), s, about(s, "delete"), "scope", s.text("scope", "mesh")).outcome
 	}
 	if s.text("scope", "") == "local" {
 		elsewhere := w.storedElsewhere(s.node(), s.topic())
