@@ -87,14 +87,20 @@ func (c *Cluster) guardToken(ctx context.Context, conn net.Conn, address string,
 		return conn
 	}
 	to := nodehttp.Recipient{Member: c.trustsWithToken(ctx, address), HasTLS: true} // a server without TLS declines it
-	return guardedConn{conn, c.API.guard.Decide(to), c.API.hasCAs}
+	return guardedConn{conn, c.API.guard.Decide(to), c.API.hasCAs, c.API.guard.AllowPlain(address)}
 }
 
 type guardedConn struct {
 	net.Conn
 	way    nodehttp.Way
 	hasCAs bool
+
+	// plainErr says why the token must not travel unencrypted, or is nil.
+	plainErr error
 }
+
+// AllowPlainSecret is asked by package client before it sends the token to a server that has declined TLS.
+func (g guardedConn) AllowPlainSecret() error { return g.plainErr }
 
 // CloseWrite lets package client end the connection without losing what it has written.
 func (g guardedConn) CloseWrite() error {

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -11,8 +12,11 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/nsqio/go-nsq"
+
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/node/client"
 )
 
 // tokenServer counts the requests that carry the token.
@@ -131,6 +135,42 @@ func TestTheTokenCrossesANetworkInTheClearOnlyAfterHTTPInTheAddress(t *testing.T
 		}
 		if err := c.Get(t.Context(), "/topics", nil, nil); err != nil || (node.tokens.Load() > 0) != want {
 			t.Errorf("%s: a lookup got %v, and the node got %d tokens", address, err, node.tokens.Load())
+		}
+	}
+}
+
+func TestTheTokenCrossesANetworkByPlainTCPOnlyAfterHTTPInTheAddress(t *testing.T) {
+	for address, want := range map[string]bool{"mq1:4161": false, "http://mq1:4161": true} {
+		c, config := openWithToken(t, address), nsq.NewConfig()
+		config.Logger = nil
+		c.API.LogIn(config)
+		c.API.members.Store("mq1:4150", true)
+		producer, err := client.NewProducer("mq1:4150", config)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var gotToken atomic.Bool
+		producer.SetDialer(func(ctx context.Context, _, address string) (net.Conn, error) {
+			ours, theirs := net.Pipe()
+			go func() {
+				defer theirs.Close()
+				request := make([]byte, 4096)
+				for {
+					n, err := theirs.Read(request)
+					if err != nil || bytes.Contains(request[:n], []byte("secret")) {
+						gotToken.CompareAndSwap(false, err == nil)
+						return
+					}
+					const answer = `{"auth_required":true}`
+					theirs.Write(append([]byte{0, 0, 0, byte(4 + len(answer)), 0, 0, 0, 0}, answer...))
+				}
+			}()
+			return c.guardToken(ctx, ours, address, config), nil
+		})
+		err = producer.Publish("t", []byte("x"))
+		producer.Stop()
+		if refused := strings.Contains(fmt.Sprint(err), "write the address as http://mq1:4161"); gotToken.Load() != want || refused == want {
+			t.Errorf("%s: got %v, and the node got the token: %v", address, err, gotToken.Load())
 		}
 	}
 }

@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"context"
+	"crypto/tls"
 	"errors"
 	"net"
 	"net/http"
@@ -110,6 +111,9 @@ func (c *Cluster) upgrade(ctx context.Context) (conn net.Conn, err error) {
 	}
 	if resp.StatusCode != http.StatusSwitchingProtocols {
 		return nil, explainError(gateway.url, r, cmp.Or(nodehttp.Read(resp, nil), errNoUpgrade))
+	}
+	if _, encrypted := conn.(*tls.Conn); !encrypted {
+		conn = guardedConn{Conn: conn, way: nodehttp.Plain, plainErr: c.API.guard.AllowPlain(conn.RemoteAddr().String())}
 	}
 	return conn, nil
 }

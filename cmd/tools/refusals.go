@@ -18,6 +18,7 @@ var remedies = []struct{ errorText, remedy string }{
 	{"certificate is valid for", useCertifiedName},
 	{"IP SANs", useCertifiedName},
 	{"certificate required", "give --http-client-tls-cert and --http-client-tls-key"},
+	{"to send it unencrypted", "or give the nodes a certificate"},
 	{"TLS required", "give a token, or --consumer-opt=tls_v1,true"},
 }
 

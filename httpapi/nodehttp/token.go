@@ -125,6 +125,14 @@ func (g *TokenGuard) Decide(to Recipient) Way {
 	return Encrypted
 }
 
+// AllowPlain returns an error unless the token may travel unencrypted to a member without TLS.
+func (g *TokenGuard) AllowPlain(address string) error {
+	if g.Bare == "" || IsLoopback((&url.URL{Host: address}).Hostname()) {
+		return nil
+	}
+	return noTLSError{fmt.Errorf("%s offers none; to send it unencrypted, write the address as http://%s", address, g.Bare)}
+}
+
 // send sends a request with the port's token. For a plain port of a member, it switches to the member's HTTPS port if there
 // is one.
 func (g *TokenGuard) send(ctx context.Context, p Port, to *url.URL, r Request) (*http.Response, error) {
@@ -133,8 +141,8 @@ func (g *TokenGuard) send(ctx context.Context, p Port, to *url.URL, r Request) (
 	if p.Member && !secure {
 		root, target := splitRoot(p.URL, r.Target)
 		found, err := g.route(ctx, p.anonymousAt(root), r.Node)
-		if err == nil && found.way == Plain && g.Bare != "" && !IsLoopback(to.Hostname()) {
-			err = noTLSError{fmt.Errorf("%s offers none; to send it unencrypted, write the address as http://%s", to.Host, g.Bare)}
+		if err == nil && found.way == Plain {
+			err = g.AllowPlain(to.Host)
 		}
 		if _, noTLS := errors.AsType[noTLSError](err); noTLS && r.Method == http.MethodGet {
 			return readAnonymously(ctx, p.anonymousAt(root), to, r, notSentError{err})

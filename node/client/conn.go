@@ -135,6 +135,11 @@ func (c *conn) handshake(address, sourceTopic string, config *nsq.Config) error 
 	if config.AuthSecret == "" {
 		return errors.New("Auth Required") // go-nsq has the same text
 	}
+	if custom, ok := c.socket.Conn.(interface{ AllowPlainSecret() error }); ok && !c.server.TLSv1 {
+		if err := custom.AllowPlainSecret(); err != nil {
+			return err
+		}
+	}
 	command, _ := nsq.Auth(config.AuthSecret) // it cannot fail
 	if _, err := c.roundTrip(nil, command); err != nil {
 		return fmt.Errorf("authenticate: %w", err)

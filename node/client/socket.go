@@ -15,7 +15,8 @@ import (
 const readGrace = 10 * time.Millisecond
 
 // Dialer opens a connection to a node, as net.Dialer's DialContext does. If the connection has a method
-// Configure(*nsq.Config), that may change a copy of the configuration for its handshake, for example the secret.
+// Configure(*nsq.Config), that may change a copy of the configuration for its handshake, for example the secret. If it has
+// AllowPlainSecret() error, an error from that ends a handshake which would send the secret without TLS.
 type Dialer func(ctx context.Context, network, address string) (net.Conn, error)
 
 // socket is a connection whose read timeout means that the node is silent, and never that this process was late to read.
