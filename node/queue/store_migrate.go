@@ -8,6 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 // When a policy makes a topic durable, the messages in its memory and disk queues are moved to the
@@ -63,6 +64,9 @@ func (t *Topic) settleJournals() error {
 // migrate moves the backlog of a topic that has become durable to its journal, a batch of each queue
 // in turn, until only messages in flight are left.
 func (t *Topic) migrate() (moved int, err error) {
+	if t.copyWouldCrowdDisk() {
+		return 0, nil
+	}
 	t.AwaitPublishers() // they may still write to memory
 	for before := -1; moved > before; {
 		before = moved
@@ -83,6 +87,28 @@ func (t *Topic) migrate() (moved int, err error) {
 		}
 	}
 	return moved, nil
+}
+
+// copyWouldCrowdDisk reports whether a move that no policy asks for would take more than half of the
+// room that publishers have. Disk queues give their space back only file by file, so the move then
+// waits until consumers have shortened them.
+func (t *Topic) copyWouldCrowdDisk() bool {
+	o, r := t.options, t.route.Load()
+	if o.Room == nil || r.policy == nil || new(r.policy.WithoutDefault()).Durable() {
+		return false
+	}
+	heldTwice := func(channel string) int64 {
+		return min(spool.UnreadBytesOn(o.Disk, o.DataPath, QueueName(t.name, channel)), cmp.Or(max(o.MaxBytesPerFile, 0), never))
+	}
+	bytes := heldTwice("")
+	for _, c := range r.consuming {
+		bytes += heldTwice(c.name)
+	}
+	if bytes == 0 {
+		return false
+	}
+	free, reserve := o.Room.Space()
+	return bytes > (free-reserve)/2
 }
 
 // migratesElsewhere reports whether the backlog must go to another node, because this one has no

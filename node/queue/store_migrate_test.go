@@ -3,6 +3,7 @@ package queue
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -34,6 +35,64 @@ func TestBacklogStaysUntilItsJournalHasSyncedIt(t *testing.T) {
 				wantBodies(t, slices.Compact(slices.Sorted(slices.Values(drain(t, s.channel())))), "a", "b", "c")
 			})
 		}
+	}
+}
+
+// smallRoom admits everything, and has a reserve of 1,000 bytes.
+type smallRoom struct {
+	testRoom
+	available atomic.Int64
+}
+
+func (r *smallRoom) Space() (free, reserve int64) { return 1000 + r.available.Load(), 1000 }
+
+func TestBacklogOnDiskWaitsForRoomUnlessAPolicyAsksForAJournal(t *testing.T) {
+	for settings, waiting := range map[string]int64{"no policy": 2, "durability=fsync": 0} {
+		room := new(smallRoom)
+		room.available.Store(3000)
+		inScene(t, "", func(t *testing.T, s *scene) {
+			a, b := strings.Repeat("a", 1000), strings.Repeat("b", 1000)
+			s.fill(a, b)
+			succeed(t, s.Close())
+			s.limits.Store(new(policy.Rules{}.For("t")))
+			if waiting == 0 {
+				s.storePolicy(settings)
+			}
+			s.kill()
+			s.fill("c")
+			time.Sleep(2 * migrateRetry)
+			if n := s.topic().NotDurable(); n != waiting {
+				t.Errorf("%s: %d messages are outside the journal, want %d", settings, n, waiting)
+			}
+			room.available.Store(5000)
+			time.Sleep(2 * migrateRetry)
+			if n := s.topic().NotDurable(); n != 0 {
+				t.Errorf("%s: %d messages are outside the journal although there is room", settings, n)
+			}
+			s.wantLeft(a, b, "c")
+		}, func(o *Options) { o.Room = room })
+	}
+}
+
+func TestLongDelaysSurviveTheDiskQueuesOfADurableTopic(t *testing.T) {
+	const month = 30 * 24 * time.Hour
+	for _, hasChannel := range []bool{true, false} {
+		inScene(t, "", func(t *testing.T, s *scene) {
+			if hasChannel {
+				s.channel()
+			}
+			batch := bodies(0, "reminder")
+			batch[0].Due = time.Now().Add(month).UnixNano()
+			succeed(t, s.topic().Put(batch))
+			succeed(t, s.Close())
+			s.storePolicy("durability=fsync")
+			s.kill()
+			worker := s.worker(Terms{})
+			time.Sleep(2 * s.options.MaxReqTimeout)
+			wantNow(t, worker)
+			time.Sleep(month)
+			wantNow(t, worker, "reminder")
+		}, func(o *Options) { o.MaxReqTimeout = time.Minute })
 	}
 }
 

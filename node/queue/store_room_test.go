@@ -38,6 +38,7 @@ func (*testRoom) FileSize() int64             { return 100 }
 func (*testRoom) StopFileSize() int64         { return never }
 
 func (*testRoom) AdmitQueued(string) error               { return nil }
+func (*testRoom) Space() (free, reserve int64)           { return 1 << 40, 0 }
 func (*testRoom) AdmitWithin(policy.Budget, int64) error { return ErrFull }
 
 func (r *testRoom) Health() error {
