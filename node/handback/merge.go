@@ -41,11 +41,12 @@ func (p parts) addToDisk() (adds bool, err error) {
 }
 
 // hasAny reports whether a sequence has a message or an error.
-func hasAny(part messages) bool {
-	for range part {
-		return true
-	}
-	return false
+func hasAny(part messages) (found bool) {
+	part(func(message.Message, error) bool {
+		found = true
+		return false
+	})
+	return found
 }
 
 // each calls yield with each message of the merge, until that returns false.

@@ -200,16 +200,9 @@ func (n nsqd) config() *nsq.Config {
 
 func (n nsqd) newProducer() (producer, error) {
 	if n.own {
-		p, err := client.NewProducer(n.address, n.config())
-		if err == nil {
-			p.SetLogger(nil, nsq.LogLevelError)
-		}
-		return p, err
+		return client.NewProducer(n.address, n.config())
 	}
-	p, err := nsq.NewProducer(n.address, n.config())
-	if err == nil {
-	}
-	return p, err
+	return nsq.NewProducer(n.address, n.config())
 }
 
 func (n nsqd) publish(j *job, window int, batch bool) error {
@@ -256,7 +249,6 @@ func (n nsqd) consume(j *job, s subscription) (stop func(), err error) {
 		if err != nil {
 			return nil, err
 		}
-		c.SetLogger(nil, nsq.LogLevelError)
 		c.AddConcurrentHandlers(handler, handlers)
 		return func() { c.Stop(); <-c.StopChan }, c.ConnectToNSQD(n.address)
 	}

@@ -30,7 +30,7 @@ func (w *world) restoreAlone(file []byte, dir, at string) error {
 	go func() { ended <- node.Run(ctx) }()
 	select {
 	case <-node.Ready():
-		defer func() { stop(); <-ended }()
+		defer func() { stop(); _ = <-ended }()
 	case err := <-ended:
 		return fmt.Errorf("start a node: %w", err)
 	}
