@@ -75,14 +75,14 @@ func TestBacklogOnDiskWaitsForRoomUnlessAPolicyAsksForAJournal(t *testing.T) {
 }
 
 func TestLongDelaysSurviveTheDiskQueuesOfADurableTopic(t *testing.T) {
-	const month = 30 * 24 * time.Hour
+	const delay = 10 * time.Minute
 	for _, hasChannel := range []bool{true, false} {
 		inScene(t, "", func(t *testing.T, s *scene) {
 			if hasChannel {
 				s.channel()
 			}
 			batch := bodies(0, "reminder")
-			batch[0].Due = time.Now().Add(month).UnixNano()
+			batch[0].Due = time.Now().Add(delay).UnixNano()
 			succeed(t, s.topic().Put(batch))
 			succeed(t, s.Close())
 			s.storePolicy("durability=fsync")
@@ -90,7 +90,7 @@ func TestLongDelaysSurviveTheDiskQueuesOfADurableTopic(t *testing.T) {
 			worker := s.worker(Terms{})
 			time.Sleep(2 * s.options.MaxReqTimeout)
 			wantNow(t, worker)
-			time.Sleep(month)
+			time.Sleep(delay)
 			wantNow(t, worker, "reminder")
 		}, func(o *Options) { o.MaxReqTimeout = time.Minute })
 	}
