@@ -1,6 +1,7 @@
 package gossip
 
 import (
+	"encoding/binary"
 	"errors"
 	"path/filepath"
 	"slices"
@@ -138,4 +139,26 @@ func TestSimARestartShowsHowTheRunBeforeEnded(t *testing.T) {
 			}
 		}
 	})
+}
+
+// rejoinRecorder records the generations that Rejoin gets.
+type rejoinRecorder struct {
+	State
+	forgotten []uint64
+}
+
+func (r *rejoinRecorder) Rejoin(forgotten uint64) { r.forgotten = append(r.forgotten, forgotten) }
+
+func TestForgottenNodeRejoinsUnlessItIsLeaving(t *testing.T) {
+	state, l := new(rejoinRecorder), &link{membership: new(membership)}
+	n := &node{cfg: Config{ID: "self", State: state}}
+	for i, isLeaving := range []bool{false, true} {
+		l.membership.leaving.Store(isLeaving)
+		if err := n.handleForget(l, binary.BigEndian.AppendUint64(appendText(nil, "self"), uint64(i+1))); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if !slices.Equal(state.forgotten, []uint64{1}) {
+		t.Errorf("the node has rejoined after the forgets of the generations %v", state.forgotten)
+	}
 }
