@@ -1,5 +1,6 @@
 """Keeps what one job leaves behind from the next: its context variables, and what its frames hold."""
 
+import decimal
 import gc
 import sys
 import traceback
@@ -17,13 +18,19 @@ _Result = TypeVar("_Result")
 def run_apart(
     function: Callable[_Arguments, _Result], *args: _Arguments.args, **kwargs: _Arguments.kwargs
 ) -> _Result:
-    """Call a function in a copy of the thread's context. Only Django's clients outlast that."""
+    """Call a function in a copy of the thread's context.
+
+    Only Django's clients and the settings of `decimal` outlast that. Python documents those as the thread's,
+    so a program that sets them once would silently round otherwise in its later jobs.
+    """
     context = copy_context()
     try:
         return context.run(function, *args, **kwargs)
     finally:
         for variable, value in context.items():
-            if variable.name == "asgiref.local" and _holds_clients(variable):
+            if type(value) is decimal.Context or (
+                variable.name == "asgiref.local" and _holds_clients(variable)
+            ):
                 variable.set(value)
 
 

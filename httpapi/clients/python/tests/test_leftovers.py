@@ -1,6 +1,7 @@
 """One job leaves nothing to the next."""
 
 import asyncio
+import decimal
 import gc
 import logging
 import threading
@@ -38,6 +39,20 @@ def test_a_context_variable_ends_with_its_job_and_the_log_of_its_failure(mesh, q
     finally:
         caplog.handler.removeFilter(note)
     assert (seen, logged) == (["nobody"] * 3, ["ann"])
+
+
+def test_the_rounding_of_decimal_stays_with_a_thread(mesh, queue):
+    rounded = []
+
+    def handler(job):
+        if job.text == "first":
+            decimal.setcontext(decimal.Context(rounding=decimal.ROUND_HALF_UP))
+        rounded.append(str(decimal.Decimal("0.125").quantize(decimal.Decimal("0.01"))))
+
+    queue.put("first", "second")
+    mesh.work(queue.topic, "c", handler)
+    queue.await_count("finish", 2)
+    assert rounded == ["0.13", "0.13"]
 
 
 def test_only_the_clients_of_django_stay_with_a_thread(mesh, queue):
