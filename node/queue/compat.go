@@ -8,26 +8,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/dispatch"
 )
 
-type tap = func([]message.Message)
-
-// SetTap sets a function that sees each batch of a publisher before the topic stores it, or removes
-// it with nil. The function must not block or keep the slice.
-//
-// Deprecated: Subscribe to an ephemeral channel to see the messages of a topic.
-func (c *Channel) SetTap(tap func([]message.Message)) {
-	c.tap.Store(&tap)
-	c.options.tapped.Store(true)
-}
-
-// showToTaps calls the taps of a topic's channels.
-func (r *route) showToTaps(batch []message.Message) {
-	for _, c := range r.channels {
-		if tap := c.tap.Load(); tap != nil && *tap != nil {
-			(*tap)(batch)
-		}
-	}
-}
-
 // MayRefuse reports whether the policy has a setting by which a healthy node refuses some publishes.
 //
 // Deprecated: Use Obstacle.
