@@ -65,7 +65,7 @@ var excuses = []*excuse{
 	{"it was dropped by its id", droppedByID, loss.isInNamedQueue,
 		"reference/http.md", "Deferred messages stay, unless `id` names them. A drop then also takes those in flight."},
 	{"a replay skipped it", replayed, loss.isOlderThanReplay,
-		"replay.md", "waiting messages that are older than `--from` are not delivered"},
+		"replay.md", "A replay that would drop waiting messages, because they are older than `--from`, is refused without `--skip`"},
 	{"it was removed from the topic that it had moved to", removedElsewhere, loss.hasMovedAndIsGone,
 		"appendix/failures.md", "collects later dead letters, so deleting it drops them"},
 

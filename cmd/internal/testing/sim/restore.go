@@ -9,6 +9,7 @@ import (
 	"maps"
 	"net/url"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
@@ -27,10 +28,11 @@ func (w *world) restoreAlone(file []byte, dir, at string) error {
 	ctx, stop := context.WithCancel(sockets.Isolate(context.Background(), w.net.Host(at)))
 	defer stop()
 	node, ended := server.New(o), make(chan error, 1)
-	go func() { ended <- node.Run(ctx) }()
+	var running sync.WaitGroup
+	running.Go(func() { ended <- node.Run(ctx) })
 	select {
 	case <-node.Ready():
-		defer func() { stop(); _ = <-ended }()
+		defer func() { stop(); running.Wait() }()
 	case err := <-ended:
 		return fmt.Errorf("start a node: %w", err)
 	}
