@@ -1,10 +1,12 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
@@ -22,6 +24,7 @@ import (
 //     Consumers keep their jobs, about which the new leaders ask this node (queue.Channel.Claims).
 //  4. Wait for the running jobs, whatever their durability and their workers' protocol.
 //     They may need to publish, so publishes are forwarded to other nodes until this step ends.
+//     Meanwhile a sidecar moves its messages to permanent nodes, because its disk may go with it.
 //  5. Let the last answers reach the nodes that store those jobs, and the last forwards get theirs.
 //  6. Only if step 1 has failed: move the messages that the disk still refuses to other nodes.
 //  7. Stop the node's parts in the reverse order of their start, which leaves the mesh.
@@ -45,6 +48,10 @@ const (
 	// lastAnswersTimeout limits step 5, in which a journal may have no leader. A shorter one repeats
 	// finished jobs on a busy machine, and a longer one holds up the stop of a whole mesh.
 	lastAnswersTimeout = 2 * time.Second
+
+	// lastMove is the end of the grace in which a sidecar moves the running jobs of memory topics. They
+	// may run twice then, but would otherwise stay on its disk.
+	lastMove = 500 * time.Millisecond
 
 	// rescueTimeout limits step 6. With the default grace, a stop then waits for less than the 30 seconds
 	// after which Kubernetes kills a pod.
@@ -99,12 +106,30 @@ func (s *Server) finishWork() {
 	s.node.Replication.Yield(grace)
 	s.broker.Refuse(queue.ErrExiting)
 
+	var moving sync.WaitGroup
+	if s.opts.Sidecar && grace.Err() == nil && !s.isDrained() && !s.node.HoldsNothing() {
+		moving.Go(func() { s.moveMessagesAway(grace, began) })
+	}
 	s.awaitJobs(grace, began)
+	moving.Wait()
 
 	s.node.EndForwarding(lastAnswersTimeout)
 	last, cancel := context.WithTimeout(s.graceCtx, min(lastAnswersTimeout, s.opts.StopGrace))
 	defer cancel()
 	s.node.SendLastAnswers(last)
+}
+
+// moveMessagesAway moves the messages of a stopping sidecar to permanent nodes, until the grace ends. began is when that
+// began.
+func (s *Server) moveMessagesAway(grace context.Context, began time.Time) {
+	s.drainer.MoveAtStop(grace, began.Add(s.opts.StopGrace-min(lastMove, s.opts.StopGrace/5)))
+	status := s.drainer.Status()
+	if s.node.HoldsNothing() {
+		s.log.Info("messages handed over", "moved", status.Moved, "to", status.MovedTo)
+		return
+	}
+	s.log.Warn("failed to hand over all messages within --stop-grace, the rest stays on this disk",
+		"moved", status.Moved, "left", status.Waiting+status.InFlight+status.Deferred, "err", cmp.Or(status.Err, grace.Err()))
 }
 
 // rescue takes step 6 of a stop.

@@ -1,6 +1,7 @@
 package sleep
 
 import (
+	"context"
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -14,10 +15,22 @@ type Mutex struct {
 }
 
 // Lock waits until the lock is free, and takes it.
-func (m *Mutex) Lock() {
+func (m *Mutex) Lock() { m.slot() <- struct{}{} }
+
+// LockContext is like Lock, but gives up with the error of ctx when that is done.
+func (m *Mutex) LockContext(ctx context.Context) error {
+	select {
+	case m.slot() <- struct{}{}:
+		return nil
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+}
+
+func (m *Mutex) slot() chan<- struct{} {
 	invariants.Lag()
 	m.once.Do(func() { m.held = make(chan struct{}, 1) })
-	m.held <- struct{}{}
+	return m.held
 }
 
 // Unlock frees the lock, which the caller holds.

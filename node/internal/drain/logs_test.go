@@ -60,6 +60,27 @@ func TestDrainMovesTheSmallestLargeLogBeforeItBeginsAnother(t *testing.T) {
 	})
 }
 
+func TestStopWaitsForNoOtherMoveOfALog(t *testing.T) {
+	inPair(t, "after its grace", sidecar, func(t *testing.T, from, to *testNode) {
+		from.Limits, to.Limits = onDisk, onDisk
+		from.Put("t", 1, "x")
+		to.slowDown(5 * time.Second)
+		var other sync.WaitGroup
+		defer other.Wait()
+		other.Go(func() {
+			_ = from.node.Mover.Drain(t.Context(), from.Broker.FindTopic("t"), time.Now(), func(move.Moved) {})
+		})
+		synctest.Wait()
+		began := time.Now()
+		grace, cancel := context.WithTimeout(t.Context(), time.Second)
+		defer cancel()
+		from.MoveAtStop(grace, began.Add(time.Second))
+		if from.End(); time.Since(began) > time.Second {
+			t.Errorf("the stop took %v", time.Since(began))
+		}
+	})
+}
+
 func TestRefusedLogDoesNotGoChannelByChannel(t *testing.T) {
 	inPair(t, "the target has no journal", permanent, func(t *testing.T, from, to *testNode) {
 		from.Limits = onDisk

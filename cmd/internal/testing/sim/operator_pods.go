@@ -7,12 +7,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
-// The operator of this file ends sidecars by the recipe in docs/appendix/sidecars.md. She destroys the disk at
+// The operator of this file ends sidecars as docs/appendix/sidecars.md says. She destroys the disk at
 // the deadline, whatever has become of the drain, and that excuses no loss.
 
-const podArgs = "node=N topic=S count=N killed=node|sidecar hung=node|sidecar timeout=D"
+const podArgs = "node=N topic=S count=N killed=node|sidecar hung=node|sidecar timeout=D by=drain|stop"
 
-// These are the manual's options for a deadline of 10 s. This deadline is shorter, so that it comes before msgTimeout.
+// These are the options of a drain for a deadline of 10 s. This deadline is shorter, so that it comes before msgTimeout.
 const (
 	podDrainWait    = "1s"
 	podDrainTimeout = "4s"
@@ -46,7 +46,7 @@ func (w *world) endPod(s Step) {
 	holdJobs(hungID, "audit", s.text("hung", ""))
 	time.Sleep(time.Second)
 	w.closeConsumer(stepf("close id=%d", killedID))
-	hasLeft := w.drainUntilDeadline(n, s.text("timeout", podDrainTimeout))
+	hasLeft := w.endByDeadline(n, s)
 	w.closeConsumer(stepf("close id=%d", hungID))
 	if !hasLeft {
 		time.Sleep(2 * model.Settle) // until its end is noticed
@@ -56,12 +56,17 @@ func (w *world) endPod(s Step) {
 	time.Sleep(model.Settle)
 }
 
-// drainUntilDeadline drains a sidecar, kills it if it has not left in time, and takes its disk away.
-func (w *world) drainUntilDeadline(n *node, timeout string) (hasLeft bool) {
+// endByDeadline drains or stops a sidecar, kills it if it has not left in time, and takes its disk away.
+func (w *world) endByDeadline(n *node, s Step) (hasLeft bool) {
 	var over func()
 	w.tell(func(m *model.Model) { over = m.Drain(n.number) })
 	deadline := time.After(podDeadline)
-	w.call(n.number, nsqdPort, "POST /drain", "", "wait", podDrainWait, "timeout", timeout)
+	if s.text("by", "drain") == "stop" {
+		w.tell(func(m *model.Model) { m.Stopping(n.number) })
+		n.process.stop()
+	} else {
+		w.call(n.number, nsqdPort, "POST /drain", "", "wait", podDrainWait, "timeout", s.text("timeout", podDrainTimeout))
+	}
 	select {
 	case <-n.process.ended:
 		w.endSidecar(n, model.Stop)

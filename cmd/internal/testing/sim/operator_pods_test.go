@@ -15,13 +15,16 @@ func podScript(settings, args string) Script {
 func TestSidecarGetsItsJobsOutByItsDeadline(t *testing.T) {
 	long(t)
 	for _, settings := range []string{"durability=memory", "durability=fsync"} {
-		for _, args := range []string{"killed=node timeout=5m", "killed=sidecar timeout=5m", "killed=sidecar hung=node", "hung=sidecar"} {
+		for _, args := range []string{
+			"killed=node timeout=5m", "killed=sidecar timeout=5m", "killed=sidecar hung=node", "hung=sidecar",
+			"by=stop", "by=stop killed=sidecar hung=node", "by=stop killed=node hung=sidecar",
+		} {
 			t.Run(settings+" "+args, func(t *testing.T) { holdsWith(t, podScript(settings, args), func(*world) {}) })
 		}
 	}
 }
 
-// This shows that the manual's recipe is needed, and that the model notices what stays on the disk.
+// This shows that a drain needs its timeout, and that the model notices what stays on the disk.
 func TestHungWorkersJobsAreLostWithoutADrainTimeout(t *testing.T) {
 	long(t)
 	if breach, _ := Run(t, podScript("durability=memory", "hung=node timeout=5m"), nil); breach == nil || breach.Promise != "depth" {
