@@ -7,12 +7,16 @@ import (
 	"maps"
 	"slices"
 	"strconv"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	nodemessage "github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -51,15 +55,17 @@ would relay to it.
 A topic with dedupe or unique leaves out the copies whose ids it knows, unless
 they come from one of its mesh's dead-letter topics.
 
-On a topic with key or replace, run one mirror with --max-in-flight=1. Otherwise
-copies can overtake each other, and an older version of a job can replace the
-newer one. Cancels are not copied.
+With replace, an older version of a job that comes after a newer one is dropped,
+so run only one mirror. It reads that policy at an HTTP address of the
+destination, or else of the source. Without such an address, and on a topic with
+a key, add --max-in-flight=1 to keep the order. Cancels are not copied.
 `
 
 func Mirror() cli.Command {
 	return cli.ToolCommand("mirror", "copy topics to another mesh or nsqd", mirrorManual, func(f *cli.Flags) cli.Run {
 		t := &mirrorTool{
 			source: newSource(f, "mirror", "nsq_to_nsq", cluster.DefaultTimeout), delivery: newDelivery(f), opts: producerOptions(),
+			policies: map[string]*topicPolicies{}, versions: newJobVersions(),
 		}
 		f.Add(&t.nsqds, "destination-nsqd-tcp-address", "TCP `address` of a node to copy to; repeat for more")
 		f.Add(&t.lookupds, "destination-address", "`address` of any HTTP port of the mesh to copy to; repeat for more")
@@ -83,6 +89,11 @@ type mirrorTool struct {
 	token    cli.Token
 
 	destinationMesh *cluster.Cluster // nil if the user has named single nodes
+
+	// policies has an entry for each source topic.
+	policies map[string]*topicPolicies
+
+	versions *jobVersions
 }
 
 func (t *mirrorTool) check() error {
@@ -112,7 +123,7 @@ func (t *mirrorTool) run(ctx context.Context, words []string, std cli.Stdio) err
 			return err
 		}
 		defer pool.close()
-		pool.sourceTopic, pools[topic] = topic, pool
+		pool.sourceTopic, pools[topic], t.policies[topic] = topic, pool, new(topicPolicies)
 		pool.onFirstDuplicate = func() {
 			t.source.console.Say("%s has dedupe or unique: a message with an id that it knows is finished without a copy, unless it is a dead letter",
 				t.destinationOf(topic))
@@ -131,44 +142,99 @@ func (t *mirrorTool) run(ctx context.Context, words []string, std cli.Stdio) err
 	if t.readsItsDestination() && t.includesSourceNode(ctx, nodes) { // within one mesh that would never end
 		return cli.WrongUsage("topic %s would be copied into itself: give another --destination-topic", t.destinationOf(t.source.topics[0]))
 	}
-	t.warnOfOrder(ctx)
+	t.readPolicies(ctx)
+	t.warnOfOrder()
+	go func() {
+		for sleep.For(ctx, pollEvery) {
+			t.readPolicies(ctx)
+		}
+	}()
 	defer t.reportDuplicates(pools)
 	return t.delivery.run(ctx, std, t.source, min(mirrorHandlers, t.source.maxInFlight), func(topic string, m *nsq.Message) {
-		body, pass := t.filter.apply(m.Body)
-		if !pass {
-			t.delivery.drop(m)
-			return
-		}
+		t.copyMessage(pools[topic], topic, m)
+	})
+}
+
+// copyMessage publishes a message of a source topic, unless the filter refuses it or a newer version has replaced it.
+func (t *mirrorTool) copyMessage(pool *producerPool, topic string, m *nsq.Message) {
+	body, pass := t.filter.apply(m.Body)
+	if !pass {
+		t.delivery.drop(m)
+		return
+	}
+	send := func() {
 		t.delivery.deliver(m, body, func(node string, body []byte) error {
-			_, err := pools[topic].publish(node, t.destinationOf(topic), 0, body)
+			_, err := pool.publish(node, t.destinationOf(topic), 0, body)
 			if messageRejected(err) {
 				return rejected{err}
 			}
 			return err
 		})
-	})
+	}
+	id, isValid := nodemessage.ParseID(m.ID[:])
+	if job := t.jobOf(topic, m.Body, body); job == "" || !isValid {
+		send()
+	} else if !t.versions.ifNewest(job, id, send) {
+		t.delivery.drop(m)
+	}
 }
 
-// policyTimeout limits how long the policies of a mesh delay the start.
+// jobOf returns a name that all versions of a message's job share, or "" if the message replaces none. The policy of the
+// destination decides. While that is unknown, the source's does.
+func (t *mirrorTool) jobOf(topic string, original, copied []byte) string {
+	policies := t.policies[topic]
+	limits, body := policies.destination.Load(), copied
+	if limits != nil {
+		topic = t.destinationOf(topic)
+	} else {
+		limits, body = policies.source.Load(), original
+	}
+	if limits == nil || limits.Replace.IsZero() {
+		return ""
+	}
+	id := limits.Replace.FormatJobID(string(body), limits.RequireFields)
+	if id == "" {
+		return ""
+	}
+	return topic + " " + id
+}
+
+// topicPolicies holds the policies of a source topic and of its destination. Each is nil until it has been read.
+type topicPolicies struct {
+	source, destination atomic.Pointer[policy.Limits]
+}
+
+// policyTimeout limits how long the policies of the meshes delay the start.
 const policyTimeout = 2 * time.Second
 
-// warnOfOrder warns of each topic that depends on an order which concurrent copies do not keep.
-func (t *mirrorTool) warnOfOrder(ctx context.Context) {
-	if t.source.maxInFlight == 1 {
-		return
-	}
+// readPolicies updates t.policies. One that cannot be read stays as it is.
+func (t *mirrorTool) readPolicies(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, policyTimeout)
 	defer cancel()
-	needsOrder := func(c *cluster.Cluster, topic string) bool {
+	var reading sync.WaitGroup
+	defer reading.Wait()
+	read := func(c *cluster.Cluster, topic string, into *atomic.Pointer[policy.Limits]) {
 		if c == nil || len(c.Named) > 0 { // a TCP port tells no policy
-			return false
+			return
 		}
-		limits := readableRules(ctx, c, topic).For(topic)
-		return !limits.Key.IsZero() || !limits.Replace.IsZero()
+		reading.Go(func() {
+			if rules, err := readRules(ctx, c, topic); err == nil {
+				into.Store(new(rules.For(topic)))
+			}
+		})
 	}
+	for topic, policies := range t.policies {
+		read(t.source.mesh, topic, &policies.source)
+		read(t.destinationMesh, t.destinationOf(topic), &policies.destination)
+	}
+}
+
+// warnOfOrder warns of each topic with a key, whose order concurrent copies may not keep.
+func (t *mirrorTool) warnOfOrder() {
+	hasKey := func(l *policy.Limits) bool { return l != nil && !l.Key.IsZero() }
 	for _, topic := range t.source.topics {
-		if needsOrder(t.destinationMesh, t.destinationOf(topic)) || needsOrder(t.source.mesh, topic) {
-			t.source.console.Say("warning: %s or its destination has key or replace, but an older message may be copied after a newer one: "+
+		if p := t.policies[topic]; t.source.maxInFlight > 1 && (hasKey(p.source.Load()) || hasKey(p.destination.Load())) {
+			t.source.console.Say("warning: %s or its destination has a key, but an older message may be copied after a newer one: "+
 				"add --max-in-flight=1", topic)
 		}
 	}

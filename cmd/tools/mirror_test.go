@@ -1,7 +1,12 @@
 package tools
 
 import (
+	"strconv"
 	"testing"
+	"time"
+
+	nodemessage "github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 func TestJSONFilter(t *testing.T) {
@@ -58,4 +63,56 @@ func TestMirrorCopiesNoTopicIntoItself(t *testing.T) {
 		start(t, Mirror(), silent, "--topic=t", "--topic=u", flag, node.flag(), "--destination-nsqd-tcp-address="+node.address).wantSuccess(t, false)
 	}
 	node.want(t)
+}
+
+func TestOlderVersionOfAJobIsNotCopiedAfterANewerOne(t *testing.T) {
+	ids := make([]nodemessage.Message, 3)
+	nodemessage.NewIDSource(1).Number(ids[:2], time.Now().UnixNano())
+	nodemessage.NewIDSource(2).Number(ids[2:], time.Now().Add(-time.Hour).UnixNano())
+	older, newer, ofSlowClock := ids[0].ID, ids[1].ID, ids[2].ID
+	v := newJobVersions()
+	want := func(job string, id nodemessage.ID, want bool) {
+		t.Helper()
+		sent := false
+		if isNewest := v.ifNewest(job, id, func() { sent = true }); sent != want || isNewest != want {
+			t.Errorf("message %v of job %s: sent=%t and newest=%t, want %t", id, job, sent, isNewest, want)
+		}
+	}
+	want("a", newer, true)
+	want("a", older, false)
+	want("a", newer, true) // a retry
+	want("a", ofSlowClock, true)
+	want("b", older, true)
+	for i := range 2 * rememberedJobs {
+		if v.ifNewest(strconv.Itoa(i), newer, func() {}); i == rememberedJobs {
+			want("a", older, false)
+		}
+	}
+	if n := len(v.recent) + len(v.earlier); n > 2*rememberedJobs {
+		t.Errorf("%d jobs are remembered", n)
+	}
+}
+
+func TestDestinationsPolicyNamesTheJobOfACopy(t *testing.T) {
+	limitsOf := func(p policy.Policy) *policy.Limits {
+		return new(policy.NewRules([]policy.Rule{{Pattern: "t", Policy: p}}).For("t"))
+	}
+	byA, byB, plain := limitsOf(policy.Policy{"replace": "/a"}), limitsOf(policy.Policy{"replace": "/b"}), limitsOf(policy.Policy{"unique": "/a"})
+	for name, c := range map[string]struct {
+		source, destination *policy.Limits
+		want                string
+	}{
+		"both":                         {byA, byB, "copies 2"},
+		"an unknown destination":       {byA, nil, "t 1"},
+		"a destination that keeps all": {byA, plain, ""},
+		"a copy without the id":        {byA, byA, ""},
+		"no policy is known":           {nil, nil, ""},
+	} {
+		tool := mirrorTool{topic: "copies", policies: map[string]*topicPolicies{"t": {}}}
+		tool.policies["t"].source.Store(c.source)
+		tool.policies["t"].destination.Store(c.destination)
+		if got := tool.jobOf("t", []byte(`{"a":1,"b":2}`), []byte(`{"b":2}`)); got != c.want {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
 }

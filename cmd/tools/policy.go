@@ -311,9 +311,15 @@ func inheritedSettings(ctx context.Context, c *cluster.Cluster, topic string) []
 	return slices.DeleteFunc(readableRules(ctx, c, "").Inherited(), func(s policy.Inherited) bool { return topic != "" && s.Topic != topic })
 }
 
-// readableRules returns the policies of a topic or, for "", all. It returns none if they cannot be read.
-func readableRules(ctx context.Context, c *cluster.Cluster, topic string) policy.Rules {
+// readRules returns the policies of a topic or, for "", all.
+func readRules(ctx context.Context, c *cluster.Cluster, topic string) (policy.Rules, error) {
 	var answer struct{ Rules policy.Rules }
-	_ = c.Get(ctx, "/policy", admin.Params("topic", topic), &answer)
-	return policy.NewRules(answer.Rules)
+	err := c.Get(ctx, "/policy", admin.Params("topic", topic), &answer)
+	return policy.NewRules(answer.Rules), err
+}
+
+// readableRules is like readRules, but returns no policies if they cannot be read.
+func readableRules(ctx context.Context, c *cluster.Cluster, topic string) policy.Rules {
+	rules, _ := readRules(ctx, c, topic)
+	return rules
 }

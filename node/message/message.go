@@ -204,6 +204,9 @@ func (s *IDSource) SetNode(node int64) {
 // Time returns when the message was published, in ns since the Unix epoch and up to a millisecond early.
 func (id ID) Time() int64 { return (int64(id>>(sequenceBits+nodeBits)) + idEpoch) << unitShift }
 
+// Node returns the node id in an id. The ids of one node rise even if its clock is set back.
+func (id ID) Node() int { return int(id >> sequenceBits & (1<<nodeBits - 1)) }
+
 // AppendHex appends the 16 hex digits of the id.
 func (id ID) AppendHex(b []byte) []byte {
 	return binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(b, toHex(uint64(id>>32))), toHex(uint64(uint32(id))))

@@ -129,6 +129,26 @@ func TestMirrorBetweenTwoNodesCopiesEachMessageOnce(t *testing.T) {
 	}
 }
 
+func TestMirrorKeepsTheNewestVersionOfEachJob(t *testing.T) {
+	t.Parallel()
+	const jobs, versions = 50, 4
+	n := startMesh(t, 1)[0]
+	runTool(t, n, "", "policy", "change", "jobs", "replace=/id")
+	succeed(t, n, "channel", "create", "saved/m")
+	var lines []string
+	for i := range jobs * versions {
+		lines = append(lines, fmt.Sprintf(`{"id":%d,"version":%d}`, 1+i/versions, 1+i%versions))
+	}
+	post(t, n.nsqd("/mpub?topic=saved"), strings.Join(lines, "\n"))
+	p := startTool(t, n, "mirror", "saved/m", "--destination-topic=jobs", "--destination-address="+n.addr.HTTP)
+	testkit.Wait(t, "all copies", func() bool { c := n.topic("saved").channel("m"); return c.Depth+c.InFlight == 0 })
+	p.interrupt()
+	got := succeed(t, n, "message", "list", "jobs", "-n", "0", "--raw")
+	if newest := strings.Count(got, fmt.Sprintf(`"version":%d`, versions)); newest != jobs {
+		t.Errorf("%d of %d jobs wait in their newest version:\n%s", newest, jobs, got)
+	}
+}
+
 func TestMirrorWarnsWhereTheOrderMatters(t *testing.T) {
 	t.Parallel()
 	n := startMesh(t, 1)[0]
@@ -137,7 +157,7 @@ func TestMirrorWarnsWhereTheOrderMatters(t *testing.T) {
 	for _, tc := range []struct {
 		from, to, inFlight string
 		warns              bool
-	}{{"a", "jobs", "200", true}, {"ordered", "copy", "200", true}, {"b", "jobs", "1", false}, {"c", "copy", "200", false}} {
+	}{{"a", "ordered", "200", true}, {"ordered", "copy", "200", true}, {"b", "ordered", "1", false}, {"c", "jobs", "200", false}} {
 		post(t, n.nsqd("/pub?topic="+tc.from), `{"id":1}`)
 		before := n.topic(tc.to).MessageCount
 		p := startTool(t, n, "mirror", "--topic="+tc.from, "--destination-topic="+tc.to, "--max-in-flight="+tc.inFlight, "--destination-address="+n.addr.HTTP)
