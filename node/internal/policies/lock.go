@@ -15,18 +15,22 @@ import (
 )
 
 // A change reads a pattern's policy and stores all of it, so of two at once the later would undo the
-// earlier. A node therefore locks the pattern at the keeper, the live permanent node with the lowest id:
+// earlier. A node therefore locks the pattern at each keeper in turn. Those are the two live permanent
+// nodes with the lowest ids, so that two changes still meet at one while the other starts, stops or hangs.
 //
 //  1. It opens a stream, and sends the lock's number as one byte. The keeper sends that back when the
 //     lock is free.
 //  2. It catches up with the keeper, makes its change, and closes the stream.
 //  3. The keeper catches up with it, and frees the lock. So each change builds on the one before.
 //
-// Nothing is stored. If the keeper is silent, the change goes ahead without a
+// Nothing is stored. If a keeper is silent, the change goes ahead without its
 // lock, because each side of a split must be able to change policies.
 
 const (
 	lockPurpose = "policy-lock"
+
+	// keeperCount is the number of keepers. A node of release 1.2 asks only the first.
+	keeperCount = 2
 
 	// lockCount is the number of locks, which all patterns share. It is a part of the protocol.
 	lockCount = 64
@@ -62,11 +66,22 @@ func newPatternLocks(p *peers.Peers) *patternLocks {
 func (l *patternLocks) lock(ctx context.Context, pattern string) (unlock func(), err error) {
 	ctx, cancel := context.WithTimeout(ctx, maxLockWait)
 	defer cancel()
-	number := byte(crc32.ChecksumIEEE([]byte(pattern)) % lockCount)
-	if keeper, found := l.keeper(); !found || keeper.Self || seeded.Sometimes(seeded.SkipPolicyLock, 1) {
-		unlock = l.lockHere(ctx, number)
-	} else {
-		unlock = l.lockAt(ctx, keeper, number)
+	number, keepers := lockNumber(pattern), l.keepers()
+	if len(keepers) == 0 || seeded.Sometimes(seeded.SkipPolicyLock, 1) {
+		keepers = peers.Members{{Self: true}}
+	}
+	var unlocks []func()
+	for _, keeper := range keepers { // all nodes go in the order of the ids, so none waits for another in a circle
+		if keeper.Self {
+			unlocks = append(unlocks, l.lockHere(ctx, number))
+		} else {
+			unlocks = append(unlocks, l.lockAt(ctx, keeper, number))
+		}
+	}
+	unlock = func() {
+		for _, unlockOne := range unlocks {
+			unlockOne()
+		}
 	}
 	if ctx.Err() != nil {
 		unlock()
@@ -75,15 +90,16 @@ func (l *patternLocks) lock(ctx context.Context, pattern string) (unlock func(),
 	return unlock, nil
 }
 
-func (l *patternLocks) keeper() (_ peers.Member, found bool) {
+func lockNumber(pattern string) byte { return byte(crc32.ChecksumIEEE([]byte(pattern)) % lockCount) }
+
+// keepers returns the nodes at which this one locks a pattern, in the order of their ids.
+func (l *patternLocks) keepers() peers.Members {
 	live := l.peers.Members().Where(func(m peers.Member) bool { return m.Alive })
 	if permanent := live.Where(func(m peers.Member) bool { return !m.Sidecar }); len(permanent) > 0 {
 		live = permanent
 	}
-	if len(live) == 0 {
-		return peers.Member{}, false
-	}
-	return slices.MinFunc(live, func(a, b peers.Member) int { return strings.Compare(a.ID, b.ID) }), true
+	slices.SortFunc(live, func(a, b peers.Member) int { return strings.Compare(a.ID, b.ID) })
+	return live[:min(len(live), keeperCount)]
 }
 
 // lockHere waits until it has one of this node's locks, or ctx is done. The lock ends after maxHold at the latest.

@@ -3,6 +3,8 @@ package policies
 import (
 	"context"
 	"errors"
+	"slices"
+	"sync"
 	"testing"
 	"time"
 
@@ -22,15 +24,16 @@ func (n testNode) hold(t *testing.T) {
 	t.Cleanup(unlock)
 }
 
-func TestKeeperIsTheFirstLiveNodeAndASidecarOnlyAtLast(t *testing.T) {
+func TestKeepersAreTheFirstLiveNodesAndSidecarsOnlyAtLast(t *testing.T) {
 	testmesh.Run(t, "as nodes die", func(t *testing.T, m *testmesh.Mesh) {
 		sidecar := registry.Node{Sidecar: true}
 		first, second, third, asking := addNode(m, sidecar), addNode(m, permanent), addNode(m, permanent), addNode(m, sidecar)
-		for _, want := range []testNode{second, third, first, asking} {
-			if got, _ := asking.locks.keeper(); got.ID != want.ID {
-				t.Errorf("the keeper is %q, want %s", got.Name, want.Name)
+		for _, want := range [][]testNode{{second, third}, {third}, {first, asking}, {asking}} {
+			got := asking.locks.keepers()
+			if !slices.EqualFunc(got, want, func(m peers.Member, n testNode) bool { return m.ID == n.ID }) {
+				t.Errorf("the keepers are %v, want %d from %s on", got, len(want), want[0].Name)
 			}
-			want.SetStatus(gossip.Dead)
+			want[0].SetStatus(gossip.Dead)
 		}
 	})
 }
@@ -46,8 +49,8 @@ func TestChangeWaitsForALockOnlyAsLongAsItMust(t *testing.T) {
 		"the keeper is silent":       {ofKeeper: testmesh.Silent, most: lockPatience},
 	} {
 		testmesh.Run(t, name, func(t *testing.T, m *testmesh.Mesh) {
-			keeper, holder, next := addNode(m, permanent), addNode(m, permanent), addNode(m, permanent)
-			holder.hold(t)
+			keeper, next, holder := addNode(m, permanent), addNode(m, permanent), addNode(m, permanent)
+			t.Cleanup(holder.locks.lockAt(t.Context(), holder.locks.keepers()[0], lockNumber("t"))) // as a node of release 1.2 does
 			keeper.Before(c.ofKeeper)
 			holder.Before(c.ofHolder)
 			began := time.Now()
@@ -90,6 +93,47 @@ func TestNextHolderHasTheChangeOfTheLast(t *testing.T) {
 		next.add(t, "max-attempts")
 		next.wantSettings(t, 2)
 	})
+}
+
+func TestChangesAtTheSameTimeLastBesideASilentKeeper(t *testing.T) {
+	for name, hasCatalog := range map[string]bool{"by gossip": false, "by raft": true} {
+		testmesh.Run(t, name, func(t *testing.T, m *testmesh.Mesh) {
+			m.HasCatalog = hasCatalog
+			addNode(m, permanent).Before(testmesh.Silent)
+			nodes := map[string]testNode{}
+			for _, setting := range []string{"max-depth", "max-attempts", "max-in-flight"} {
+				nodes[setting] = addNode(m, permanent)
+				nodes[setting].Before(testmesh.Slow(LossCall.Name, 10*time.Millisecond)) // so that the changes overlap
+			}
+			var changes sync.WaitGroup
+			for setting, n := range nodes {
+				changes.Go(func() { n.add(t, setting) })
+			}
+			changes.Wait()
+			m.Gossip()
+			nodes["max-depth"].wantSettings(t, len(nodes))
+		})
+	}
+}
+
+func TestSlowChangeUndoesNoOther(t *testing.T) {
+	for name, isOvertaken := range map[string]bool{"alone": false, "overtaken": true} {
+		testmesh.Run(t, name, func(t *testing.T, m *testmesh.Mesh) {
+			other, slow := addNode(m, permanent), addNode(m, permanent)
+			other.Before(testmesh.Slow(LossCall.Name, lockPatience))
+			if isOvertaken { // as if the keepers had freed the lock
+				time.AfterFunc(time.Second, func() { other.Registry.SetPolicy("t", adding("max-attempts").Set.Encode()) })
+			}
+			if _, err := slow.Change(t.Context(), adding("max-depth")); errors.Is(err, peers.ErrNoQuorum) != isOvertaken {
+				t.Errorf("got %v", err)
+			}
+			m.Gossip()
+			slow.policies.Apply()
+			if got := slow.policies.Rules().Of("t"); (got["max-attempts"] != "") != isOvertaken || len(got) != 1 {
+				t.Errorf("the policy is %v", got)
+			}
+		})
+	}
 }
 
 func TestCancelledChangeLeavesNoLockBehind(t *testing.T) {
