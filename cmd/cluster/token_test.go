@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net"
 	"net/http"
@@ -169,7 +170,7 @@ func TestTheTokenCrossesANetworkByPlainTCPOnlyAfterHTTPInTheAddress(t *testing.T
 		})
 		err = producer.Publish("t", []byte("x"))
 		producer.Stop()
-		if refused := strings.Contains(fmt.Sprint(err), "write the address as http://mq1:4161"); gotToken.Load() != want || refused == want {
+		if refused := errors.Is(err, nodehttp.ErrPlainToken); gotToken.Load() != want || refused == want {
 			t.Errorf("%s: got %v, and the node got the token: %v", address, err, gotToken.Load())
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/client"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -252,7 +253,7 @@ func (r *route) try(ctx context.Context, send func(node string) error) error {
 func messageRejected(err error) bool {
 	answer, ok := errors.AsType[nsq.ErrProtocol](err)
 	if !ok {
-		return errors.Is(err, errNoToken)
+		return errors.Is(err, errNoToken) || errors.Is(err, nodehttp.ErrPlainToken)
 	}
 	word, _, _ := strings.Cut(answer.Reason, " ")
 	return slices.Contains([]string{"E_BAD_TOPIC", "E_BAD_MESSAGE", "E_BAD_BODY", "E_INVALID", "E_UNAUTHORIZED", "E_AUTH_FAILED"}, word)

@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 )
 
 const useCertifiedName = "use a name that is in the certificate, also as the node's --broadcast-address"
@@ -18,7 +20,7 @@ var remedies = []struct{ errorText, remedy string }{
 	{"certificate is valid for", useCertifiedName},
 	{"IP SANs", useCertifiedName},
 	{"certificate required", "give --http-client-tls-cert and --http-client-tls-key"},
-	{"to send it unencrypted", "or give the nodes a certificate"},
+	{nodehttp.ErrPlainToken.Error(), "or give the nodes a certificate"},
 	{"TLS required", "give a token, or --consumer-opt=tls_v1,true"},
 }
 

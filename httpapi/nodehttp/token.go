@@ -125,12 +125,15 @@ func (g *TokenGuard) Decide(to Recipient) Way {
 	return Encrypted
 }
 
+// ErrPlainToken is wrapped by the errors of AllowPlain. No retry ends them.
+var ErrPlainToken = errors.New("offers none; to send it unencrypted, write the address")
+
 // AllowPlain returns an error unless the token may travel unencrypted to a member without TLS.
 func (g *TokenGuard) AllowPlain(address string) error {
 	if g.Bare == "" || IsLoopback((&url.URL{Host: address}).Hostname()) {
 		return nil
 	}
-	return noTLSError{fmt.Errorf("%s offers none; to send it unencrypted, write the address as http://%s", address, g.Bare)}
+	return noTLSError{fmt.Errorf("%s %w as http://%s", address, ErrPlainToken, g.Bare)}
 }
 
 // send sends a request with the port's token. For a plain port of a member, it switches to the member's HTTPS port if there

@@ -143,7 +143,7 @@ const copiesSuffix = "+flight"
 
 // openCopies opens the extra disk queue that holds copies of the messages in flight while the node stops.
 func (q *contents) openCopies() *spool.Queue {
-	return spool.Open(FlightCopiesName(q.topic, q.name), q.options.spool(q.topic, &spool.Health{}), nil)
+	return spool.Open(FlightCopiesName(q.topic, q.name), q.options.spool(&spool.Health{}), nil)
 }
 
 // write saves the selected messages in flight, in case the node is killed while it stops. It returns those

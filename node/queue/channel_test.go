@@ -228,7 +228,7 @@ func TestSettingTheClockChangesNoDelay(t *testing.T) {
 				if err := c.close(); err != nil {
 					t.Fatal(err)
 				}
-				disk := spool.Open(QueueName("t", "c"), c.options.spool("t", c.options.health), nil)
+				disk := spool.Open(QueueName("t", "c"), c.options.spool(c.options.health), nil)
 				defer disk.Close(nil)
 				stored := takeFrom(t, disk, 10)
 				if off := stored[len(stored)-1].Due - batch[1].Due; stored[len(stored)-1].ID != 3 || max(off, -off) > timerPrecision {

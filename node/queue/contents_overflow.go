@@ -17,7 +17,7 @@ import (
 
 // openDisk gives the queue its disk queue, which reads messages on request and passes them to deliver.
 func (q *contents) openDisk(name string, deliver func([]message.Message)) {
-	q.disk = &diskQueue{Queue: spool.Open(name, q.options.spool(q.topic, q.options.health), deliver), ofChannel: !q.isTopicQueue()}
+	q.disk = &diskQueue{Queue: spool.Open(name, q.options.spool(q.options.health), deliver), ofChannel: !q.isTopicQueue()}
 	q.stores = []store{{Store: q.disk, origin: message.FromDisk}}
 }
 

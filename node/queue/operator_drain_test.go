@@ -126,7 +126,7 @@ func TestBatchStaysOnDiskUntilItIsStored(t *testing.T) {
 		if err := os.CopyFS(killed.DataPath, os.DirFS(c.options.DataPath)); err != nil {
 			t.Fatal(err)
 		}
-		if d := spool.Open(QueueName("t", "c"), killed.spool("t", &spool.Health{}), nil).Depth(); d != 50 || len(batch) != 50 {
+		if d := spool.Open(QueueName("t", "c"), killed.spool(&spool.Health{}), nil).Depth(); d != 50 || len(batch) != 50 {
 			t.Errorf("the files hold %d of %d", d, len(batch))
 		}
 		return errReceiverGone

@@ -84,9 +84,8 @@ func TestLongDelaysSurviveTheDiskQueuesOfADurableTopic(t *testing.T) {
 			batch := bodies(0, "reminder")
 			batch[0].Due = time.Now().Add(delay).UnixNano()
 			succeed(t, s.topic().Put(batch))
-			succeed(t, s.Close())
-			s.storePolicy("durability=fsync")
-			s.kill()
+			s.restart()
+			s.setPolicy("durability=fsync") // as in a node, only after the queues are loaded
 			worker := s.worker(Terms{})
 			time.Sleep(2 * s.options.MaxReqTimeout)
 			wantNow(t, worker)
