@@ -260,9 +260,12 @@ func (s *Safeties) of(topic string, nodes []string) Safety {
 	return safety
 }
 
-// limitsOf returns the effective policy of a topic on this node.
+// limitsOf returns the effective policy of a topic on this node. The zero Safeties knows none.
 func (s *Safeties) limitsOf(topic string) policy.Limits {
-	if !s.hasDefaults {
+	switch {
+	case s.index == nil:
+		return policy.Limits{}
+	case !s.hasDefaults:
 		return s.index.For(topic).WithoutDefault()
 	}
 	return s.index.For(topic)
