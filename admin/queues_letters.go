@@ -100,6 +100,9 @@ func (q *queueCall) sendBack(ctx context.Context, kind Kind) (sent QueueChanged,
 			return sent, &apiError{http.StatusBadRequest, "INVALID_TOPIC: the letters wait in a channel of " + h.topic + "; name that topic and channel"}
 		}
 	}
+	if q.channel == "" && slices.Max(chosen) == 0 { // without channels or letters, it is more likely a misspelt name than a queue
+		return sent, &apiError{http.StatusBadRequest, "INVALID_TOPIC: " + q.topic + " is no dead-letter topic, and has no channels"}
+	}
 	for i, h := range holders {
 		if chosen[i] == 0 {
 			continue

@@ -149,6 +149,7 @@ func TestQueueRoutesRefuseWhatCannotWork(t *testing.T) {
 			{"drop-waiting", "topic=early&channel=c", noChannel},
 			{"drop-waiting", "topic=dead", noChannel},
 			{"send-back", plainQueue, changed(0)},
+			{"send-back", "topic=daed", "400 INVALID_TOPIC"},
 			{"send-back", "topic=dead", "502 INCOMPLETE"}, // its message has no origin
 			{"counts", plainQueue, counted(1, 0, 0, true)},
 			{"counts", "topic=early&channel=c", counted(1, 0, 0, false)},
@@ -460,5 +461,14 @@ func TestDepthHasAllMessagesWhileTheyMove(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestTrafficCountsATopicWithoutChannels(t *testing.T) {
+	t.Parallel()
+	n := startNode(t, nil)
+	n.post(t, "/pub?topic=early")
+	if got := wantAnswer(t, "", "GET", n.Addresses().HTTP+"/api/v1/traffic", http.StatusOK); !strings.Contains(got, `"name":"early","depth":1,`) {
+		t.Errorf("got %s", got)
 	}
 }
