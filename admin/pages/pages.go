@@ -21,6 +21,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/chart"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // Pages serves the admin UI.
@@ -373,7 +374,8 @@ func (p *Pages) functions() template.FuncMap {
 		"tokenField":  func() string { return admin.TokenField },
 		"namePattern": func() string { return `[.a-zA-Z0-9_\-]{1,64}(#ephemeral)?` }, // it fits topics and channels
 
-		"topicLink": p.topicLink, "channelLink": p.channelLink, "nodeLink": p.nodeLink, "patternLink": p.patternLink, "actionLink": p.actionLink,
+		"mentionLink": p.mentionLink,
+		"topicLink":   p.topicLink, "channelLink": p.channelLink, "nodeLink": p.nodeLink, "patternLink": p.patternLink, "actionLink": p.actionLink,
 
 		"count": formatCount, "plural": plural, "names": joinNames, "policySource": policySource, "settingNote": admin.SettingNote,
 		"rises":        func(v admin.Rate) bool { return v > 0 }, // gt would treat NaN as greater
@@ -405,6 +407,15 @@ type tag struct{ Label, Class, Title string }
 
 func (p *Pages) topicLink(topic string) string {
 	return p.BasePath + "/topics/" + url.PathEscape(topic)
+}
+
+// mentionLink returns where the name of a topic leads. All teams meet the default topic for dead letters, whose own page
+// is closed to them, so it leads to their letters.
+func (p *Pages) mentionLink(topic string) string {
+	if topic == policy.DefaultDeadLetters {
+		return p.BasePath + letterErrorsPath
+	}
+	return p.topicLink(topic)
 }
 
 func (p *Pages) channelLink(topic, channel string) string {
