@@ -151,7 +151,7 @@ func TestOnlyAPlainRequeueIsCutToAnHour(t *testing.T) {
 		if left := awaitDeferred(t, nodes[0], c.topic); left > c.want || left < c.want-10*time.Minute {
 			t.Errorf("%s is due in %v, want %v", c.topic, left, c.want)
 		}
-		warned := func() bool { return strings.Contains(nodes[1].Log.String(), "max-defer topic="+c.topic+" ") }
+		warned := func() bool { return strings.Contains(nodes[1].Log.String(), "message-ttl topic="+c.topic+" ") }
 		if c.warns {
 			testkit.Wait(t, "a warning about "+c.topic, warned)
 		} else if warned() {
