@@ -152,6 +152,9 @@ func (t *target) argv(s *server) ([]string, error) {
 		}
 		argv = append(argv, "--gossip-seed="+seed)
 	}
+	if len(s.peers) > 0 { // the whole mesh stands for the one nsqd of a transcript
+		argv = append(argv, "--default-scope=mesh")
+	}
 	return append(argv, s.flags...), nil
 }
 
