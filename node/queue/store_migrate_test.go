@@ -75,7 +75,7 @@ func TestBacklogOnDiskWaitsForRoomUnlessAPolicyAsksForAJournal(t *testing.T) {
 }
 
 func TestLongDelaysSurviveTheDiskQueuesOfADurableTopic(t *testing.T) {
-	const delay = 10 * time.Minute
+	const delay = 3 * time.Hour
 	for _, hasChannel := range []bool{true, false} {
 		inScene(t, "", func(t *testing.T, s *scene) {
 			if hasChannel {
@@ -89,10 +89,23 @@ func TestLongDelaysSurviveTheDiskQueuesOfADurableTopic(t *testing.T) {
 			worker := s.worker(Terms{})
 			time.Sleep(2 * s.options.MaxReqTimeout)
 			wantNow(t, worker)
-			time.Sleep(delay)
+			time.Sleep(delay - 2*s.options.MaxReqTimeout + time.Second)
 			wantNow(t, worker, "reminder")
-		}, func(o *Options) { o.MaxReqTimeout = time.Minute })
+		}, func(o *Options) { o.MaxReqTimeout = time.Hour })
 	}
+}
+
+func TestLoweredMaxReqTimeoutShortensTheDelaysInDiskQueues(t *testing.T) {
+	inScene(t, "", func(t *testing.T, s *scene) {
+		s.channel()
+		batch := bodies(0, "reminder")
+		batch[0].Due = time.Now().Add(time.Hour).UnixNano()
+		succeed(t, s.topic().Put(batch))
+		s.restart(func(o *Options) { o.MaxReqTimeout = time.Second })
+		worker := s.worker(Terms{})
+		time.Sleep(time.Minute)
+		wantNow(t, worker, "reminder")
+	})
 }
 
 func TestNodeWithoutReplicasKeepsItsBacklogUntilAnotherTakesIt(t *testing.T) {
