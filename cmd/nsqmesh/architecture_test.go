@@ -38,7 +38,7 @@ var allowedImports = map[string][]string{
 	"admin":           {"admin/internal/fresh", "node/standing", "httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node/names", "node/policy", "node/files"},
 	"admin/chart":     {},
 	"admin/letters":   {"admin", "httpapi/api", "node/access", "node/names"},
-	"admin/pages":     {"admin/internal/fresh", "admin/letters", "node/standing", "node/access", "admin", "admin/chart", "httpapi/api"},
+	"admin/pages":     {"admin/internal/fresh", "node/policy", "admin/letters", "node/standing", "node/access", "admin", "admin/chart", "httpapi/api"},
 	"httpapi":         {"admin", "httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup", "node/files"},
 	"httpapi/api":     {"node/standing"},
 	"httpapi/follow":  {"node/client", "node/client/watch"},

@@ -149,7 +149,7 @@ func TestQueueRoutesRefuseWhatCannotWork(t *testing.T) {
 			{"drop-waiting", "topic=early&channel=c", noChannel},
 			{"drop-waiting", "topic=dead", noChannel},
 			{"send-back", plainQueue, changed(0)},
-			{"send-back", "topic=daed", "400 INVALID_TOPIC"},
+			{"send-back", "topic=misspelt", "400 INVALID_TOPIC"},
 			{"send-back", "topic=dead", "502 INCOMPLETE"}, // its message has no origin
 			{"counts", plainQueue, counted(1, 0, 0, true)},
 			{"counts", "topic=early&channel=c", counted(1, 0, 0, false)},
