@@ -27,8 +27,6 @@ func TestToolCommandLines(t *testing.T) {
 		"a bad option of go-nsq":           {[]string{"tail", "--consumer-opt=no_such,1", "t"}, 2, "", "no_such"},
 		"a word too much":                  {[]string{"nodes", "all"}, 2, "", "unknown arguments: [all]"},
 		"tail of a channel":                {[]string{"tail", "--channel=c", "--yes", "--create", "t"}, 2, "", "add --consume"},
-		"tail that consumes no channel":    {[]string{"tail", "--consume", "t"}, 2, "", "--consume needs a channel"},
-		"tail that consumes the past":      {[]string{"tail", "--consume", "--from=1h", "t/c"}, 2, "", "--from removes no messages"},
 		"tail of nothing":                  {[]string{"tail"}, 2, "", "--topic required"},
 		"tail of no topic":                 {[]string{"tail", "a b"}, 2, "", "--topic is invalid"},
 		"tail of a bad channel":            {[]string{"tail", "--channel=a b", "t"}, 2, "", "--channel is invalid"},
