@@ -205,3 +205,16 @@ func TestOnlyConsumersThatFinishJobsAreToldToAddMore(t *testing.T) {
 		}
 	}
 }
+
+func TestLettersOfALateDeleteAreNamed(t *testing.T) {
+	for _, areLate := range []bool{false, true} {
+		row := TopicRow{Name: policy.DefaultDeadLetters}
+		row.Backlog = 2
+		row.addDuplicates(&api.Topic{HasLateLetters: areLate})
+		(&stuckDetector{deadLetterSources: map[string][]string{row.Name: {}}}).diagnoseTopic(&row)
+		alerts := withNextSteps((&MeshState{Topics: []TopicRow{row}}).stuckAlerts())
+		if len(alerts) != 1 || strings.Contains(alerts[0].Text, "delete") != areLate || strings.Contains(alerts[0].Next, "late delete") != areLate {
+			t.Errorf("late: %v; got %+v", areLate, alerts)
+		}
+	}
+}

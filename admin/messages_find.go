@@ -146,7 +146,11 @@ func DescribeLetter(l *api.Letter) string { return DescribeLetterAs(l, localTime
 
 // DescribeLetterAs is DescribeLetter with another format of times.
 func DescribeLetterAs(l *api.Letter, format func(time.Time) string) string {
-	text := fmt.Sprintf("Dead-lettered by %s / %s after %s", l.Topic, l.Channel, Plural(int64(l.Attempts), "attempt"))
+	origin := l.Topic
+	if l.Channel != "" {
+		origin += " / " + l.Channel
+	}
+	text := fmt.Sprintf("Dead-lettered by %s after %s", origin, Plural(int64(l.Attempts), "attempt"))
 	if l.Reason != "" {
 		text += ", the last one " + l.Reason
 	}

@@ -171,6 +171,9 @@ type TopicRow struct {
 	// results is the part of TopicDepth that waits for nobody, and is only there to be found by its ids.
 	results int64
 
+	// hasLateLetters is set if some of its dead letters come from a late delete.
+	hasLateLetters bool
+
 	// otherBodiesLately is set if OtherBodies has risen on some node in the last ten minutes, which
 	// raises an alert.
 	otherBodiesLately bool

@@ -106,6 +106,7 @@ func (row *TopicRow) addDuplicates(t *api.Topic) {
 	row.WithoutID += t.WithoutID
 	row.OtherBodies += t.OtherBodies
 	row.ForgottenIDs += t.ForgottenIDs
+	row.hasLateLetters = row.hasLateLetters || t.HasLateLetters
 	row.otherBodiesLately = row.otherBodiesLately || t.OtherBodiesLately
 	row.forgottenIDsLately = row.forgottenIDsLately || t.ForgottenIDsLately
 }

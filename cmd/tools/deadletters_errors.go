@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"strings"
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/letters"
@@ -63,7 +64,7 @@ func (t *lettersTool) countErrors(ctx context.Context, c *cluster.Cluster, std c
 	for _, g := range result.Groups {
 		from := "unknown"
 		if g.Topic != "" {
-			from = g.Topic + "/" + g.Channel
+			from = strings.TrimSuffix(g.Topic+"/"+g.Channel, "/")
 		}
 		table.Add(g.Letters, g.In, from, localTime(g.First), localTime(g.Last), cmp.Or(admin.OneLine(g.Error), "(no known error)"))
 	}

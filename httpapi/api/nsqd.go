@@ -137,6 +137,9 @@ type Topic struct {
 	// OtherBodiesLately is set if OtherBodies has risen in the last ten minutes.
 	OtherBodiesLately bool `json:"duplicates_with_other_body_lately,omitempty"`
 
+	// HasLateLetters is set if dead letters wait in the topic that a late delete has made.
+	HasLateLetters bool `json:"has_late_letters,omitempty"`
+
 	// RememberedIDs is the number of ids that dedupe has in memory now.
 	RememberedIDs int64 `json:"remembered_ids,omitempty"`
 

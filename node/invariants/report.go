@@ -12,6 +12,7 @@ const (
 	Expired   Deed = "expired"   // dropped by message-ttl
 	Discarded Deed = "discarded" // dropped by max-attempts
 	Dead      Deed = "dead"      // on its way to the dead-letter topic
+	Late      Deed = "late"      // on its way to the default dead-letter topic, because it is newer than a late delete
 	Filtered  Deed = "filtered"  // dropped by a filter
 	Revoked   Deed = "revoked"   // a loaded copy is dropped, because the message was replaced or cancelled
 	Trimmed   Deed = "trimmed"   // dropped by max-depth

@@ -98,6 +98,7 @@ func (t *Topic) stats(only string) api.Topic {
 		Channels:     make([]api.Channel, 0, len(r.channels)),
 	}
 	t.fields.addStats(&s, r)
+	s.HasLateLetters = t.options.lateLetters.waitIn(t)
 	for _, stream := range r.streams {
 		s.Replicated += replicatedIn(stream)
 	}

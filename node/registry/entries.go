@@ -188,7 +188,7 @@ type stamped struct {
 
 	stamp Stamp
 
-	// text is an encoded policy or home or, in an intent of the catalog, a meshTag.
+	// text is an encoded policy or home or, in an intent, the result of Intent.text.
 	text string
 }
 

@@ -1,6 +1,7 @@
 package durable
 
 import (
+	"errors"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/invariants"
@@ -17,7 +18,9 @@ func (js *Journals) removeAllDeleted(j *journal.Journal) error {
 		if t := js.broker.FindTopic(stored.Name().Topic); t != nil && slices.ContainsFunc(Of(t).streams(), inJournal) {
 			continue
 		}
-		if err := js.removeDeleted(stored); err != nil {
+		if err := js.removeDeleted(stored); errors.Is(err, errLettersRefused) { // that must not hold up the journal's other topics
+			js.log.Error("failed to apply intent", "kind", "delete", "topic", stored.Name().Topic, "err", err)
+		} else if err != nil {
 			return err
 		}
 	}
@@ -84,6 +87,9 @@ func (js *Journals) CursorStamp(topic, channel string) uint64 {
 func (js *Journals) removeDeleted(t *journal.Topic) error {
 	js.restamp(t) // deletes from before this node joined the mesh do not count
 	channels, whole := js.deleted(t)
+	if err := js.saveNewerIn(t, channels, whole); err != nil {
+		return err
+	}
 	if whole {
 		return t.Remove()
 	}

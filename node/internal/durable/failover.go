@@ -34,7 +34,7 @@ func (js *Journals) AddJournal(id string, j *journal.Journal, replicas int, own 
 			js.RemoveJournal(id)
 		}
 	}()
-	for _, n := range namesIn(j) {
+	for _, n := range js.livingNamesIn(j) {
 		if err := js.broker.Ensure(n); err != nil {
 			return err
 		}

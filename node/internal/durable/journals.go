@@ -12,6 +12,7 @@
 //	failover.go   attaches and detaches replicated journals
 //	takenover.go  max-depth in a journal of another node
 //	deletes.go    applies the deletes that a journal has missed
+//	late.go       makes dead letters of the messages that are newer than such a delete
 //	log.go        a stream with its cursors, for package move
 //	part.go       all that a journal has of a topic, for package homes
 //	dedupe.go     the window of recent ids
@@ -114,6 +115,10 @@ type Journals struct {
 
 	Holds Holds
 
+	// Late is set before the first delete is applied. Without it, deletes make no dead letters.
+	Late LateDeletes
+	late lateState
+
 	// OnMovePending is called for a topic with a log whose move is pending. It must not block, and is set before policies are applied.
 	OnMovePending func(*queue.Topic)
 }
@@ -171,6 +176,7 @@ var localJournals = map[string]policy.Durability{diskJournal: policy.OnDisk, fsy
 func NewBroker(queues queue.Options, o Options) (*queue.Broker, *Journals) {
 	js := &Journals{Options: o, dir: queues.DataPath, disk: queues.Disk, log: cmp.Or(queues.Log, slog.New(slog.DiscardHandler))}
 	js.OnMovePending = func(*queue.Topic) {}
+	js.late.made = map[string]map[original]*madeLetter{}
 	js.added = make(chan struct{}, 1)
 	js.readNote = func(string, string) {}
 	js.state.Store(&journalSet{open: map[string]*openJournal{}})

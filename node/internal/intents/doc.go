@@ -4,6 +4,7 @@
 //	catalog.go                        commits it first, if there is a catalog group
 //	apply.go                          applies it to the queues of this node
 //	doomed.go                         holds new messages back until a delete is applied
+//	late.go                           saves the messages that are newer than a late delete
 //	start.go                          gets back the changes that this node had not saved
 //	channels.go, missing.go           create the queues that other nodes have
 //	provisional.go                    settles the channels that a restarted node has made from its cache
@@ -58,6 +59,7 @@
 //	That includes its own, if it had not saved them.                Intents.Advertise
 //	New messages wait for a delete that their node is told of.      DoomedQueues
 //	A node gives another its deletes before it sends messages.      Intents.ShareDeletes
+//	What a queue has still taken becomes dead letters.              LateDeletes, durable/late.go
 //
 // And these say how long a delete lasts:
 //

@@ -29,8 +29,8 @@ var excuses = []*excuse{
 		"appendix/memory-topics.md", "| a topic with only ephemeral channels | gives them its messages |"},
 	{"its topic was a broadcast", published, loss.wasBroadcast,
 		"guarantees.md", "A topic with only ephemeral channels passes new messages to them and stores nothing"},
-	{"its node had missed a delete", published, loss.missedDelete,
-		"guarantees.md", "A node that has missed a delete loses what its own clients publish to that topic or channel until it learns of the delete"},
+	{"it was too close to a missed delete", published, loss.mayCountAsOlder,
+		"appendix/mesh.md", "a message may count as older if it follows the delete by less than two seconds plus the difference of the clocks"},
 	{"its node lacked the channel", published, loss.lackedChannel,
 		"guarantees.md", "the message is in every channel of its topic on the node that took it"},
 	{"a restart made the mesh forget a subscription", published, loss.missedSubscription,
@@ -104,16 +104,6 @@ func (l loss) waitsForAnyChannelInMemory() bool {
 }
 
 func (l loss) wasBroadcast() bool { return l.owedTo == anyChannel && l.msg.mayBeBroadcast }
-
-func (l loss) missedDelete() bool {
-	t := l.msg.topic
-	for name, c := range t.channels {
-		if l.dependsOn(name) && l.m.deletingOn(l.msg.node, &c.name) {
-			return true
-		}
-	}
-	return l.m.deletingOn(l.msg.node, &t.name)
-}
 
 func (l loss) lackedChannel() bool {
 	return l.owedTo != anyChannel && !l.m.isOnNodeOf(l.msg.topic.channel(l.owedTo), l.msg)

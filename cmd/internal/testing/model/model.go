@@ -35,6 +35,7 @@
 //	fields.go    required fields, the limit of ids, and what publishers are told of repeats
 //	operate.go   empty, move, replay
 //	moved.go     dead letters and moved messages in their new topics
+//	late.go      the dead letters of late deletes
 //	chosen.go    drop, move and release by id
 //	backup.go    what a backup has to hold
 //	observe.go   depth and history

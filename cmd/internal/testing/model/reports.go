@@ -28,6 +28,8 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 		m.trimmedUnread(node, t, q.Channel)
 	case deed == invariants.Expired && body == "":
 		m.expiredUnread(node, t, q.Channel)
+	case msg != nil && deed == invariants.Late:
+		m.madeLateLetter(node, t, q.Channel, msg)
 	case deed == invariants.Stamped:
 		t.allowSurvival(q.Channel)
 	case deed == invariants.Unused:

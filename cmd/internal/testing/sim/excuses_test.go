@@ -13,7 +13,7 @@ var lossesByExcuse = map[string]string{
 	"the channel is ephemeral":                    "mesh; create; consume channel=peek#ephemeral answer=ignore; publish; close",
 	"an ephemeral channel took it from the topic": "mesh durability=memory; publish; consume channel=peek#ephemeral answer=ignore; wait for=1s; close",
 	"its topic was a broadcast":                   "mesh; consume channel=peek#ephemeral answer=ignore; publish; close",
-	"its node had missed a delete":                "mesh nodes=2; create; wait; cut; delete node=2; publish; heal",
+	"it was too close to a missed delete":         "mesh nodes=2; create; clock node=2 ahead=30s; wait; cut; delete node=2; publish; heal",
 	"its node lacked the channel":                 "mesh nodes=2; create channel=audit; create scope=local; publish node=2",
 	"a restart made the mesh forget a subscription": "mesh nodes=3; create channel=audit; probe; stop node=1; consume node=3; wait for=6s; " +
 		"close; stop node=3; stop node=2; start node=2; start node=1; wait for=7s; publish node=1",
