@@ -313,7 +313,8 @@ func (t *Topic) statsHash() uint64 {
 		int64(t.messages.Load()), int64(t.refusals.Load()), t.depth(), t.queue.lost().Total(), t.oldestWaiting(),
 		s.RememberedIDs, s.Duplicates, s.RefusedWithoutField, s.JobIDs, s.CancelledCount, int64(len(s.MissingFields)), // these also change when no message is stored
 	})
-	hash = mixHash(hash, [...]bool{t.Paused(), restoring(r.policy), s.OtherBodiesLately, s.ForgottenIDsLately, t.durable.Moving() != nil})
+	hash = mixHash(hash, [...]bool{t.Paused(), restoring(r.policy), s.OtherBodiesLately, s.ForgottenIDsLately, t.durable.Moving() != nil,
+		t.options.lateLetters.waitIn(t)})
 	if p := r.policy; p != nil { // with these, messages can become less safe; counting those was most of the cost
 		hash = mixHash(hash, [...]int{p.Replicas, int(p.Durability), int(p.HomeSafety), len(r.streams)})
 	}

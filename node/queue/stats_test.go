@@ -252,7 +252,7 @@ func TestOldestWaitingMessageIsKnownWhereverItIsStored(t *testing.T) {
 func TestEveryStatisticWasConsideredForTheHash(t *testing.T) {
 	for document, considered := range map[reflect.Type]string{
 		reflect.TypeFor[api.Topic](): `Name Channels Depth BackendDepth MessageCount MessageBytes Refused Lost Duplicates
-			WithoutID LessSafe Volatile Replicated Oldest Paused Latency OtherBodies OtherBodiesLately
+			WithoutID LessSafe Volatile Replicated Oldest Paused Latency OtherBodies HasLateLetters OtherBodiesLately
 			RememberedIDs ForgottenIDs ForgottenIDsLately RefusedWithoutField MissingFields
 			ReplacedCount CancelledCount JobIDs Restoring Move`,
 		reflect.TypeFor[api.Channel](): `Name Depth BackendDepth InFlight Deferred MessageCount ZoneLocalCount RegionLocalCount
