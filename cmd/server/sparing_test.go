@@ -125,3 +125,24 @@ func TestDeleteOfAQueueWithAHomeNeedsAScope(t *testing.T) {
 		home.wantDepths(map[string]int64{"": noChannel})
 	})
 }
+
+func TestChannelDeleteWithoutAScopeSparesABacklogThatIsMoving(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		here, from := twoWithOrders(m)
+		from.mustPost("/mpub?topic=orders", "1\n2\n3")
+		time.Sleep(time.Minute)
+		m.net.SetLatency(20 * time.Millisecond)
+		from.mustPost("/drain?stay=true&wait=1ms", "")
+		isHidden := func() bool {
+			return from.broker.Inventory("orders", "billing").Topics[0].Channels[0].Depth == 0
+		}
+		for began := time.Now(); !isHidden(); time.Sleep(time.Millisecond) {
+			if time.Since(began) > time.Minute {
+				t.Fatal("the backlog does not move")
+			}
+		}
+		m.net.SetLatency(0) // so that the delete overtakes the last step of the move
+		here.wantAnswer(deleteBilling, http.StatusOK, keptByN2)
+	})
+}

@@ -34,6 +34,23 @@ func (b *Broker) Inventory(topic, channel string) Inventory {
 	return Inventory{topics, uncounted}
 }
 
+// MayHaveBacklog reports whether a topic's own queue, and one of its channels, may have messages on this node. That
+// includes those which a move hides, and those which cannot be counted.
+func (b *Broker) MayHaveBacklog(topic, channel string) (inTopic, inChannel bool) {
+	isUncounted := func() bool { return len(b.Uncounted(topic, channel)) > 0 }
+	if isUncounted() {
+		return true, true
+	}
+	isBehind := func(c api.Channel) bool { return c.Name == channel && c.Depth+c.InFlight+c.Deferred > 0 }
+	for _, t := range b.Stats(topic, "") { // unlike an Inventory, they have the hidden messages
+		inTopic, inChannel = t.Depth > 0, slices.ContainsFunc(t.Channels, isBehind)
+	}
+	if isUncounted() { // a journal has lost its leader meanwhile
+		return true, true
+	}
+	return inTopic, inChannel
+}
+
 // Uncounted lists the stores on this node that may have messages of a topic and channel, and are in
 // no depth. An empty name means all. It does not wait for the disk.
 func (b *Broker) Uncounted(topic, channel string) (all api.UncountedStores) {

@@ -236,9 +236,6 @@ func (in *Intents) holdsBacklog(t *queue.Topic, c *queue.Channel) bool {
 	if slices.ContainsFunc(t.Channels(), isSibling) {
 		return false
 	}
-	hasMessages := func(s api.Channel) bool { return s.Depth+s.InFlight+s.Deferred > 0 }
-	inventory := in.broker.Inventory(t.Name(), c.Name())
-	return len(inventory.Uncounted) > 0 || slices.ContainsFunc(inventory.Topics, func(s api.Topic) bool {
-		return slices.ContainsFunc(s.Channels, hasMessages)
-	})
+	_, inChannel := in.broker.MayHaveBacklog(t.Name(), c.Name())
+	return inChannel
 }

@@ -41,10 +41,7 @@ func (in *Intents) answerUsage(_ context.Context, name api.QueueName) (string, e
 	if _, c := in.findChannel(name.Topic, name.Channel); c != nil && c.LocalConsumers().Count > 0 {
 		return usageConsumers, nil
 	}
-	inventory := in.broker.Inventory(name.Topic, "")
-	isBehind := func(c api.Channel) bool { return c.Name == name.Channel && c.Depth+c.InFlight+c.Deferred > 0 }
-	hasBacklog := func(t api.Topic) bool { return t.Depth > 0 || slices.ContainsFunc(t.Channels, isBehind) }
-	if len(inventory.Uncounted) > 0 || slices.ContainsFunc(inventory.Topics, hasBacklog) {
+	if inTopic, inChannel := in.broker.MayHaveBacklog(name.Topic, name.Channel); inTopic || inChannel {
 		return usageBacklog, nil
 	}
 	return usageNone, nil

@@ -48,7 +48,7 @@ var verbs = map[string]verb{
 	"close":   {(*world).closeConsumer, "id=N how=politely|abruptly|by-operator"},
 
 	"create":    {(*world).create, queueArgs + "port=nsqd|lookupd scope=local" + overlapArg},
-	"delete":    {(*world).delete, queueArgs + "port=nsqd|lookupd scope=mesh|local" + overlapArg},
+	"delete":    {(*world).delete, queueArgs + "port=nsqd|lookupd scope=mesh|local|none" + overlapArg},
 	"pause":     {(*world).pause, queueArgs + overlapArg},
 	"unpause":   {(*world).pause, queueArgs + overlapArg},
 	"empty":     {(*world).empty, queueArgs + overlapArg},
@@ -223,11 +223,14 @@ func (w *world) create(s Step) {
 	}
 }
 
+// delete deletes a topic or channel. With scope=none the request names no scope, and the model expects it to stay on its
+// node. So a script may use that only while another node needs the queue.
 func (w *world) delete(s Step) {
+	scope := s.text("scope", "mesh")
 	call := func() model.Outcome {
-		return w.post(s.node(), s, about(s, "delete"), "scope", s.text("scope", "mesh")).outcome
+		return w.post(s.node(), s, about(s, "delete"), "scope", strings.TrimPrefix(scope, "none")).outcome
 	}
-	if s.text("scope", "") == "local" {
+	if scope != "mesh" {
 		elsewhere := w.storedElsewhere(s.node(), s.topic())
 		w.judged(func(m *model.Model) func(model.Outcome) {
 			return m.DeleteLocally(s.node(), s.topic(), s.channel(), elsewhere)
