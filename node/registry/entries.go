@@ -25,6 +25,7 @@ const (
 	kindDelete      = 'd' // d/topic[/channel]
 	kindPause       = 'p' // p/topic[/channel]
 	kindPolicy      = 'q' // q/pattern                settings for the topics that match; repeated by every node
+	kindEdit        = 'e' // e/pattern                what the owner's last change of that policy has built on
 	kindHome        = 'o' // o/topic                  where its home is; repeated by every node
 	kindDeclined    = 'z' // z/topic/channel          the owner has deleted it for itself alone, and takes no copy
 	kindDeparture   = 'f' // f                        a node was forgotten, and may return until this expires
@@ -102,7 +103,7 @@ func parseKey(k string) (subject, bool) {
 	case kindNsqd:
 		s.nsqd = first
 		return s, rest == "" && first != ""
-	case kindPolicy, kindHome:
+	case kindPolicy, kindEdit, kindHome:
 		s.pattern = first
 		return s, rest == "" && validPattern(first)
 	case kindTombstone:
@@ -188,7 +189,7 @@ type stamped struct {
 
 	stamp Stamp
 
-	// text is an encoded policy or home or, in an intent, the result of Intent.text.
+	// text is an encoded policy, edit or home or, in an intent, the result of Intent.text.
 	text string
 }
 

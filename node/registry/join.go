@@ -81,8 +81,8 @@ func (r *Registry) rewriteForJoin(k string, joined Stamp, founder bool) {
 	case s.kind == kindDelete && seeded.Sometimes(seeded.BringDeletes, 1): // as if it had counted further than the mesh
 		r.putStamped(k, stamped{stamp: Stamp{joined.Counter - 1, joined.Node}}, intentLife)
 	case isRegistration(s.kind) && seeded.Sometimes(seeded.KeepStamps, 1):
-	case founder && (s.kind == kindPause || s.kind == kindPolicy):
-	case s.kind == kindDelete, s.kind == kindPause:
+	case founder && (s.kind == kindPause || s.kind == kindPolicy || s.kind == kindEdit):
+	case s.kind == kindDelete, s.kind == kindPause, s.kind == kindEdit:
 		r.remove(k)
 	case s.kind == kindPolicy && v.text == "": // the removal of a policy
 		r.dropPolicy(s.pattern)

@@ -78,7 +78,7 @@ type savedEntry struct {
 
 	Shared bool `json:"shared,omitempty"`
 
-	// Policy is stamped.text: an encoded policy or home.
+	// Policy is stamped.text: an encoded policy, edit or home.
 	Policy string `json:"policy,omitempty"`
 
 	// Remaining is the time that the entry had left when it was saved, or 0 if it never expires.
@@ -302,7 +302,7 @@ func persistent(k string, e entry) bool {
 		return false
 	}
 	switch s.kind {
-	case kindTopic, kindChannel, kindDeclined, kindDeparture, kindRetirement, kindHome, kindJoined:
+	case kindTopic, kindChannel, kindDeclined, kindDeparture, kindRetirement, kindEdit, kindHome, kindJoined:
 		return true
 	case kindName:
 		return decodeStamped(e.value, "").flag // set if it is kept for a departed node, so nobody would register it again

@@ -35,7 +35,7 @@ func (pc *Changer) resolveHome(ctx context.Context, rules policy.Rules, c policy
 	}
 	if home := policy.ParseHome(requested); !home.IsZero() { // an id already, and not a node's name
 		isNamed := slices.Contains(rules.Homes(), home) || slices.Contains(pc.policies.Rules().Homes(), home)
-		if home.Replicas != replicas || !isNamed {
+		if home.Replicas != replicas || (!isNamed && why != repeating) {
 			return c, fmt.Errorf("%w: %s: this mesh has no home %s with replicas=%d; write home=auto, or the name of a node",
 				policy.ErrInvalid, c.Pattern, requested, replicas)
 		}

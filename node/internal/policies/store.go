@@ -10,6 +10,7 @@
 //	history_size.go         keeps replicated topics within retain-bytes
 //	change.go               checks, previews and stores a change
 //	lock.go                 lets one node at a time change a pattern
+//	undone.go               repeats a change that one from across a split has undone
 //	losses.go               counts the messages that it would drop
 //	fields.go               tries its fields on stored messages
 //	homes.go                what it means for homes
@@ -126,7 +127,8 @@ func (p *Store) Homed() bool { return p.now.Load().homed > 0 }
 
 // store commits the encoded policy of a pattern by Raft, or gossips it if there is no catalog group.
 // An empty text removes the policy. The caller must then apply the change, and persist the registry.
-func (p *Store) store(ctx context.Context, pattern, text string) error {
+// describe is that of Registry.EditPolicy.
+func (p *Store) store(ctx context.Context, pattern, text string, describe func(now uint64) string) error {
 	tooLong := fmt.Errorf("%w: %s is too long", policy.ErrInvalid, pattern)
 	if c := p.o.Catalog; c != nil && c.Active() {
 		cmd := p.o.Registry.PolicyProposal(pattern, text)
@@ -136,7 +138,7 @@ func (p *Store) store(ctx context.Context, pattern, text string) error {
 		if _, err := c.Apply(ctx, cmd); err != nil {
 			return err
 		}
-	} else if !p.o.Registry.SetPolicy(pattern, text) {
+	} else if !p.o.Registry.EditPolicy(pattern, text, describe) {
 		return tooLong
 	}
 	return nil
