@@ -56,10 +56,14 @@ func (r *Relay) AwaitFinishes(ctx context.Context, ids []message.ID, isGone func
 	upstreams := slices.Collect(maps.Values(r.upstreams))
 	r.mu.Unlock()
 	unconfirmed := map[message.ID]string{}
+	wanted := make(map[message.ID]bool, len(ids))
+	for _, id := range ids {
+		wanted[id] = true
+	}
 	for _, u := range upstreams {
-		left, confirmed := u.askToConfirm(ids)
+		left, confirmed := u.askToConfirm(wanted)
 		for len(left) > 0 && !isGone(u.node) && sleep.Until(ctx, confirmed) {
-			left, confirmed = u.askToConfirm(left)
+			left, confirmed = u.askToConfirm(wanted)
 		}
 		for _, id := range left {
 			unconfirmed[id] = u.node
@@ -70,12 +74,12 @@ func (r *Relay) AwaitFinishes(ctx context.Context, ids []message.ID, isGone func
 
 // askToConfirm returns those of some messages whose finishes the source node has yet to confirm. If there are any, it asks
 // the node to do so at once, and also returns a channel that is closed at its next confirmation.
-func (u *upstream) askToConfirm(ids []message.ID) (left []message.ID, confirmed <-chan struct{}) {
+func (u *upstream) askToConfirm(ids map[message.ID]bool) (left []message.ID, confirmed <-chan struct{}) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, f := range u.answers {
 		for _, a := range f.answers {
-			if a.Outcome == queue.Finished && slices.Contains(ids, a.ID) {
+			if a.Outcome == queue.Finished && ids[a.ID] {
 				left = append(left, a.ID)
 			}
 		}

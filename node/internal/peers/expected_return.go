@@ -41,6 +41,12 @@ func (p *Peers) ExpectedReturn(missing Missing) (best ExpectedReturn) {
 	return best
 }
 
+// HasStopped reports whether a member has said that it stops, unlike one that may only be cut off.
+func (p *Peers) HasStopped(id string) bool {
+	hasLeft := func(m gossip.Member) bool { return m.ID == id && m.Status == gossip.Left }
+	return p.mesh != nil && slices.ContainsFunc(p.mesh.Members(), hasLeft)
+}
+
 // isHealing reports whether a member that was declared dead at the given time may only be behind a network split: at
 // least half of the members seem dead, or another one has just come back.
 func isHealing(met []gossip.Member, died time.Time) bool {
