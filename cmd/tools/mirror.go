@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"maps"
 	"slices"
 	"strconv"
@@ -15,6 +16,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/node/client"
 	nodemessage "github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
@@ -56,9 +58,8 @@ A topic with dedupe or unique leaves out the copies whose ids it knows, unless
 they come from one of its mesh's dead-letter topics.
 
 With replace, an older version of a job that comes after a newer one is dropped,
-so run only one mirror. It reads that policy at an HTTP address of the
-destination, or else of the source. Without such an address, and on a topic with
-a key, add --max-in-flight=1 to keep the order. Cancels are not copied.
+so run only one mirror. On a topic with a key, add --max-in-flight=1 to keep the
+order. Cancels are not copied.
 `
 
 func Mirror() cli.Command {
@@ -143,6 +144,13 @@ func (t *mirrorTool) run(ctx context.Context, words []string, std cli.Stdio) err
 		return cli.WrongUsage("topic %s would be copied into itself: give another --destination-topic", t.destinationOf(t.source.topics[0]))
 	}
 	t.readPolicies(ctx)
+	if t.askNamedNodes(ctx, pools) {
+		go func() {
+			for sleep.For(ctx, askEvery) {
+				t.askNamedNodes(ctx, pools)
+			}
+		}()
+	}
 	t.warnOfOrder()
 	go func() {
 		for sleep.For(ctx, pollEvery) {
@@ -157,6 +165,10 @@ func (t *mirrorTool) run(ctx context.Context, words []string, std cli.Stdio) err
 
 // copyMessage publishes a message of a source topic, unless the filter refuses it or a newer version has replaced it.
 func (t *mirrorTool) copyMessage(pool *producerPool, topic string, m *nsq.Message) {
+	v := jobVersion{came: time.Now()}
+	if source := t.policies[topic].source.Load(); source != nil && !source.Replace.IsZero() {
+		v.orderedOn = m.NSQDAddress
+	}
 	body, pass := t.filter.apply(m.Body)
 	if !pass {
 		t.delivery.drop(m)
@@ -171,10 +183,11 @@ func (t *mirrorTool) copyMessage(pool *producerPool, topic string, m *nsq.Messag
 			return err
 		})
 	}
-	id, isValid := nodemessage.ParseID(m.ID[:])
+	var isValid bool
+	v.id, isValid = nodemessage.ParseID(m.ID[:])
 	if job := t.jobOf(topic, m.Body, body); job == "" || !isValid {
 		send()
-	} else if !t.versions.ifNewest(job, id, send) {
+	} else if !t.versions.ifNewest(job, v, send) {
 		t.delivery.drop(m)
 	}
 }
@@ -214,7 +227,7 @@ func (t *mirrorTool) readPolicies(ctx context.Context) {
 	var reading sync.WaitGroup
 	defer reading.Wait()
 	read := func(c *cluster.Cluster, topic string, into *atomic.Pointer[policy.Limits]) {
-		if c == nil || len(c.Named) > 0 { // a TCP port tells no policy
+		if c == nil || len(c.Named) > 0 { // it has no HTTP address
 			return
 		}
 		reading.Go(func() {
@@ -227,6 +240,40 @@ func (t *mirrorTool) readPolicies(ctx context.Context) {
 		read(t.source.mesh, topic, &policies.source)
 		read(t.destinationMesh, t.destinationOf(topic), &policies.destination)
 	}
+}
+
+// askEvery is longer than pollEvery, because each question takes a connection, which the node logs.
+const askEvery = time.Minute
+
+// askNamedNodes updates the policies of destinations that the user has named by TCP addresses. It reports whether any of
+// those nodes may tell them.
+func (t *mirrorTool) askNamedNodes(ctx context.Context, pools map[string]*producerPool) bool {
+	ctx, cancel := context.WithTimeout(ctx, policyTimeout)
+	defer cancel()
+	var mayTell atomic.Bool
+	var asking sync.WaitGroup
+	for topic, pool := range pools {
+		destination := t.destinationOf(topic)
+		asking.Go(func() {
+			answers := make([]policy.Policy, len(t.nsqds))
+			var nodes sync.WaitGroup
+			for i, node := range t.nsqds {
+				nodes.Go(func() {
+					settings, err := client.OrderSettings(ctx, pool.dialer, node, destination, t.opts)
+					if answers[i] = settings; !errors.Is(err, errors.ErrUnsupported) {
+						mayTell.Store(true)
+					}
+				})
+			}
+			nodes.Wait()
+			if i := slices.IndexFunc(answers, func(p policy.Policy) bool { return p != nil }); i >= 0 {
+				rules := policy.NewRules([]policy.Rule{{Pattern: destination, Policy: answers[i]}})
+				t.policies[topic].destination.Store(new(rules.For(destination)))
+			}
+		})
+	}
+	asking.Wait()
+	return mayTell.Load()
 }
 
 // warnOfOrder warns of each topic with a key, whose order concurrent copies may not keep.

@@ -74,7 +74,7 @@ func TestOlderVersionOfAJobIsNotCopiedAfterANewerOne(t *testing.T) {
 	want := func(job string, id nodemessage.ID, want bool) {
 		t.Helper()
 		sent := false
-		if isNewest := v.ifNewest(job, id, func() { sent = true }); sent != want || isNewest != want {
+		if isNewest := v.ifNewest(job, jobVersion{id: id}, func() { sent = true }); sent != want || isNewest != want {
 			t.Errorf("message %v of job %s: sent=%t and newest=%t, want %t", id, job, sent, isNewest, want)
 		}
 	}
@@ -84,12 +84,31 @@ func TestOlderVersionOfAJobIsNotCopiedAfterANewerOne(t *testing.T) {
 	want("a", ofSlowClock, true)
 	want("b", older, true)
 	for i := range 2 * rememberedJobs {
-		if v.ifNewest(strconv.Itoa(i), newer, func() {}); i == rememberedJobs {
+		if v.ifNewest(strconv.Itoa(i), jobVersion{id: newer}, func() {}); i == rememberedJobs {
 			want("a", older, false)
 		}
 	}
 	if n := len(v.recent) + len(v.earlier); n > 2*rememberedJobs {
 		t.Errorf("%d jobs are remembered", n)
+	}
+}
+
+func TestVersionFromAClockThatWasSetBackIsNewerIfItsSourceKeepsTheOrder(t *testing.T) {
+	now := time.Now()
+	later := now.Add(2 * handlerLag)
+	for name, c := range map[string]struct {
+		knownOn string
+		next    jobVersion
+		isOlder bool
+	}{
+		"later on the same connection": {"a", jobVersion{1, later, "a"}, false},
+		"overtaken by another handler": {"a", jobVersion{1, now.Add(handlerLag / 2), "a"}, true},
+		"on another connection":        {"a", jobVersion{1, later, "b"}, true},
+		"the source keeps no order":    {"", jobVersion{1, later, ""}, true},
+	} {
+		if got := c.next.isOlderThan(jobVersion{2, now, c.knownOn}); got != c.isOlder {
+			t.Errorf("%s: older is %t", name, got)
+		}
 	}
 }
 

@@ -1,8 +1,10 @@
 package tools
 
 import (
+	"cmp"
 	"hash/maphash"
 	"sync"
+	"time"
 
 	nodemessage "github.com/nsqmesh/nsqmesh/node/message"
 )
@@ -17,7 +19,29 @@ const (
 
 	// jobLocks is far above mirrorHandlers, so that different jobs rarely share a lock.
 	jobLocks = 4096
+
+	// handlerLag is more than the time by which the handlers of one connection's messages can overtake each other.
+	handlerLag = time.Second
 )
+
+// jobVersion describes a message that is a version of a job.
+type jobVersion struct {
+	id nodemessage.ID
+
+	// came is when its handler began.
+	came time.Time
+
+	// orderedOn is the address of its connection if the source has replace too, and so sends no version after
+	// a newer one. Otherwise it is empty.
+	orderedOn string
+}
+
+// isOlderThan reports whether v was published before a version that has come earlier. Ids tell that, unless their node has
+// restarted with its clock set back. So the order of arrival decides wherever that is certain.
+func (v jobVersion) isOlderThan(known jobVersion) bool {
+	cameInOrder := v.orderedOn != "" && v.orderedOn == known.orderedOn && v.came.Sub(known.came) > handlerLag
+	return v.id < known.id && !cameInOrder
+}
 
 // jobVersions knows the newest version of each job that a mirror has begun to copy.
 type jobVersions struct {
@@ -29,8 +53,8 @@ type jobVersions struct {
 	// mu guards the fields below.
 	mu sync.Mutex
 
-	// recent and earlier hold the id of each job's newest message. When recent is full, it replaces earlier.
-	recent, earlier map[jobOnNode]nodemessage.ID
+	// recent and earlier hold each job's newest version. When recent is full, it replaces earlier.
+	recent, earlier map[jobOnNode]jobVersion
 }
 
 // jobOnNode names the versions of a job that one node has stored. Those of different nodes have no certain order.
@@ -40,17 +64,17 @@ type jobOnNode struct {
 }
 
 func newJobVersions() *jobVersions {
-	return &jobVersions{seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}, recent: map[jobOnNode]nodemessage.ID{}}
+	return &jobVersions{seeds: [2]maphash.Seed{maphash.MakeSeed(), maphash.MakeSeed()}, recent: map[jobOnNode]jobVersion{}}
 }
 
-// ifNewest calls send unless a newer version of a job has come before the message id, and reports whether it has. No two
+// ifNewest calls send unless a newer version of a job has come before this one, and reports whether it has. No two
 // calls of send for one job overlap.
-func (v *jobVersions) ifNewest(job string, id nodemessage.ID, send func()) bool {
-	key := jobOnNode{[2]uint64{maphash.String(v.seeds[0], job), maphash.String(v.seeds[1], job)}, id.Node()}
+func (v *jobVersions) ifNewest(job string, version jobVersion, send func()) bool {
+	key := jobOnNode{[2]uint64{maphash.String(v.seeds[0], job), maphash.String(v.seeds[1], job)}, version.id.Node()}
 	copying := &v.copying[key.digest[0]%jobLocks]
 	copying.Lock()
 	defer copying.Unlock()
-	isNewest := v.record(key, id)
+	isNewest := v.record(key, version)
 	if isNewest {
 		send()
 	}
@@ -58,15 +82,15 @@ func (v *jobVersions) ifNewest(job string, id nodemessage.ID, send func()) bool 
 }
 
 // record notes a version of a job, and reports whether no newer one is known.
-func (v *jobVersions) record(key jobOnNode, id nodemessage.ID) bool {
+func (v *jobVersions) record(key jobOnNode, version jobVersion) bool {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if id < max(v.recent[key], v.earlier[key]) {
+	if version.isOlderThan(cmp.Or(v.recent[key], v.earlier[key])) {
 		return false
 	}
 	if len(v.recent) >= rememberedJobs {
-		v.recent, v.earlier = map[jobOnNode]nodemessage.ID{}, v.recent
+		v.recent, v.earlier = map[jobOnNode]jobVersion{}, v.recent
 	}
-	v.recent[key] = id
+	v.recent[key] = version
 	return true
 }

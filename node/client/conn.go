@@ -69,6 +69,9 @@ type serverInfo struct {
 
 	// Epochs is set if the server knows the command EPOCH; see failover.go.
 	Epochs bool `json:"epochs"`
+
+	// Fields is set if the server knows the command FIELDS.
+	Fields bool `json:"fields"`
 }
 
 // dial connects to a node and agrees with it on encryption, compression and everything else in config, within timeout. open may be nil,
@@ -156,7 +159,7 @@ func (c *conn) identify(opening []byte, sourceTopic string, config *nsq.Config) 
 		"heartbeat_interval": milliseconds(config.HeartbeatInterval), "sample_rate": config.SampleRate,
 		"output_buffer_size": config.OutputBufferSize, "output_buffer_timeout": milliseconds(config.OutputBufferTimeout),
 		"msg_timeout": milliseconds(config.MsgTimeout), "report_duplicates": true, "reads_after_error": true, "report_retries": true,
-		"cancel": true, "epochs": true, "process_id": processID,
+		"cancel": true, "epochs": true, "fields": true, "process_id": processID,
 		"topology_region": config.TopologyRegion, "topology_zone": config.TopologyZone,
 	}
 	if sourceTopic != "" {

@@ -45,7 +45,7 @@ func (c *conn) gatherCancel(topic string) error {
 		return readFailure(err, badBody, "CANCEL failed to read body")
 	}
 	one := cancellation{topic: topic, id: string(id)}
-	if err := c.mayCancel(topic); err != nil {
+	if err := c.checkPublisher("CANCEL", topic); err != nil {
 		return err
 	}
 	w := c.work
@@ -56,15 +56,16 @@ func (c *conn) gatherCancel(topic string) error {
 	return nil
 }
 
-func (c *conn) mayCancel(topic string) error {
+// checkPublisher refuses a command unless the client may publish to its topic.
+func (c *conn) checkPublisher(verb, topic string) error {
 	if c.server.o.Auth == nil {
 		return nil
 	}
-	p, err := c.principal("CANCEL")
+	p, err := c.principal(verb)
 	if err != nil {
 		return err
 	}
-	return c.check("CANCEL", p, access.Need{Rights: access.Publish, Topic: topic})
+	return c.check(verb, p, access.Need{Rights: access.Publish, Topic: topic})
 }
 
 // cancelGathered executes the gathered cancels at the same time, so that they share writes. It queues an answer for

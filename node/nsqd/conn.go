@@ -280,6 +280,10 @@ func (c *conn) handleCommand(line []byte) error {
 		if c.negotiated.epochs {
 			return c.setEpoch(first, second)
 		}
+	case "FIELDS":
+		if c.negotiated.fields {
+			return c.reportFields(string(first))
+		}
 	}
 	return fail(invalid, "invalid command %s", verb)
 }

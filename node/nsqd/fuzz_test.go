@@ -26,6 +26,7 @@ func FuzzCommands(f *testing.F) {
 		"MPUB t\n" + int32Bytes(5<<20) + int32Bytes(1<<20) + sized("a") + int32Bytes(1<<20),
 		"PUB t\n" + int32Bytes(1<<20) + "x",
 		"IDENTIFY\n" + sized(`{"feature_negotiation":true,"cancel":true}`) + strings.Repeat("CANCEL t\n"+sized("a \n"), 2) + "CANCEL\n",
+		"IDENTIFY\n" + sized(`{"feature_negotiation":true,"fields":true}`) + "FIELDS t\nFIELDS\n",
 		"IDENTIFY\n" + sized(`{"feature_negotiation":true,"epochs":true}`) + "EPOCH ab 1\nPUB t\n" + sized("x") + "EPOCH ab\n",
 		"AUTH\n" + sized("secret") + "\r\n \n",
 		strings.Repeat("NOP \r\n", 100) + strings.Repeat("x", 17000),

@@ -56,6 +56,9 @@ type identity struct {
 	// Cancel asks for the command CANCEL.
 	Cancel bool `json:"cancel"`
 
+	// Fields asks for the command FIELDS.
+	Fields bool `json:"fields"`
+
 	// ProcessID tells apart processes whose other names are equal.
 	ProcessID string `json:"process_id"`
 
@@ -90,6 +93,9 @@ type connSettings struct {
 
 	// epochs is set if the client may send EPOCH.
 	epochs bool
+
+	// fields is set if the client may send FIELDS.
+	fields bool
 
 	// stopsAtError is set if the client's library reads no answer behind an error.
 	stopsAtError bool
@@ -291,6 +297,9 @@ type features struct {
 
 	// Epochs grants the command EPOCH to a client that has asked for it.
 	Epochs bool `json:"epochs,omitempty"`
+
+	// Fields grants the command FIELDS to a client that has asked for it.
+	Fields bool `json:"fields,omitempty"`
 }
 
 const defaultDeflateLevel = 6
@@ -303,6 +312,7 @@ func (c *conn) negotiate(id *identity) error {
 	compressed := c.info.Deflate || c.info.Snappy
 	c.negotiated.cancels = id.Cancel && c.server.canceller != nil
 	c.negotiated.epochs = id.Epochs && c.server.fencer != nil
+	c.negotiated.fields = id.Fields
 	f := features{
 		MaxRdyCount:         o.MaxRdyCount,
 		Version:             o.Version,
@@ -322,6 +332,7 @@ func (c *conn) negotiate(id *identity) error {
 		RequeueVerdicts:     id.ReportRetries,
 		Cancel:              c.negotiated.cancels,
 		Epochs:              c.negotiated.epochs,
+		Fields:              id.Fields,
 		RequeueErrors:       id.ReportRetries,
 	}
 	if id.ReportLimits {

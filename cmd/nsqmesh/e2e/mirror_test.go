@@ -131,8 +131,19 @@ func TestMirrorBetweenTwoNodesCopiesEachMessageOnce(t *testing.T) {
 
 func TestMirrorKeepsTheNewestVersionOfEachJob(t *testing.T) {
 	t.Parallel()
+	t.Run("by HTTP", func(t *testing.T) {
+		n := startMesh(t, 1)[0]
+		wantNewestVersions(t, n, "--destination-address="+n.addr.HTTP)
+	})
+	t.Run("by TCP", func(t *testing.T) {
+		n := startMesh(t, 1)[0]
+		wantNewestVersions(t, n, "--destination-nsqd-tcp-address="+n.addr.TCP)
+	})
+}
+
+func wantNewestVersions(t *testing.T, n *process, destination string) {
+	t.Helper()
 	const jobs, versions = 50, 4
-	n := startMesh(t, 1)[0]
 	runTool(t, n, "", "policy", "change", "jobs", "replace=/id")
 	succeed(t, n, "channel", "create", "saved/m")
 	var lines []string
@@ -140,7 +151,7 @@ func TestMirrorKeepsTheNewestVersionOfEachJob(t *testing.T) {
 		lines = append(lines, fmt.Sprintf(`{"id":%d,"version":%d}`, 1+i/versions, 1+i%versions))
 	}
 	post(t, n.nsqd("/mpub?topic=saved"), strings.Join(lines, "\n"))
-	p := startTool(t, n, "mirror", "saved/m", "--destination-topic=jobs", "--destination-address="+n.addr.HTTP)
+	p := startTool(t, n, "mirror", "saved/m", "--destination-topic=jobs", destination)
 	testkit.Wait(t, "all copies", func() bool { c := n.topic("saved").channel("m"); return c.Depth+c.InFlight == 0 })
 	p.interrupt()
 	got := succeed(t, n, "message", "list", "jobs", "-n", "0", "--raw")

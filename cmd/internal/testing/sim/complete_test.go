@@ -16,7 +16,7 @@ import (
 // leftOut says why plans do not use a route, a command or a setting. A name that ends in * stands for all that begin so.
 var leftOut = map[string]string{
 	"it reads, and no promise depends on it": "GET /ping, GET /info, GET /health/live, GET /vitals, GET /metrics, GET /history*, GET /audit, GET /remembered, GET /disk, " +
-		"GET /mesh, GET /raft, GET /definition, POST /definition/compare, GET /message/peek, alert-depth, alert-behind",
+		"GET /mesh, GET /raft, GET /definition, POST /definition/compare, GET /message/peek, FIELDS, alert-depth, alert-behind",
 	"it only refuses names":                               "max-topics",
 	"only a restore sets it, as in the step backup":       "restoring",
 	"it is about the process, which all nodes share here": "GET /debug*, POST /debug*, PUT /debug*, GET /config/:opt, PUT /config/:opt",
