@@ -219,13 +219,16 @@ func (l *singleConn) Accept() (net.Conn, error) {
 }
 
 func TestEmptyThatWaitsForAnElectionEndsWithItsClient(t *testing.T) {
-	a := &Nsqd{}
-	a.Uncounted = func(topic, _ string) api.UncountedStores {
-		return api.UncountedStores{{Cause: api.StoreInElection, Topics: []string{topic}}}
-	}
 	for _, rest := range []string{"\r\n", "Content-Length: 2\r\n\r\n{}", "Transfer-Encoding: chunked\r\n\r\n2\r\n{}\r\n0\r\n\r\n"} {
 		for _, patience := range []time.Duration{electionWait / 2, 2 * electionWait} {
 			synctest.Test(t, func(t *testing.T) {
+				a, elected := &Nsqd{}, time.Now().Add(electionWait*3/4)
+				a.Uncounted = func(topic, _ string) api.UncountedStores {
+					if time.Now().After(elected) {
+						return nil
+					}
+					return api.UncountedStores{{Cause: api.StoreInElection, Topics: []string{topic}}}
+				}
 				emptied := make(chan bool, 1)
 				handler := func(_ http.ResponseWriter, req *http.Request) {
 					empty := a.afterElection(func(*http.Request, *params, admin.Action) (any, error) { return true, nil })

@@ -109,11 +109,14 @@ func TestEmptiesOfSingleNodesWaitForAnElection(t *testing.T) {
 			t.Errorf("the empty of a memory topic took %v", took)
 		}
 		for _, n := range nodes {
-			n.mustPost("/channel/empty?topic=orders&channel=c", "")
+			if status, text := n.call("POST", "/channel/empty?topic=orders&channel=c", ""); status != http.StatusOK {
+				if time.Since(began) < 3*time.Second { // after a split vote, an election can outlast the wait
+					t.Errorf("got %d %s", status, text)
+				}
+				return
+			}
 		}
-		if time.Since(began) < 3*time.Second { // after a split vote, an election can outlast the wait
-			wantDepthAtRest(t, nodes[0], 0)
-		}
+		wantDepthAtRest(t, nodes[0], 0)
 	})
 }
 
@@ -130,6 +133,9 @@ func TestEmptyWithoutAQuorumFailsOnlyForAReplicatedTopic(t *testing.T) {
 		if r := nodes[0].empty("plain"); r.Err() != nil {
 			t.Error(r.Err())
 		}
+		nodes[0].wantAnswer("/channel/empty?topic=orders&channel=c", http.StatusServiceUnavailable, "has no quorum")
+		nodes[0].mustPost("/channel/empty?topic=orders&channel=c&scope=local", "")
+		nodes[0].mustPost("/channel/empty?topic=plain&channel=c", "")
 	})
 }
 
