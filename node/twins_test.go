@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -120,5 +121,45 @@ func TestARestoreMayCreateTwins(t *testing.T) {
 		_, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "*", Set: policy.Policy{"restoring": "backup"}})
 		must(t, err)
 		must(t, errors.Join(n.CreateTopic(t.Context(), "t"), n.CreateTopic(t.Context(), "T")))
+	})
+}
+
+// foldingDisk stores each file under its name in lower case, so that twins really share theirs.
+type foldingDisk struct{ files.OS }
+
+func folded(path string) string {
+	return filepath.Join(filepath.Dir(path), strings.ToLower(filepath.Base(path)))
+}
+
+func (d foldingDisk) Open(path string, flags int) (files.Handle, error) {
+	return d.OS.Open(folded(path), flags)
+}
+func (d foldingDisk) Stat(path string) (files.Entry, error) { return d.OS.Stat(folded(path)) }
+func (d foldingDisk) Rename(from, to string) error          { return d.OS.Rename(folded(from), folded(to)) }
+func (d foldingDisk) Remove(path string) error              { return d.OS.Remove(folded(path)) }
+
+func TestTwinsInAJournalKeepTheirMessages(t *testing.T) {
+	dir, depths := t.TempDir(), map[string]int64{"t": 300, "T": 200} // more than a queue has in memory
+	must(t, os.WriteFile(filepath.Join(dir, "nsqd.dat"), []byte(`{"topics":[{"name":"t","channels":[{"name":"c"},{"name":"C"}]},`+
+		`{"name":"T","channels":[{"name":"c"},{"name":"C"}]}]}`), 0o600))
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodeOn(t, foldingDisk{}, 1, dir, nil)
+		n.ApplyRegistry()
+		for name, depth := range depths {
+			for range depth / 100 {
+				must(t, n.Publish(n.broker.FindTopic(name), slices.Repeat([]message.Message{{Body: name}}, 100)))
+			}
+		}
+		must(t, n.DeleteChannel(t.Context(), "t", "C"))
+	})
+	synctest.Test(t, func(t *testing.T) {
+		n := newNodeOn(t, foldingDisk{}, 1, dir, nil)
+		n.ApplyRegistry()
+		synctest.Wait()
+		for _, q := range [][2]string{{"t", "c"}, {"T", "c"}, {"T", "C"}} {
+			if got := n.broker.FindTopic(q[0]).FindChannel(q[1]).Depth(); got != depths[q[0]] {
+				t.Errorf("%v has %d messages", q, got)
+			}
+		}
 	})
 }
