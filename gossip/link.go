@@ -63,6 +63,9 @@ type link struct {
 	// lastRead is when data last arrived, in nanoseconds since created.
 	lastRead atomic.Int64
 
+	// resumed is when data arrived after the last break, in the same way.
+	resumed atomic.Int64
+
 	// used and users keep a link from being closed as idle. They say when the last call from either
 	// end finished, and how many are running.
 	used  atomic.Int64
@@ -107,6 +110,20 @@ func (l *link) use() (done func()) {
 }
 
 func (l *link) silentFor(d time.Duration) bool { return time.Since(l.lastReadAt()) >= d }
+
+// heardSince returns when the link's last break has ended, or zero during one.
+func (l *link) heardSince() time.Time {
+	if l.closed() || l.silentFor(l.node.shortestBreak()) {
+		return time.Time{}
+	}
+	return l.created.Add(time.Duration(l.resumed.Load()))
+}
+
+// shortestBreak is a silence that the pings of a working link never leave. By default it is just below the second for
+// which a create waits.
+func (n *node) shortestBreak() time.Duration {
+	return n.profile.beat*9/4 + time.Duration(n.pingDelay.Load())
+}
 
 func (l *link) unusedFor(d time.Duration) bool {
 	return l.users.Load() == 0 && time.Since(l.usedAt()) > d
@@ -198,7 +215,11 @@ func (l *link) next(w *bufio.Writer) []byte {
 func (l *link) Read(b []byte) (int, error) {
 	n, err := l.conn.Read(b)
 	if n > 0 {
-		l.lastRead.Store(int64(time.Since(l.created)))
+		now := time.Since(l.created)
+		if now-time.Duration(l.lastRead.Load()) >= l.node.shortestBreak() {
+			l.resumed.Store(int64(now)) // first, so that heardSince never overlooks the break
+		}
+		l.lastRead.Store(int64(now))
 		l.node.stats.linkIn.Add(uint64(n))
 	}
 	return n, err

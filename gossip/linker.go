@@ -109,7 +109,8 @@ func (k *linker) adaptTimeouts(links []*link, sinceBeat time.Duration) {
 		delay = max(commonDelay(links), sinceBeat-k.profile.beat*9/8) // a beat may be 1/8 late
 	}
 	k.delays.observe(delay, sinceBeat, &k.profile)
-	k.table.setSilence(k.profile.silence + k.pingPause() + k.delays.slack())
+	k.pingDelay.Store(int64(k.pingPause() + k.delays.slack()))
+	k.table.setSilence(k.profile.silence + time.Duration(k.pingDelay.Load()))
 }
 
 // maxSilence lets even the slowest profile replace a dropped link within 15 seconds.

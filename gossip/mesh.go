@@ -80,6 +80,9 @@ type node struct {
 	// delays tracks how late answers come, so that timeouts grow on a slow network or a busy CPU.
 	delays delayTracker
 
+	// pingDelay is how much later than usual a ping may come in a large or slow mesh, as of the last beat.
+	pingDelay atomic.Int64
+
 	stats counters
 
 	// advertise and linkAdvertise are the addresses that others dial for gossip and for links. Listen

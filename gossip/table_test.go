@@ -28,13 +28,13 @@ var otherMeta = meta{id: "other", name: "other", instance: 9}
 func newTableFixture(t *testing.T) *tableFixture {
 	s := &tableFixture{t: t}
 	s.table = newTable(2*time.Second, 0, func() { s.changes++ })
-	s.other = new(linker).newLink(nil, nil, meta{id: otherMeta.id, name: otherMeta.name, instance: otherMeta.instance}, true)
+	s.other = (&linker{node: new(node)}).newLink(nil, nil, meta{id: otherMeta.id, name: otherMeta.name, instance: otherMeta.instance}, true)
 	s.markLinked(otherMeta, netip.MustParseAddrPort("10.0.0.9:4155"), s.other)
 	return s
 }
 
 func (s *tableFixture) link(instance uint64) *link {
-	l := new(linker).newLink(nil, nil, meta{id: "id", name: "name", instance: instance}, true)
+	l := (&linker{node: new(node)}).newLink(nil, nil, meta{id: "id", name: "name", instance: instance}, true)
 	s.markLinked(processMeta(instance), memberAddr, l)
 	return l
 }
@@ -162,7 +162,7 @@ func TestStatusFollowsEvidence(t *testing.T) {
 			if m, _ := s.member("id"); !m.Linked {
 				s.t.Error("the link is gone")
 			}
-			lost := new(linker).newLink(nil, nil, meta{id: "id", instance: 1}, true)
+			lost := (&linker{node: new(node)}).newLink(nil, nil, meta{id: "id", instance: 1}, true)
 			lost.cancel()
 			s.markLinked(processMeta(1), memberAddr, lost)
 			if s.byID["id"].process(1).link == lost {

@@ -80,9 +80,17 @@ type Cursor struct {
 	// Topic.mu.
 	delivering sleep.Mutex
 
+	// backdatedTo is the argument of the last successful Backdate, if isBackdated is set. Only that method uses them.
+	isBackdated bool
+	backdatedTo int64
+
 	// Topic.mu guards this field and all below. next is the sequence number of the first unread
 	// message.
 	next uint64
+
+	// began is the first message of a cursor that this leader has created. It is 0 in others, and once
+	// the cursor was emptied or moved, so that Backdate brings no older messages.
+	began uint64
 
 	// received counts the messages that the topic has released to the cursor since OpenCursor.
 	received uint64
@@ -171,6 +179,7 @@ func (t *Topic) OpenCursor(channel string, created uint64, deliver func([]messag
 	if isNew = c == nil; isNew {
 		// If a damaged entry may have created this channel, it starts earlier, at the messages that were kept for it.
 		c = t.newCursor(channel, min(t.released+1, cmp.Or(t.lostCursorStart, noNumber)))
+		c.began = c.next
 	}
 	if isNew || (c.created == 0 && created != 0) {
 		c.created = created
@@ -201,6 +210,9 @@ func (c *Cursor) remove() {
 		c.ended = true
 		delete(c.topic.cursors, c.channel)
 		c.topic.propose(kindRemoveChannel, func(b []byte) []byte { return message.AppendText(b, c.channel) })
+		if c.topic.noteRemoved(c.channel); len(c.topic.removedAt) > mostRemoved {
+			c.topic.keepFrom(c.topic.released + 1)
+		}
 	}
 }
 
@@ -449,7 +461,7 @@ func (c *Cursor) DropAll() (int64, error) {
 	unlock := c.topic.lockToPropose()
 	n := c.depth() + int64(c.aside.count+c.parked.count)
 	c.next, c.front, c.redeliver, c.requeued, c.parked = c.topic.released+1, nil, pendingSet{}, requeued{}, pendingSet{}
-	c.lent, c.aside, c.running = loans{}, pendingSet{}, pendingSet{}
+	c.lent, c.aside, c.running, c.began = loans{}, pendingSet{}, pendingSet{}, 0
 	c.takeChanges()
 	c.propose(cursorRecord{whole: true, next: c.next, created: c.created})
 	unlock()
@@ -502,7 +514,7 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 	c.dropReturned(gone)
 	dropFrom(&c.running, to)
 	c.keepDeferred(to)
-	c.next, c.proposedNext = to, min(c.proposedNext, to)
+	c.next, c.proposedNext, c.began = to, min(c.proposedNext, to), 0
 	c.proposeChanges()
 	return again
 }

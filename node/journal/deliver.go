@@ -73,7 +73,7 @@ func (c *Cursor) Halt() {
 func (c *Cursor) Resume() {
 	c.halted.Store(false)
 	c.pullIfWanted()
-	go c.announce() // parked messages may have become due meanwhile
+	go c.Announce() // parked messages may have become due meanwhile
 }
 
 // pullIfWanted starts the goroutine that delivers, if the channel has demand and none is running.

@@ -37,6 +37,14 @@ type header struct {
 	// firstRetained is the sequence number at which that history begins. It counts only with retains.
 	firstRetained uint64
 
+	// keptFrom is the sequence number from which finished messages stay for late channels, or 0; see
+	// late_channels.go.
+	keptFrom uint64
+
+	// removedAt has the first message after each channel that was removed meanwhile. It is replaced, never
+	// changed, because copies of the header share it.
+	removedAt map[string]uint64
+
 	// created is the topic's creation stamp, which decides which deletes apply to it. 0 is unknown.
 	created uint64
 
@@ -67,10 +75,11 @@ func (h *header) apply(kind byte, r *reader, unread uint64) error {
 		if len(r.Rest) > 0 {
 			later = r.spans()
 		}
-		h.drop(through, later, h.oldestKept(unread))
+		h.drop(through, later, h.orKeptFrom(h.oldestKept(unread)))
 	case kindRetain:
 		h.retains, h.firstRetained = r.bool(), r.Uint()
 		h.readMetadata(r)
+		h.forgetRemoved()
 	default:
 		return fmt.Errorf("kind %q: %w", kind, errFormat)
 	}
@@ -120,6 +129,9 @@ func (h *header) oldestKept(unread uint64) uint64 {
 	return unread
 }
 
+// orKeptFrom returns a sequence number, or that of the first message which stays for late channels if that is lower.
+func (h *header) orKeptFrom(number uint64) uint64 { return min(number, cmp.Or(h.keptFrom, noNumber)) }
+
 // undropped returns the parts of [from, to) that were not dropped.
 func (h *header) undropped(from, to uint64) iter.Seq2[uint64, uint64] {
 	return func(yield func(from, to uint64) bool) {
@@ -165,10 +177,14 @@ const (
 	hasStage // the stage and the destination follow the flags
 )
 
+// flagBits is how many bits are for those flags. The number above them is keptFrom: release 1.2 ignores it there,
+// whereas it would misread a further field in a snapshot.
+const flagBits = 8
+
 // appendMetadata appends the topic's creation stamp and recorded retention and, for a log that is
 // part of a move between journals, its stage and destination.
 func (h *header) appendMetadata(b []byte) []byte {
-	var flags uint64
+	flags := h.keptFrom << flagBits
 	if h.recorded.FromFile {
 		flags |= retentionFromFile
 	}
@@ -189,6 +205,7 @@ func (h *header) readMetadata(r *reader) {
 		h.recorded = Retention{Age: time.Duration(r.Uint()), Bytes: int64(r.Uint()), Version: r.Uint()}
 		flags := r.Uint()
 		h.recorded.FromFile, h.recorded.Shared = flags&retentionFromFile != 0, flags&retentionShared != 0
+		h.keptFrom = flags >> flagBits
 		h.stage, h.destination = AtRest, ""
 		if flags&hasStage != 0 {
 			h.stage, h.destination = Stage(r.Uint()), r.string()

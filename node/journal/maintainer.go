@@ -291,7 +291,7 @@ func (k *maintainer) sweep() fileUsage {
 	for _, t := range k.state.topics {
 		tables = append(tables, t.runTable)
 		if !t.swept {
-			t.swept, t.sweptBefore = true, t.firstNeeded()
+			t.swept, t.sweptBefore = true, t.orKeptFrom(t.firstNeeded())
 			changed = append(changed, t.clone())
 		}
 	}

@@ -107,16 +107,16 @@ func (c *Cursor) setDueTimer() {
 		c.setDueTimer()
 		c.topic.mu.Unlock()
 		if anyDue {
-			c.announce()
+			c.Announce()
 		}
 	})
 }
 
-// announce tells the channel that messages await redelivery. A channel that takes the cursor for empty would not ask.
-func (c *Cursor) announce() {
+// Announce tells the channel that messages await a delivery. A channel that takes the cursor for empty would not ask.
+func (c *Cursor) Announce() {
 	c.delivering.Lock()
 	c.topic.mu.Lock()
-	deliver, anyWaiting := c.deliver, c.redeliver.count+len(c.front)+c.requeued.count > 0
+	deliver, anyWaiting := c.deliver, c.depth() > 0
 	c.topic.mu.Unlock()
 	if anyWaiting && deliver != nil && !c.halted.Load() {
 		deliver(nil) // an empty batch says that the depth has changed

@@ -82,25 +82,35 @@ type expiry struct {
 	due int64
 }
 
+// scan is the expiry of a whole journal, with the topics that keep messages for late channels.
+type scan struct {
+	expiry
+	keeping []*Topic
+}
+
 const (
 	dueNow   = math.MinInt64
 	dueNever = math.MaxInt64
 )
 
 // expire removes retained messages whose retention has ended, or earlier if the disk is nearly full. It reports whether
-// any topic retains messages.
+// any topic retains or keeps messages.
 func (j *Journal) expire() (again bool) {
 	if j.expiryOutdated.Swap(false) || j.o.Clock.Now() >= j.expiry.due {
-		j.expiry = expiry{due: dueNever}
+		j.expiry = scan{expiry: expiry{due: dueNever}}
 		for _, t := range j.allTopics() {
 			e := t.expire()
-			j.expiry = expiry{j.expiry.retains || e.retains, min(j.expiry.due, e.due)}
+			j.expiry.expiry = expiry{j.expiry.retains || e.retains, min(j.expiry.due, e.due)}
+			if _, keeps := t.Keeping(); keeps {
+				j.expiry.keeping = append(j.expiry.keeping, t)
+			}
 		}
 	}
+	j.limitKept(j.expiry.keeping)
 	if j.expiry.retains {
 		j.endShortage()
 	}
-	return j.expiry.retains
+	return j.expiry.retains || len(j.expiry.keeping) > 0
 }
 
 // expire removes the topic's retained messages whose retention has ended.

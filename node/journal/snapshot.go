@@ -17,7 +17,8 @@ import (
 // A snapshot holds a state with the positions of its messages, and no bodies. It is a sequence of blocks, each with its length before it:
 //
 //	the format, the index, the names of all files, the number of topics
-//	for each topic: its name, header, runs and cursors, and the name and running messages of each cursor that has some
+//	for each topic: its name, header, runs and cursors, the name and running messages of each cursor that has some,
+//	    and the channels that were removed while it keeps messages for late ones
 //	    the blocks of its deferred messages, and those of each cursor's unfinished ones
 //
 // New fields may follow those of the first two kinds of block.
@@ -98,10 +99,10 @@ func (t *topicState) append(b []byte, files []string) (_ []byte, sets []*pending
 		b = appendUints(message.AppendText(b, channel), c.next, c.created, uint64(len(c.unfinished.blocks)))
 		sets = append(sets, &c.unfinished)
 	}
-	return t.appendRunning(b), sets
+	return t.appendRemoved(t.appendRunning(b)), sets
 }
 
-// appendRunning encodes the running messages of all cursors, or nothing if there are none.
+// appendRunning encodes the running messages of all cursors, or nothing if there are none and nothing follows.
 func (t *topicState) appendRunning(b []byte) []byte {
 	var channels []string
 	for channel, c := range t.cursors {
@@ -109,7 +110,7 @@ func (t *topicState) appendRunning(b []byte) []byte {
 			channels = append(channels, channel)
 		}
 	}
-	if len(channels) == 0 {
+	if len(channels) == 0 && len(t.removedAt) == 0 {
 		return b
 	}
 	b = appendUints(b, uint64(len(channels)))
@@ -210,7 +211,8 @@ func (s *state) readTopic(in io.Reader, files []string) error {
 	if err != nil {
 		return err
 	}
-	if t.readRunning(r); r.Bad {
+	t.readRunning(r)
+	if t.readRemoved(r); r.Bad {
 		return errMalformed
 	}
 	return nil

@@ -13,6 +13,9 @@ type Space interface {
 	// Free returns the bytes that can be written, those of the reserve included.
 	Free() int64
 
+	// AboveReserve returns the free bytes beyond the reserve. It is negative if that is in use.
+	AboveReserve() int64
+
 	// Admit returns ErrFull if a topic must not grow. bytes are those that would then wait to be
 	// written, or 0 for a forecast.
 	Admit(topic string, bytes int64) error
@@ -55,6 +58,13 @@ func (s soleUser) Expendable() func(string) bool { return func(string) bool { re
 
 // Shed calls remove at once, because no other journal can be making room on the disk.
 func (s soleUser) Shed(remove func() map[string]int64) { remove() }
+
+func (s soleUser) AboveReserve() int64 {
+	if !s.HasRoom() {
+		return 0
+	}
+	return s.Free()
+}
 
 func (s soleUser) Wrote(int64) {}
 func (s soleUser) Holds(int64) {}

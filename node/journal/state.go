@@ -121,7 +121,9 @@ func (s *state) apply(index uint64, entry []byte, how applyContext) error {
 		case kindCursor:
 			return t.applyCursor(r, how)
 		case kindRemoveChannel:
-			delete(t.cursors, r.string())
+			channel := r.string()
+			delete(t.cursors, channel)
+			t.noteRemoved(channel)
 		default:
 			return t.apply(r.kind, &r.reader, t.firstUnread())
 		}
@@ -322,9 +324,11 @@ func (t *topicState) need() *neededSet {
 	return n
 }
 
-// needOnDisk is like need, and takes the running messages for unfinished, because the next leader reads their keys.
+// needOnDisk is like need, and has the messages that are kept for late channels too. It takes the running messages for
+// unfinished, because the next leader reads their keys.
 func (t *topicState) needOnDisk() *neededSet {
 	n := t.need()
+	n.from = t.orKeptFrom(n.from)
 	for _, c := range t.cursors {
 		n.delivered.addAll(c.running)
 	}

@@ -36,6 +36,9 @@ type Topic struct {
 	// short delays.
 	revocable atomic.Bool
 
+	// keepRule is the argument of KeepBy, or nil.
+	keepRule atomic.Pointer[KeepRule]
+
 	// rewinds counts how often a cursor has moved back, which makes finished messages unfinished
 	// again.
 	rewinds atomic.Uint64
@@ -80,6 +83,9 @@ type Topic struct {
 	// transferred is the sequence number before which another journal has taken over the history. It
 	// is not stored.
 	transferred uint64
+
+	// publishesInDoubt counts the publishes of this leader for which the node may have lacked a channel.
+	publishesInDoubt uint64
 }
 
 // Publish stores a batch, completely or not at all, and returns when it is as durable as Options.Lazy allows. The messages must already
@@ -131,6 +137,7 @@ func (t *Topic) start(p published, moves []move) (Write, error) {
 	if err != nil {
 		return Write{}, err
 	}
+	t.keepIfInDoubt()
 	return t.journal.join(func(e *entry) {
 		t.lastWrite = e.done
 		e.batches, e.bytes = append(e.batches, p), e.bytes+size
@@ -511,7 +518,7 @@ func (t *Topic) remove() {
 		c.ended = true
 	}
 	clear(t.cursors)
-	t.released, t.removed, t.retains = t.last, true, false
+	t.released, t.removed, t.retains, t.keptFrom = t.last, true, false, 0
 	t.dropped = spanSet{}
 }
 

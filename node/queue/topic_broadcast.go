@@ -57,6 +57,9 @@ func (t *Topic) receivers(r *route) []*Channel {
 // ordinary channels of any topic, so none is a broadcast.
 func (b *Broker) SetIsolated(on bool) { b.options.isolated.Store(on) }
 
+// IsIsolated returns the argument of the last SetIsolated.
+func (b *Broker) IsIsolated() bool { return b.options.isolated.Load() }
+
 // asCopiesOfWaiting returns a batch that waits in its topic as an observer gets it.
 func asCopiesOfWaiting(batch []message.Message) []message.Message {
 	batch = slices.Clone(batch)

@@ -84,6 +84,28 @@ func (s topicState) isLeftOver(channel string) bool {
 	return true
 }
 
+// IsSharedElsewhere reports whether a channel has had a consumer on another node that takes the messages of all nodes.
+func (r *Registry) IsSharedElsewhere(topic, channel string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	s := r.index.state(topic)
+	for stmt := range s.listing(s.name(channel)) {
+		if stmt.shared && stmt.from.doc != r.own {
+			return true
+		}
+	}
+	return false
+}
+
+// WouldCopy reports whether a node lacks a channel, and has not deleted it for itself. One that has done so gets it back
+// with its next message.
+func (r *Registry) WouldCopy(owner, topic, channel string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	d := r.docs.all[owner]
+	return d == nil || (r.index.state(topic).lacks(d, channel) && !d.has(key(kindDeclined, topic, channel)))
+}
+
 // shared reports whether a channel has had a consumer, on any node, that takes the messages of all nodes.
 func (s topicState) shared(channel string) bool {
 	for stmt := range s.listing(s.name(channel)) {
@@ -142,6 +164,7 @@ func (r *Registry) RenewCreate(topic, channel string) {
 		create.Stamp = later(create.Stamp, stmt.stamp)
 	}
 	create.Stamp = Stamp{create.Stamp.Counter + 1, r.own.owner}
+	create.At = r.dateChannel(topic, channel)
 	r.observeStamp(create.Stamp)
 	r.putStamped(create.key(), create.value(), noExpiry)
 }

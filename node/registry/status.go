@@ -104,6 +104,22 @@ func (r *Registry) remembered() (list []DocumentStatus) {
 	return list
 }
 
+// KnowsPermanentNode reports whether the mesh has another node that is no sidecar, even one that has stopped empty.
+func (r *Registry) KnowsPermanentNode() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	runs, ok := r.members.(lastRuns)
+	if !ok {
+		return false
+	}
+	for id := range r.members.Names() {
+		if !runs.IsSidecar(id) {
+			return true
+		}
+	}
+	return false
+}
+
 // HasDocument reports whether a node's document has arrived.
 func (r *Registry) HasDocument(owner string) bool {
 	r.mu.Lock()

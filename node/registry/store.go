@@ -78,7 +78,7 @@ type savedEntry struct {
 
 	Shared bool `json:"shared,omitempty"`
 
-	// Policy is stamped.text: an encoded policy, edit or home.
+	// Policy is stamped.text: an encoded policy, edit, home or time.
 	Policy string `json:"policy,omitempty"`
 
 	// Remaining is the time that the entry had left when it was saved, or 0 if it never expires.
@@ -284,13 +284,13 @@ func (r *Registry) scheduleCopy(now instant) {
 }
 
 // add adds an entry to the state to save. Created holds only the timestamps of topics and channels, so a channel with
-// the Shared flag also goes into Entries, as all other kinds do.
+// the Shared flag or a creation time also goes into Entries, as all other kinds do.
 func (s *savedState) add(e savedEntry) {
 	registration := isRegistration(e.Key[0])
 	if registration {
 		s.Created[e.Key] = e.Stamp
 	}
-	if !registration || e.Shared {
+	if !registration || e.Shared || e.Policy != "" {
 		s.Entries = append(s.Entries, e)
 	}
 }

@@ -44,6 +44,11 @@ func (m *fakeMesh) Node() string                { return thisNode }
 func (m *fakeMesh) JoinedAt() uint64            { return 0 }
 func (m *fakeMesh) PolicyVersion(string) uint64 { return m.version }
 
+func (m *fakeMesh) MayLackChannels() bool                     { return false }
+func (m *fakeMesh) MostKeptBytes() int64                      { return 0 }
+func (m *fakeMesh) NoteKeeping()                              {}
+func (m *fakeMesh) CreationTime(string, string) (int64, bool) { return 0, false }
+
 func (m *fakeMesh) Created(_, channel string) uint64 { return cmp.Or(m.copies[channel], m.created) }
 
 func (m *fakeMesh) Deleted(topic, channel string, created uint64) bool {

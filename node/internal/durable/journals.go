@@ -18,6 +18,7 @@
 //	dedupe.go     the window of recent ids
 //	replace.go    replaces, reschedules and cancels jobs
 //	ticks.go      how far a schedule has come
+//	late_channels.go  keeps messages for a channel that has yet to reach this node
 //	retain.go     how long finished messages stay
 //	history.go    reads them
 //	replay.go     moves a channel back to them
@@ -77,6 +78,14 @@ type Mesh interface {
 
 	// PolicyVersion returns a number that rises with each change of the mesh's policies for a topic.
 	PolicyVersion(topic string) uint64
+
+	journal.KeepRule
+
+	// NoteKeeping says that a log keeps messages for late channels.
+	NoteKeeping()
+
+	// CreationTime returns when a channel was created in the mesh, by this node's clock. 0 is before all messages.
+	CreationTime(topic, channel string) (unixNano int64, isKnown bool)
 }
 
 // Journals holds the journals of a broker. A node without durable topics has none.

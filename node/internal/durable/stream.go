@@ -88,6 +88,7 @@ func (s *stream) connect(channels ...*queue.Channel) (anyNew bool, err error) {
 		cursors[i] = cur
 		anyNew = anyNew || cur.isNew
 		if cur.isNew {
+			_, _ = cur.backdate() // Topic.Backdate tries again after a failure
 			if err := cur.seekToStart(); err != nil {
 				return true, err
 			}

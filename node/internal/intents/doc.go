@@ -7,6 +7,8 @@
 //	late.go                           saves the messages that are newer than a late delete
 //	start.go                          gets back the changes that this node had not saved
 //	channels.go, missing.go           create the queues that other nodes have
+//	share.go                          makes a subscription wait until the other nodes have its channel
+//	late_channels.go                  keeps messages for the channels of which this node cannot know
 //	provisional.go                    settles the channels that a restarted node has made from its cache
 //	replicated.go                     takes a new channel to the nodes with its replicas
 //	transfers.go                      orders deletes and the messages that travel between nodes

@@ -10,6 +10,7 @@
 //	cover.go            says whether the answers cover every journal of a topic
 //	expected_return.go  says whether missing members are worth asking again
 //	silence.go          remembers who gave no answer, so that the next question need not wait
+//	touch.go            says since when all permanent members have been in touch
 //	version.go          the version of the protocol that all members speak
 //	catalog.go          the interface to the optional raft catalog
 //

@@ -39,6 +39,9 @@ func (p *Peers) LacksDurableDefault(id string) bool {
 // AllKeepLongDelays reports whether every member keeps a delay beyond --max-req-timeout on a topic without a policy.
 func (p *Peers) AllKeepLongDelays() bool { return p.Protocol() >= durableDefaultProtocol }
 
+// AllKnowCreationTimes reports whether every member dates its channels, and keeps messages for late ones in its replicas.
+func (p *Peers) AllKnowCreationTimes() bool { return p.Protocol() >= durableDefaultProtocol }
+
 // SafetyOn returns the safety that a topic with this node's limits l has on a member. To ask more of a
 // member would make it decline the topic's messages.
 func (p *Peers) SafetyOn(id string, l policy.Limits) policy.Safety {

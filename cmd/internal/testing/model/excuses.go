@@ -34,7 +34,7 @@ var excuses = []*excuse{
 	{"its node lacked the channel", published, loss.lackedChannel,
 		"guarantees.md", "the message is in every channel of its topic on the node that took it"},
 	{"a restart made the mesh forget a subscription", published, loss.missedSubscription,
-		"guarantees.md", "That node learns of the channel only when one of the consumers' nodes is back."},
+		"appendix/memory-topics.md", "That node learns of the channel only when one of the consumers' nodes is back."},
 
 	{"it was in memory at a crash", crashed, loss.wasInMemory,
 		"guarantees.md", "| all survive | messages in memory are lost | messages not yet synced to disk are lost too |"},
@@ -111,7 +111,7 @@ func (l loss) lackedChannel() bool {
 
 func (l loss) missedSubscription() bool {
 	c := l.msg.topic.channels[l.owedTo]
-	return c != nil && c.subscriptionMayBeUnknown && !c.usedOn[l.msg.node]
+	return l.msg.survives == Stop && c != nil && c.subscriptionMayBeUnknown && !c.usedOn[l.msg.node]
 }
 
 func (l loss) wasInMemory() bool {

@@ -15,7 +15,7 @@ var lossesByExcuse = map[string]string{
 	"its topic was a broadcast":                   "mesh; consume channel=peek#ephemeral answer=ignore; publish; close",
 	"it was too close to a missed delete":         "mesh nodes=2; create; clock node=2 ahead=30s; wait; cut; delete node=2; publish; heal",
 	"its node lacked the channel":                 "mesh nodes=2; create channel=audit; create scope=local; publish node=2",
-	"a restart made the mesh forget a subscription": "mesh nodes=3; create channel=audit; probe; stop node=1; consume node=3; wait for=6s; " +
+	"a restart made the mesh forget a subscription": "mesh nodes=3 durability=memory; create channel=audit; probe; stop node=1; consume node=3; wait for=6s; " +
 		"close; stop node=3; stop node=2; start node=2; start node=1; wait for=7s; publish node=1",
 
 	"it was in memory at a crash":      "mesh durability=memory; create; wait; publish; stop how=kill",
