@@ -24,8 +24,6 @@ RUNS ?= 20
 WORKLOADS ?= 5000
 TESTS ?= .
 BUSY ?= $(CORES)
-# The releases whose Go clients make upgrade builds: all, or the oldest and the last (ends).
-CLIENTS ?= all
 SIMULATIONS := TestSimChaos|TestSimPartition|TestSimOneWayLoss|TestSimEveryChange|TestSimANodeThatIsCutOff
 
 # The tests of a package may take this long. It is for machines that do much else: what hangs ends by itself within a minute.
@@ -106,11 +104,11 @@ test: ## run the quick tests, and take three real nodes through a kill (some min
 MESSAGING := ./httpapi/follow ./node/client/... ./node/internal/transfer ./node/journal ./node/nsqd ./node/queue ./node/relay
 
 # Two parts run at a time, because tests with real nodes often wait, and the longest begins first. A part that fails stops no other.
-# The nightly workflow builds the other platforms and all released clients, and runs the fuzzers on new inputs.
+# The nightly workflow builds the other platforms, and runs the fuzzers on new inputs.
 .PHONY: check
 check: needs build ## run the linter and all tests that make test leaves out
 	@$(MAKE) --no-print-directory --keep-going -j2 --output-sync sim-fixed lint processes controls long server upgrade clients browser race conformance \
-		RACE_PKG='$(MESSAGING)' CLIENTS=ends
+		RACE_PKG='$(MESSAGING)'
 
 .PHONY: fmt
 fmt: ## format the code
@@ -190,10 +188,10 @@ clients: build releases ## lint the packages for Python and Node.js, install the
 
 .PHONY: releases
 releases:
-	.ci/build-releases bin/releases $(CLIENTS)
+	.ci/build-releases bin/releases
 
 .PHONY: upgrade
-upgrade: build releases ## upgrade a mesh of the last release and roll it back, and run released clients and commands against today's nodes; needs the git history
+upgrade: build releases ## upgrade a mesh of the last release and roll it back, and run its commands against today's nodes; needs the git history
 	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE) -run '^TestRelease' -releases=$(CURDIR)/bin/releases -current=$(CURDIR)/$(BIN)
 
 .PHONY: conformance

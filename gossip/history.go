@@ -100,7 +100,7 @@ func (k *linker) checkFirstJoin(peer handshakeResult) error {
 	}
 	err := k.history().CheckJoin()
 	fits := !peer.isNewcomer() && k.cfg.Fits(peer.policies)
-	if err == nil && !fits && (keptOut || !k.foundsMeshWith(peer)) {
+	if err == nil && !fits && (keptOut || !k.foundsMesh(peer)) {
 		err = k.cfg.Imposes()
 	}
 	if err == nil {
@@ -111,9 +111,9 @@ func (k *linker) checkFirstJoin(peer handshakeResult) error {
 	return err
 }
 
-// foundsMeshWith reports whether the peer's mesh is still forming, so that this node may bring its policies and its
+// foundsMesh reports whether the peer's mesh is still forming, so that this node may bring its policies and its
 // catalog group: that mesh has no topic yet, or both nodes started together and this one has got them since.
-func (k *linker) foundsMeshWith(peer handshakeResult) bool {
+func (k *linker) foundsMesh(peer handshakeResult) bool {
 	startedTogether := !k.arrival.ranAlone && peer.uptime < peer.ours.uptime+uint64(finalAfter.Milliseconds())
 	return !peer.mesh.final && (peer.unused || startedTogether)
 }

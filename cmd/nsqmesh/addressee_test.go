@@ -38,7 +38,7 @@ func TestCallForOneNodeIsNotCarriedOutByAnother(t *testing.T) {
 			o.await(1, cause, "node", "drain", "node2", "--grace=0s", "--stay")
 			o.await(1, "node1 is not draining", "node", "drain", "node1", "--cancel")
 			o.await(1, "node2.*"+cause, "topic", "empty", "orders")
-			o.await(0, `^(there ..\n){4}$`, "peek", "orders", "--raw")
+			o.await(0, `^(there ..\n){4}$`, "message", "list", "orders", "--raw")
 			o.await(0, "paused", "topic", "pause", "orders")
 			o.await(0, `"uncounted":\["node2"\]`, "topic", "delete", "orders", "-o", "json")
 			o.await(1, cause, "mesh", "--check")

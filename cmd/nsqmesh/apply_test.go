@@ -211,13 +211,13 @@ func TestApplyLosesNoMessageOnTheWay(t *testing.T) {
 	o.await(3, `\nwarning: aside: 3 messages older than message-ttl[^\n]*\nwould`, "apply", tempFile(t, file), "--preview")
 	o.applies(file, 0, "made 8 changes")
 	for topic := range topics {
-		o.await(0, `(?s)\bx +10 .*\by +10 `, "channels", topic)
+		o.await(0, `(?s)\bx +10 .*\by +10 `, "channel", "list", topic)
 	}
 }
 
 func TestATeamAppliesOnlyItsOwnTopics(t *testing.T) {
 	users := filepath.Join(t.TempDir(), "users")
-	_, token, errOut := nsqmesh("user", "add", "team", "--token", "--manage=orders*", "--consume=logs", "--file="+users)
+	_, token, errOut := nsqmesh("user", "create", "team", "--token", "--manage=orders*", "--consume=logs", "--file="+users)
 	if token == "" {
 		t.Fatal(errOut)
 	}

@@ -143,7 +143,7 @@ func (o operator) kill(node int, topic string, n int) {
 	o.Helper()
 	stop := o.consume(node, topic, "billing", func(m *nsq.Message) { m.RequeueWithoutBackoff(0) })
 	o.publish(node, topic, "order", n)
-	o.await(0, fmt.Sprintf("^%d dead letters would be", n), "dead-letters", "send-back", topic, "--all", "--preview")
+	o.await(0, fmt.Sprintf("^%d dead letters would be", n), "dead-letter", "send-back", topic, "--all", "--preview")
 	stop()
 }
 
@@ -157,28 +157,28 @@ func TestMessagesAreFoundWhereverTheyAre(t *testing.T) {
 			o := operator{t, mesh.nodes, mesh.dirs}
 			o.setPolicy(topic, settings)
 			o.publish(1, topic, "early", 12)
-			o.await(0, `^\S+  `+topic+`.*\nwaiting in the topic on node.\n    early 11\n\n$`, "find", topic, "early 11")
+			o.await(0, `^\S+  `+topic+`.*\nwaiting in the topic on node.\n    early 11\n\n$`, "message", "find", topic, "early 11")
 
 			o.postToAll("/topic/create?topic=" + topic)
 			o.postToAll("/channel/create?channel=billing&topic=" + topic)
 			o.postToAll("/channel/create?channel=mail&topic=" + topic)
 			o.publish(1, topic, "both", 12)
 			o.post(1, "/pub?defer=600000&topic="+topic, "later")
-			o.await(0, `^\S+ .*\nwaiting in billing on node.\nwaiting in mail on node.\n    both 11\n\n$`, "find", topic, "BOTH 11", "--ignore-case")
-			o.await(0, `^\S+ .*\ndeferred in mail on node., due in \d+ min, at [\d-]{10} [\d:]{8}\n    later\n\n$`, "peek", topic, "mail", "--state=deferred")
+			o.await(0, `^\S+ .*\nwaiting in billing on node.\nwaiting in mail on node.\n    both 11\n\n$`, "message", "find", topic, "BOTH 11", "--ignore-case")
+			o.await(0, `^\S+ .*\ndeferred in mail on node., due in \d+ min, at [\d-]{10} [\d:]{8}\n    later\n\n$`, "message", "list", topic, "mail", "--state=deferred")
 			o.consume(1, topic, "billing", func(*nsq.Message) {})
-			o.await(0, `^(\S+ .*\nin flight in billing on node. to .*, times out in .*\n.*\n\n)+$`, "peek", topic, "--state=in_flight")
-			o.await(0, `(?m)^`+topic+` +billing +node2 `, "consumers", topic, "billing")
+			o.await(0, `^(\S+ .*\nin flight in billing on node. to .*, times out in .*\n.*\n\n)+$`, "message", "list", topic, "--state=in_flight")
+			o.await(0, `(?m)^`+topic+` +billing +node2 `, "consumer", "list", topic, "billing")
 
 			o.postToAll("/topic/pause?topic=" + topic)
 			o.publish(2, topic, "paused", 12)
-			all := o.found("peek", topic, "-n=0")
+			all := o.found("message", "list", topic, "-n=0")
 			if len(all) != 37 {
 				t.Fatalf("got %d messages, want 37: %+v", len(all), all)
 			}
 			var paged []string
 			for next := ""; len(paged) <= len(all); {
-				_, out, errOut := o.try("peek", topic, "--raw", "-n=8", "--next="+next)
+				_, out, errOut := o.try("message", "list", topic, "--raw", "-n=8", "--next="+next)
 				paged = append(paged, strings.Split(strings.TrimSpace(out), "\n")...)
 				if _, next, _ = strings.Cut(strings.TrimSpace(errOut), "--next="); next == "" {
 					break
@@ -188,13 +188,13 @@ func TestMessagesAreFoundWhereverTheyAre(t *testing.T) {
 				t.Errorf("the pages have %q", paged)
 			}
 			last := all[len(all)-1]
-			if got := o.run("find", "*", "--raw", "--id="+last.ID); got != *last.Body {
+			if got := o.run("message", "find", "*", "--raw", "--id="+last.ID); got != *last.Body {
 				t.Errorf("message %s is %q, want %q", last.ID, got, *last.Body)
 			}
-			if got := o.found("find", topic, "--from="+last.Timestamp.Format(time.RFC3339Nano)); len(got) != 12 {
+			if got := o.found("message", "find", topic, "--from="+last.Timestamp.Format(time.RFC3339Nano)); len(got) != 12 {
 				t.Errorf("got %d messages since the last publish, want 12", len(got))
 			}
-			o.await(1, "no message matches", "find", topic, "never")
+			o.await(1, "no message matches", "message", "find", topic, "never")
 		})
 	}
 	t.Run("behind a key", func(t *testing.T) {
@@ -202,18 +202,18 @@ func TestMessagesAreFoundWhereverTheyAre(t *testing.T) {
 		o.setPolicy("keyed", "durability=disk key=/user")
 		o.consume(1, "keyed", "billing", func(*nsq.Message) {})
 		o.post(1, "/mpub?topic=keyed", `{"user":1,"n":1}`+"\n"+`{"user":1,"n":2}`)
-		o.await(0, `(?s)^[^{]*in flight in billing.*"n": 1.*waiting in billing.*"n": 2`, "peek", "keyed")
-		o.await(0, `^{"user":1,"n":2}\n$`, "peek", "keyed", "--state=waiting", "--raw")
+		o.await(0, `(?s)^[^{]*in flight in billing.*"n": 1.*waiting in billing.*"n": 2`, "message", "list", "keyed")
+		o.await(0, `^{"user":1,"n":2}\n$`, "message", "list", "keyed", "--state=waiting", "--raw")
 	})
-	mesh.await(1, "there is no topic memroy", "peek", "memroy")
-	mesh.await(1, "topic memory has no channel biling", "peek", "memory", "biling")
-	mesh.await(2, "16 hex digits", "find", "memory", "--id=4711")
-	mesh.await(2, "begin the search again", "find", "memory", "--next=x")
-	mesh.await(0, `change-policy +fsync .*before: none; after: durability=fsync`, "events", "fsync")
+	mesh.await(1, "there is no topic memroy", "message", "list", "memroy")
+	mesh.await(1, "topic memory has no channel biling", "message", "list", "memory", "biling")
+	mesh.await(2, "16 hex digits", "message", "find", "memory", "--id=4711")
+	mesh.await(2, "begin the search again", "message", "find", "memory", "--next=x")
+	mesh.await(0, `change-policy +fsync .*before: none; after: durability=fsync`, "mesh", "events", "fsync")
 
 	mesh.nodes[2].Stop()
-	mesh.await(1, `(?s)early 00.*incomplete: node3 is down`, "find", "memory", "00")
-	mesh.await(0, `^(\S+ .*\nwaiting in the topic on node[12]\n    paused 00\n\n)note: .* node3 is down, so its records are missing.\n$`, "find", "replicas", "paused 00")
+	mesh.await(1, `(?s)early 00.*incomplete: node3 is down`, "message", "find", "memory", "00")
+	mesh.await(0, `^(\S+ .*\nwaiting in the topic on node[12]\n    paused 00\n\n)note: .* node3 is down, so its records are missing.\n$`, "message", "find", "replicas", "paused 00")
 }
 
 func TestRetainedMessagesAreFoundAndShownSafely(t *testing.T) {
@@ -224,8 +224,8 @@ func TestRetainedMessagesAreFoundAndShownSafely(t *testing.T) {
 	for _, body := range []string{`{"order":17}`, "order \x1b[2J", "order \xff"} {
 		o.post(1, "/pub?topic=orders", body)
 	}
-	o.await(0, `(?s)retained on node2\nattempt 1 in billing .* finished after [^\n]*\n    {\n      "order": 17\n    }\n.*    order \\x1b\[2J\n.*6f 72 64 65 72 20 ff`, "find", "orders", "order", "--state=retained")
-	o.await(0, "^no messages\n$", "peek", "orders")
+	o.await(0, `(?s)retained on node2\nattempt 1 in billing .* finished after [^\n]*\n    {\n      "order": 17\n    }\n.*    order \\x1b\[2J\n.*6f 72 64 65 72 20 ff`, "message", "find", "orders", "order", "--state=retained")
+	o.await(0, "^no messages\n$", "message", "list", "orders")
 }
 
 func TestDeadLettersAreListedSentBackAndDropped(t *testing.T) {
@@ -236,20 +236,20 @@ func TestDeadLettersAreListedSentBackAndDropped(t *testing.T) {
 			o, dead := operator{t, mesh.nodes, mesh.dirs}, topic+"_dead"
 			o.setPolicy(topic, settings+" max-attempts=2 dead-letter-topic="+dead)
 			o.kill(1, topic, 12)
-			o.await(0, dead+" +"+topic+`/billing +2 +requeued .* order 07 +[0-9a-f]{16} +\S.*127\.0\.0\.1:\d+\)? *\n`, "dead-letters", "list")
-			letter := o.found("find", topic, "order 09")[0]
-			if byID := o.found("find", topic, "--id="+letter.Letter.OriginalID); len(byID) != 1 || byID[0].ID != letter.ID {
+			o.await(0, dead+" +"+topic+`/billing +2 +requeued .* order 07 +[0-9a-f]{16} +\S.*127\.0\.0\.1:\d+\)? *\n`, "dead-letter", "list")
+			letter := o.found("message", "find", topic, "order 09")[0]
+			if byID := o.found("message", "find", topic, "--id="+letter.Letter.OriginalID); len(byID) != 1 || byID[0].ID != letter.ID {
 				t.Errorf("the id of the original finds %+v, want its letter", byID)
 			}
-			o.await(2, "needs either --all", "dead-letters", "drop", dead)
-			o.await(0, "^dropped 2 dead letters\n$", "dead-letters", "drop", dead, "--text=order 1")
-			o.await(0, "^sent back 1 dead letter\n$", "dead-letters", "send-back", dead, "--id="+letter.ID)
-			o.await(1, "there is no dead letter", "dead-letters", "drop", dead, "--id="+letter.ID)
-			o.await(0, "^order 09\n$", "peek", topic, "billing", "--raw")
+			o.await(2, "needs either --all", "dead-letter", "drop", dead)
+			o.await(0, "^dropped 2 dead letters\n$", "dead-letter", "drop", dead, "--text=order 1")
+			o.await(0, "^sent back 1 dead letter\n$", "dead-letter", "send-back", dead, "--id="+letter.ID)
+			o.await(1, "there is no dead letter", "dead-letter", "drop", dead, "--id="+letter.ID)
+			o.await(0, "^order 09\n$", "message", "list", topic, "billing", "--raw")
 
 			o.post(1, "/pub?topic="+dead, "no letter")
-			o.await(1, "(?s)^sent back 9 dead letters\n.*1 letter cannot be sent back: their origin is not known", "dead-letters", "send-back", dead, "--all")
-			if back, left := o.found("peek", topic, "billing", "-n=0"), o.found("dead-letters", "list", dead); len(back) != 10 || len(left) != 1 {
+			o.await(1, "(?s)^sent back 9 dead letters\n.*1 letter cannot be sent back: their origin is not known", "dead-letter", "send-back", dead, "--all")
+			if back, left := o.found("message", "list", topic, "billing", "-n=0"), o.found("dead-letter", "list", dead); len(back) != 10 || len(left) != 1 {
 				t.Errorf("%d are back and %d are left, want 10 and 1", len(back), len(left))
 			}
 		})
@@ -261,8 +261,8 @@ func TestDeadLettersOfAChannelAreFoundByItsTopic(t *testing.T) {
 	o := startOperator(t)
 	o.setPolicy("orders:billing", "max-attempts=1 dead-letter-topic=dead")
 	o.kill(1, "orders", 3)
-	o.await(0, "^sent back 3 dead letters", "dead-letters", "send-back", "orders", "--all")
-	o.await(0, `^(order ..\n){3}$`, "peek", "orders", "billing", "--raw")
+	o.await(0, "^sent back 3 dead letters", "dead-letter", "send-back", "orders", "--all")
+	o.await(0, `^(order ..\n){3}$`, "message", "list", "orders", "billing", "--raw")
 }
 
 func TestDeadLettersKeepTheirOriginThroughADrain(t *testing.T) {
@@ -270,11 +270,11 @@ func TestDeadLettersKeepTheirOriginThroughADrain(t *testing.T) {
 	o := startOperator(t)
 	o.setPolicy("orders", "max-attempts=1 dead-letter-topic=dead")
 	o.kill(2, "orders", 8)
-	o.run("drain", "node3", "--wait=0s")
+	o.run("node", "drain", "node3", "--wait=0s")
 	o.nodes[2].Stop()
-	o.await(0, "^8 dead letters would be", "dead-letters", "send-back", "orders", "--all", "--preview")
-	o.run("dead-letters", "send-back", "orders", "--all")
-	o.await(0, `^(order ..\n){8}$`, "peek", "orders", "billing", "--raw")
+	o.await(0, "^8 dead letters would be", "dead-letter", "send-back", "orders", "--all", "--preview")
+	o.run("dead-letter", "send-back", "orders", "--all")
+	o.await(0, `^(order ..\n){8}$`, "message", "list", "orders", "billing", "--raw")
 }
 
 func TestDeadLettersKeepTheirOriginThroughATakeover(t *testing.T) {
@@ -283,9 +283,9 @@ func TestDeadLettersKeepTheirOriginThroughATakeover(t *testing.T) {
 	o.setPolicy("orders", "replicas=3 max-attempts=1 dead-letter-topic=dead")
 	o.kill(2, "orders", 8)
 	o.nodes[2].Stop()
-	o.await(0, "^8 dead letters would be", "dead-letters", "send-back", "orders", "--all", "--preview")
-	o.await(0, "^sent back", "dead-letters", "send-back", "orders", "--all")
-	o.await(0, `^(order ..\n){8}$`, "peek", "orders", "billing", "--raw")
+	o.await(0, "^8 dead letters would be", "dead-letter", "send-back", "orders", "--all", "--preview")
+	o.await(0, "^sent back", "dead-letter", "send-back", "orders", "--all")
+	o.await(0, `^(order ..\n){8}$`, "message", "list", "orders", "billing", "--raw")
 }
 
 func TestSendBackOutlastsAChangeOfLeader(t *testing.T) {
@@ -322,7 +322,7 @@ func TestSendBackOutlastsAChangeOfLeader(t *testing.T) {
 	if status != 0 || out != "sent back 6 dead letters\n" {
 		t.Errorf("got status %d and %s%s", status, out, errOut)
 	}
-	o.await(0, `^(order ..\n){6}$`, "peek", "orders", "billing", "--raw")
+	o.await(0, `^(order ..\n){6}$`, "message", "list", "orders", "billing", "--raw")
 }
 
 func TestANodeAsksForOriginsThatItHasMissed(t *testing.T) {
@@ -337,9 +337,9 @@ func TestANodeAsksForOriginsThatItHasMissed(t *testing.T) {
 	}
 	o.nodes[1].Restart()
 	o.nodes[2].Restart()
-	o.await(0, "orders/billing", "dead-letters", "list", "dead", "--text=order 03")
+	o.await(0, "orders/billing", "dead-letter", "list", "dead", "--text=order 03")
 	o.post(2, "/topic/waiting/return?topic=dead", "")
-	o.await(0, `^(order ..\n){8}$`, "peek", "orders", "billing", "--raw")
+	o.await(0, `^(order ..\n){8}$`, "message", "list", "orders", "billing", "--raw")
 }
 
 func TestWordsThatPeopleTryNameTheCommand(t *testing.T) {
@@ -355,7 +355,7 @@ func TestAMessageOnANodeThatIsDownIsNotSaidToBeGone(t *testing.T) {
 	o.postToAll("/topic/create?topic=orders")
 	o.postToAll("/channel/create?topic=orders&channel=billing")
 	o.publish(2, "orders", "order", 1)
-	id := o.found("find", "orders")[0].ID
+	id := o.found("message", "find", "orders")[0].ID
 	o.await(1, "1 message not found in channel", "message", "drop", "orders/billing", "0000000000000001")
 	o.nodes[2].Stop()
 	o.await(1, "1 message not found on the nodes that are up: .*node3", "message", "drop", "orders/billing", id)

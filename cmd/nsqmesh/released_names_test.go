@@ -59,11 +59,7 @@ func fieldsOf(t *testing.T, description string) (fields []string) {
 // Other tests keep the reference, the OpenAPI description and the lists in testdata equal to the code, so a name that has
 // left them has left the program (docs/stability.md).
 func TestNoNameOfTheLastReleaseIsGone(t *testing.T) {
-	releases := strings.Fields(readPage(t, "../../.ci/releases"))
-	version, commit := releases[len(releases)-2], releases[len(releases)-1]
-	if exec.Command("git", "cat-file", "-e", commit).Run() != nil {
-		t.Skip("needs the git history, without which make upgrade fails")
-	}
+	version, commit := lastRelease(t)
 	compare := func(file string, namesIn func(text string) []string) {
 		text, err := exec.Command("git", "show", commit+":"+file).Output()
 		if err != nil {
@@ -86,4 +82,14 @@ func TestNoNameOfTheLastReleaseIsGone(t *testing.T) {
 	lines := func(list string) []string { return strings.Split(list, "\n") }
 	compare("cmd/nsqmesh/"+apiFile, lines)
 	compare("cmd/nsqmesh/"+jsonFile, lines)
+}
+
+// lastRelease returns the last line of .ci/releases, and skips the test without that commit.
+func lastRelease(t *testing.T) (version, commit string) {
+	releases := strings.Fields(readPage(t, "../../.ci/releases"))
+	version, commit = releases[len(releases)-2], releases[len(releases)-1]
+	if exec.Command("git", "cat-file", "-e", commit).Run() != nil {
+		t.Skip("needs the git history, without which make upgrade fails")
+	}
+	return version, commit
 }

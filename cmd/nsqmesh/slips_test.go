@@ -32,7 +32,7 @@ func startAtStake(t *testing.T) atStake {
 	o.run("policy", "change", "orders", "max-attempts=1", "dead-letter-topic=dead", "retain=1h")
 	o.run("channel", "create", "orders", "mail", "billing")
 	o.kill(0, "orders", 3)
-	for _, m := range o.found("peek", "orders/mail") {
+	for _, m := range o.found("message", "list", "orders/mail") {
 		o.ids = append(o.ids, m.ID)
 	}
 	return o
@@ -40,7 +40,7 @@ func startAtStake(t *testing.T) atStake {
 
 func (o atStake) wantAllKept() {
 	o.Helper()
-	if waiting, dead := o.found("peek", "orders/mail"), o.found("dead-letter", "list"); len(waiting) != 3 || len(dead) != 3 {
+	if waiting, dead := o.found("message", "list", "orders/mail"), o.found("dead-letter", "list"); len(waiting) != 3 || len(dead) != 3 {
 		o.Fatalf("%d messages and %d dead letters are left, want 3 of each", len(waiting), len(dead))
 	}
 }
@@ -126,7 +126,7 @@ func TestIDsMayComeFromLinesThatEndInCRLF(t *testing.T) {
 	o.await(2, "--id is empty", "dead-letter", "drop", "orders", "--id=\r")
 	o.run("message", "drop", "orders/mail", o.ids[0]+"\r", o.ids[1]+"\r", "\r")
 	o.run("dead-letter", "drop", "orders", "--id="+o.ids[0]+"\r")
-	if waiting, dead := o.found("peek", "orders/mail"), o.found("dead-letter", "list"); len(waiting) != 1 || len(dead) != 2 {
+	if waiting, dead := o.found("message", "list", "orders/mail"), o.found("dead-letter", "list"); len(waiting) != 1 || len(dead) != 2 {
 		t.Errorf("%d messages and %d dead letters are left, want 1 and 2", len(waiting), len(dead))
 	}
 }

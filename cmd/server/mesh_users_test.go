@@ -96,7 +96,7 @@ func TestUsersOfTheMeshReachEveryNode(t *testing.T) {
 	}
 }
 
-func TestUsersDoNotChangeInAMeshWithoutAKey(t *testing.T) {
+func TestUsersDoNotChangeInAMeshoutAKey(t *testing.T) {
 	m := newSharedMesh(t)
 	status, text := call(t, m.admin, "POST", m.a.Addresses().AdminHTTP+"/api/v1/users", `{"verb":"delete","name":"team"}`)
 	if status != http.StatusBadRequest || !strings.Contains(text, "--gossip-key-file") {

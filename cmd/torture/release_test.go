@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -13,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -62,58 +60,6 @@ func startMesh(t *testing.T, program string, nodes int, env ...string) []*node {
 		t.Fatal(err)
 	}
 	return run.members()
-}
-
-func TestReleasedClientsStoreEachMessageOnceBesideAFullTopic(t *testing.T) {
-	lastRelease(t)
-	t.Parallel()
-	clients, _ := filepath.Glob(filepath.Join(*releases, "client-*"))
-	if len(clients) == 0 {
-		t.Fatalf("%s has no clients", *releases)
-	}
-	for _, program := range clients {
-		for _, durability := range []string{"memory", "fsync"} {
-			t.Run(filepath.Base(program)+"/"+durability, func(t *testing.T) {
-				t.Parallel()
-				payBesideAFullTopic(t, program, durability)
-			})
-		}
-	}
-}
-
-// payBesideAFullTopic runs a build of testdata/client, and compares what it has published with what the node has stored.
-func payBesideAFullTopic(t *testing.T, program, durability string) {
-	n := startMesh(t, *current, 1)[0]
-	for _, change := range []func() error{
-		func() error {
-			return n.post("/policy/set?pattern=payments", fmt.Appendf(nil, `{"durability":%q}`, durability))
-		},
-		func() error {
-			return n.post("/policy/set?pattern=full", fmt.Appendf(nil, `{"durability":%q,"max-depth":"1"}`, durability))
-		},
-		func() error { return errors.Join(n.create("payments", "billing"), n.create("full", "workers")) },
-	} {
-		testkit.Retry(t, change)
-	}
-	testkit.Wait(t, "a full topic", func() bool {
-		err := n.post("/pub?topic=full", []byte("fills it"))
-		return err != nil && !isTimeout(err)
-	})
-
-	ctx, cancel := context.WithTimeout(t.Context(), 2*testkit.Patience)
-	defer cancel()
-	var log strings.Builder
-	cmd := exec.CommandContext(ctx, program, n.where().tcp, n.where().lookup)
-	cmd.Stderr = &log
-	out, err := cmd.Output()
-	if err != nil {
-		t.Fatalf("%v\n%s", err, &log)
-	}
-	var stats api.Stats
-	testkit.Retry(t, func() error { return get(ctx, "http://"+n.where().http+"/stats?format=json&topic=payments", &stats) })
-	if acknowledged, stored := strings.TrimSpace(string(out)), fmt.Sprint(stats.Topics[0].MessageCount); stored != acknowledged {
-		t.Errorf("%s payments are stored as %s messages", acknowledged, stored)
-	}
 }
 
 // An invocation is one command of an operator's session.

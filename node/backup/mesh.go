@@ -63,7 +63,7 @@ type State struct {
 	// Holds is set if the node keeps a snapshot of Streams, under the name that the request gave.
 	Holds bool `json:"holds,omitempty"`
 
-	// Loads is set if POST /restore knows the argument log, as it does since release 0.4.0.
+	// Loads is always set. The commands of release 1.2 refuse a node without it.
 	Loads bool `json:"loads,omitempty"`
 
 	// HasDefaults is set if the node makes topics durable without a policy, as it does since release 1.3.
@@ -98,9 +98,6 @@ type Member struct {
 	HTTP string `json:"http"`
 
 	Alive bool `json:"alive"`
-
-	// Old is always false. It remains because it was released.
-	Old bool `json:"old"`
 
 	// Local is set if the node has journals of which no other node has a replica.
 	Local bool `json:"local"`
@@ -290,9 +287,6 @@ func (m *Mesh) askAll(ctx context.Context, addresses []string, query url.Values)
 		calls.Go(func() {
 			a := &answers[i]
 			a.err = m.Client.Get(ctx, address, "/backup", query, &a.State)
-			if a.isOutdated() {
-				a.err = errOutdated
-			}
 		})
 	}
 	calls.Wait()

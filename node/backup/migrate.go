@@ -1,7 +1,6 @@
 package backup
 
 import (
-	"errors"
 	"slices"
 	"strings"
 
@@ -9,13 +8,6 @@ import (
 )
 
 // This file deals with what 0.3.0 has left behind. Its backups have today's format.
-
-var errOutdated = errors.New("the node runs a release before 0.4.0: upgrade it, or use the command of its own release")
-
-// isOutdated reports whether the node's release is too old for backups and restores.
-func (a *stateAnswer) isOutdated() bool {
-	return codeOf(a.err) == "NOT_FOUND" || (a.err == nil && !a.Loads)
-}
 
 // markerPrefix begins the pattern of a policy without effect, by which 0.3.0 has marked a restore. The topics were open
 // meanwhile, so such a restore can only start over.

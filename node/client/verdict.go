@@ -11,7 +11,7 @@ var ErrRejected = errors.New("rejected")
 
 // Reject marks a handler's error as one that no retry can mend, such as that of a malformed body. The message becomes a
 // dead letter at once, unless its channel has dead-letter-topic=off. The consumer does not back off. A stock
-// nsqd and nsqmesh 0.6.0 retry the message as after any other error. Reject(nil) is nil.
+// nsqd retries the message as after any other error. Reject(nil) is nil.
 func Reject(err error) error {
 	if err == nil {
 		return nil
@@ -26,7 +26,7 @@ func (r rejectedError) Unwrap() []error { return []error{r.error, ErrRejected} }
 
 // Postpone returns the error by which a handler asks to get its message again after a delay. That is neither an attempt
 // nor a failure. The node shortens a delay that is beyond its limit, which is 366 days on a durable topic. A stock nsqd
-// and nsqmesh 0.6.0 count an attempt.
+// counts an attempt.
 func Postpone(delay time.Duration) error { return PostponedError{Delay: delay} }
 
 // PostponedError is the error of Postpone. A test finds it with errors.As, or with errors.Is(err, Postpone(delay)).

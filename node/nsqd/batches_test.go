@@ -88,14 +88,11 @@ func TestPublishesToSeveralTopicsShareAWrite(t *testing.T) {
 		"nothing passes for pynsq":     {as("pynsq/0.9.1") + pastAFailure, []string{ok, ok, failed}, 2, stored{"d1": "a"}},
 		"nothing passes on request":    {as("shop/2 stop-at-error") + pastAFailure, []string{ok, ok, failed}, 2, stored{"d1": "a"}},
 		"nothing passes as with stock": {pub("memory", "!") + pub("d1", "a"), []string{failed}, 1, stored{}},
-		"nothing passes for an earlier Go client": {
+		"nothing passes for a client that may not read on": {
 			"IDENTIFY\n" + sized(`{"report_duplicates":true}`) + pastAFailure, []string{ok, ok, failed}, 2, stored{"d1": "a"},
 		},
-		"an earlier Go client learns of each publish in doubt": {
+		"such a client learns of each publish in doubt": {
 			"IDENTIFY\n" + sized(`{"report_duplicates":true}`) + pub("d1", "!") + pub("d1", "a"), []string{ok, failed, failed}, 1, stored{},
-		},
-		"nothing passes for the Go client of 0.3.0": {
-			"IDENTIFY\n" + sized(`{"user_agent":"go-nsq/1.1.0","deflate_level":6}`) + pastAFailure, []string{ok, ok, failed}, 2, stored{"d1": "a"},
 		},
 		"go-nsq reads on": {
 			"IDENTIFY\n" + sized(`{"user_agent":"go-nsq/1.1.0","deflate_level":6,"short_id":""}`) + pastAFailure,

@@ -61,9 +61,6 @@ type identity struct {
 
 	// ProcessID tells apart processes whose other names are equal.
 	ProcessID string `json:"process_id"`
-
-	// ShortID is obsolete. go-nsq still sends it, which isEarlierGoClient relies on.
-	ShortID json.RawMessage `json:"short_id"`
 }
 
 // connSettings holds the settings that server and client have agreed on.
@@ -149,7 +146,7 @@ func (c *conn) identify() error {
 	c.negotiated.terms.NoRelay = isForwarder(id.UserAgent)
 	c.negotiated.stopsAtError = stopsAtError(id.UserAgent)
 	c.negotiated.dismissal = id.dismissal()
-	c.negotiated.sharesWrites = !c.negotiated.stopsAtError && !id.isEarlierGoClient()
+	c.negotiated.sharesWrites = !c.negotiated.stopsAtError && (id.ReadsAfterError || !id.ReportDuplicates)
 	plaintext.CutNames(&id.ClientID, &id.Hostname, &id.UserAgent, &id.ProcessID, &id.TopologyZone, &id.TopologyRegion)
 	c.negotiated.terms.Process = id.process()
 	c.mu.Lock()
@@ -186,15 +183,6 @@ func isForwarder(userAgent string) bool {
 func stopsAtError(userAgent string) bool {
 	library, _, _ := strings.Cut(userAgent, "/")
 	return library == "pynsq" || library == "gnsq" || library == "nsqjs" || strings.Contains(userAgent, "stop-at-error")
-}
-
-// isEarlierGoClient reports whether the client may be package client of 0.4.0 or before, which stops reading at an error
-// and sends the remaining publishes again. That of 0.5.0 identifies itself as that of 0.4.0 does, and needs an answer to
-// each publish. So all of them get all answers, but no shared writes.
-func (id *identity) isEarlierGoClient() bool {
-	// Up to 0.3.0 it used no extension, and sent go-nsq's user agent and settings without its obsolete fields.
-	likeGoNSQ := strings.HasPrefix(id.UserAgent, "go-nsq/") && id.DeflateLevel != 0
-	return !id.ReadsAfterError && (id.ReportDuplicates || (likeGoNSQ && id.ShortID == nil))
 }
 
 // maxBodyBeforeLogin leaves room for any token that also fits into an HTTP header.

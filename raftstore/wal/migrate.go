@@ -148,7 +148,7 @@ func (s *Store) trimLegacy(segments []segment) {
 }
 
 var errHalfOfStateLost = fmt.Errorf("%w: half of the file %s cannot be read; "+
-	"release 0.4 can rebuild it from the log's files: start that release once", ErrDamaged, stateName)
+	"restore its messages from a backup", ErrDamaged, stateName)
 
 // checkUnmirrored refuses an unmirrored state file that has lost one of its two slots. Writes alternated between the
 // slots, so the lost one may have had a newer vote or a further segment, which the next write would overwrite.

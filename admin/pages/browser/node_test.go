@@ -67,7 +67,7 @@ func startNode(t testing.TB, flags ...string) *process {
 // addUser returns the output of the command, which with --token is the token.
 func addUser(t testing.TB, file, name, password string, rights ...string) string {
 	t.Helper()
-	cmd := exec.Command(program, append([]string{"user", "add", "--file=" + file, name}, rights...)...)
+	cmd := exec.Command(program, append([]string{"user", "create", "--file=" + file, name}, rights...)...)
 	cmd.Stdin = strings.NewReader(password + "\n")
 	cmd.Stderr = t.Output()
 	out, err := cmd.Output()

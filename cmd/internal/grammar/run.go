@@ -21,7 +21,7 @@ type Match struct {
 // Find returns the command with the longest spelling that args begin with, options aside.
 func (t Table) Find(args []string) (best Match, found bool) {
 	for _, c := range t.Commands() {
-		for _, spelling := range []string{c.Name, c.Alias} {
+		for _, spelling := range []string{c.Name, c.Noun()} {
 			m, ok := t.match(c, spelling, args)
 			if ok && len(m.spelling) > len(best.spelling) {
 				best, found = m, true
@@ -31,12 +31,12 @@ func (t Table) Find(args []string) (best Match, found bool) {
 	return best, found
 }
 
-// match reports whether args, options aside, begin with spelling, the name or alias of c. An alias that is a bare noun,
-// as "policy" for "policy list", does not match with -h, nor with more words unless it ends in " ...".
+// match reports whether args, options aside, begin with spelling, the name or the noun of c. A bare noun does not match
+// with -h, which asks for all its verbs.
 func (t Table) match(c Command, spelling string, args []string) (Match, bool) {
-	spelling, takesWords := strings.CutSuffix(spelling, " ...")
+	bareNoun := spelling != c.Name
 	name := strings.Fields(spelling)
-	if len(name) == 0 || !slices.Contains(args, name[len(name)-1]) {
+	if (bareNoun && c.Bare == 0) || !slices.Contains(args, name[len(name)-1]) {
 		return Match{}, false
 	}
 	line := cli.ReadLine(c.Flags(), t.Option, args)
@@ -44,8 +44,7 @@ func (t Table) match(c Command, spelling string, args []string) (Match, bool) {
 		return Match{}, false
 	}
 	line.Words = line.Words[len(name):]
-	bareNoun := spelling == c.Noun() && c.Verb() != ""
-	extraWords := len(line.Words) > 0 && !takesWords
+	extraWords := len(line.Words) > 0 && c.Bare != WithWords
 	if bareNoun && (slices.ContainsFunc(line.Options, isHelp) || extraWords) {
 		return Match{}, false
 	}
@@ -76,15 +75,10 @@ func (t Table) Run(args []string, std cli.Stdio) int {
 	return m.Runs.Run(slices.Concat(m.Words, m.Options), std)
 }
 
-// runTool runs a matched command until it ends or gets a stop signal. If it was called by an alias, its help says so.
+// runTool runs a matched command until it ends or gets a stop signal.
 func (t Table) runTool(m Match, std cli.Stdio) int {
 	call := cli.Call{Name: m.Runs.Name, Hint: m.Name, Usage: m.Runs.Usage, Lines: m.Lines}
-	manual := m.Runs.Manual
-	if typed := strings.Join(m.spelling, " "); typed != m.Name {
-		manual = "nsqmesh " + typed + " is another name for nsqmesh " + m.Name + ".\n\n" + manual
-		call.Name = m.spelling[0] // errors begin with the name as typed, which scripts may look for
-	}
-	call.Help = func(w io.Writer, f *cli.Flags) { t.printManual(w, manual, f.FlagSet) }
+	call.Help = func(w io.Writer, f *cli.Flags) { t.printManual(w, m.Runs.Manual, f.FlagSet) }
 	if err := settingsAsOptions(m); err != nil {
 		return call.Fail(err, m.Options, std)
 	}

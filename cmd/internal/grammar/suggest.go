@@ -44,9 +44,13 @@ func (t Table) unknownCommand(word string) error {
 func (t Table) nearestName(word string) string {
 	var spellings []string
 	meant := map[string]string{}
+	for _, c := range t.Commands() { // first, so that a noun wins over a guess that is as near
+		spellings, meant[c.Noun()] = append(spellings, c.Noun()), c.Noun()
+	}
 	for _, c := range t.Commands() {
-		spellings = append(spellings, c.Noun(), c.Alias)
-		meant[c.Alias], meant[c.Noun()] = c.Name, c.Noun()
+		for _, guess := range strings.Fields(c.Guesses) {
+			spellings, meant[guess] = append(spellings, guess), cmp.Or(meant[guess], c.Name)
+		}
 	}
 	if near, ok := cli.Nearest(word, spellings); ok {
 		return meant[near]
@@ -68,13 +72,13 @@ func (t Table) unknownVerb(verbs []Command, word string) error {
 	return cli.WrongUsage("unknown: %s (did you mean %s?)", word, near)
 }
 
-// meantBy suggests up to two commands for an unknown word: those that have it as their verb, alias or a listed synonym.
+// meantBy suggests up to two commands for an unknown word: those that have it as their verb or a listed synonym.
 // Failing that, it translates a verb of other programs to ours, and tries again.
 func meantBy(commands []Command, word string) string {
 	word = typed.Name(word)
 	var names []string
 	for _, c := range commands {
-		if slices.Contains(strings.Fields(c.Verb()+" "+c.Guesses), word) || (word != "" && c.Alias == word) {
+		if slices.Contains(strings.Fields(c.Verb()+" "+c.Guesses), word) {
 			names = append(names, c.Name)
 		}
 	}

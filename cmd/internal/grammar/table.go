@@ -1,9 +1,10 @@
-// Package grammar finds the command that a line names, under any of its spellings and with options anywhere, and runs
+// Package grammar finds the command that a line names, with options anywhere, and runs
 // its tool. Help and suggestions come from the same table of commands.
 package grammar
 
 import (
 	"flag"
+	"slices"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
@@ -31,11 +32,23 @@ type Command struct {
 	Runs    cli.Command
 	Lines   bool // see cli.Call
 
-	// Alias is a spelling that works but is not shown. If it is the bare noun, it takes no words, unless it ends in " ...".
-	Alias string
+	// Bare says whether the noun alone runs this command.
+	Bare Bare
+
 	// Guesses are words, separated by spaces, for which this command is suggested.
 	Guesses string
 }
+
+// Bare says how a command takes its noun without a verb.
+type Bare int
+
+const (
+	// WithoutWords runs the command if only options follow the noun, as in "mesh --check".
+	WithoutWords Bare = iota + 1
+
+	// WithWords also runs it before words that are no verb, as in "backup FILE".
+	WithWords
+)
 
 // Commands returns all rows, in the order of the help.
 func (t Table) Commands() (all []Command) {
@@ -45,22 +58,9 @@ func (t Table) Commands() (all []Command) {
 	return all
 }
 
-// Verbs returns the commands of a noun, such as all "topic ..." commands. It also accepts an alias such as
-// "dead-letters".
+// Verbs returns the commands of a noun, such as all "topic ..." commands.
 func (t Table) Verbs(noun string) []Command {
-	var own, aliased []Command
-	for _, c := range t.Commands() {
-		switch noun + " " + c.Verb() {
-		case c.Name:
-			own = append(own, c)
-		case c.Alias:
-			aliased = append(aliased, c)
-		}
-	}
-	if len(own) == 0 {
-		return aliased
-	}
-	return own
+	return slices.DeleteFunc(t.Commands(), func(c Command) bool { return c.Noun() != noun || c.Verb() == "" })
 }
 
 // Noun returns the first word of the name.

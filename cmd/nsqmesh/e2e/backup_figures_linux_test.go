@@ -33,7 +33,7 @@ func TestBackupFigures(t *testing.T) {
 
 	dir = t.TempDir()
 	node = startNode(t, dir, "--log-level=warn")
-	t.Logf("restore: %s; the node has %d MB on disk", measureTool(t, node, "restore", file), megabytesIn(dir))
+	t.Logf("restore: %s; the node has %d MB on disk", measureTool(t, node, "backup", "restore", file), megabytesIn(dir))
 }
 
 // measureTool runs a command, however long it takes, and then ends the node.

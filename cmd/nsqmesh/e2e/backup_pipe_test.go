@@ -44,10 +44,10 @@ func TestBackupThroughAPipeCountsOnceItIsStored(t *testing.T) {
 	}
 
 	stored, _ := os.ReadFile(file)
-	if _, _, errOut := runTool(t, fresh, string(stored[:len(stored)-1]), "restore", "-"); !strings.Contains(errOut, "cut off") {
+	if _, _, errOut := runTool(t, fresh, string(stored[:len(stored)-1]), "backup", "restore", "-"); !strings.Contains(errOut, "cut off") {
 		t.Errorf("a pipe that ends early: %s", errOut)
 	}
-	if status, _, errOut := runTool(t, fresh, string(stored), "restore", "-"); status != cli.ExitOK {
+	if status, _, errOut := runTool(t, fresh, string(stored), "backup", "restore", "-"); status != cli.ExitOK {
 		t.Fatal(errOut)
 	}
 	if got := takeAll(t, fresh, "orders", 3); !slices.Equal(got, want) {

@@ -54,7 +54,7 @@ func TestCostGuard(t *testing.T) {
 	t.Run("open", func(t *testing.T) { checkCosts(t, "") })
 	t.Run("with users", func(t *testing.T) {
 		users := filepath.Join(t.TempDir(), "users")
-		_, token, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "bench", "--publish=*", "--consume=*")
+		_, token, _ := nsqmesh("", "user", "create", "--file="+users, "--token", "bench", "--publish=*", "--consume=*")
 		checkCosts(t, strings.TrimSpace(token), "--auth-file="+users, "--auth-clients")
 	})
 }

@@ -15,7 +15,7 @@ func TestAUserKeepsToHerConnections(t *testing.T) {
 	t.Parallel()
 	users := filepath.Join(t.TempDir(), "users")
 	add := func(args ...string) string {
-		status, token, errOut := nsqmesh("", append([]string{"user", "add", "--token", "--file=" + users, "--publish=*"}, args...)...)
+		status, token, errOut := nsqmesh("", append([]string{"user", "create", "--token", "--file=" + users, "--publish=*"}, args...)...)
 		if status != 0 {
 			t.Fatal(errOut)
 		}

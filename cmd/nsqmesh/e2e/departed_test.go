@@ -38,7 +38,7 @@ func TestStoppedNodesFailNoCommandAtNodesThatStartLater(t *testing.T) {
 	post(t, first.lookupd("/channel/create?topic=orders&channel=billing"), "")
 	post(t, holder.nsqd("/pub?topic=orders"), "x")
 	post(t, vacant.nsqd("/pub?topic=passing%23ephemeral"), "x")
-	runTool(t, first, "", "lag")
+	runTool(t, first, "", "channel", "lag")
 	for _, p := range []*process{vacant, holder, home} {
 		p.stop()
 	}
@@ -47,7 +47,7 @@ func TestStoppedNodesFailNoCommandAtNodesThatStartLater(t *testing.T) {
 		t.Helper()
 		want := map[string]bool{"vacant": true, "holder": false, "home": false}
 		testkit.Wait(t, "three members that have left", func() bool { return maps.Equal(at.leavers(), want) })
-		for _, command := range []string{"lag", "topics", "channels orders"} {
+		for _, command := range []string{"channel lag", "topic list", "channel list orders"} {
 			status, _, errOut := runTool(t, at, "", strings.Fields(command)...)
 			if status != 0 || !strings.Contains(errOut, "holder") || strings.Contains(errOut, "vacant") {
 				t.Errorf("%s ended with %d: %s", command, status, errOut)
@@ -64,7 +64,7 @@ func TestStoppedNodesFailNoCommandAtNodesThatStartLater(t *testing.T) {
 	testkit.Wait(t, "the returned node in a lookup", func() bool { return first.listsProducers("orders", vacant) })
 	vacant.Kill()
 	testkit.Wait(t, "a command that misses the node after its crash", func() bool {
-		status, _, errOut := runTool(t, first, "", "topics")
+		status, _, errOut := runTool(t, first, "", "topic", "list")
 		return status == 1 && strings.Contains(errOut, "vacant has been dead")
 	})
 }

@@ -19,7 +19,7 @@ import (
 
 // These tests drain and stop real processes. Every acknowledged message must be delivered at least once.
 
-// drainAnswer is the JSON of /drain and nsqmesh drain.
+// drainAnswer is the JSON of /drain and nsqmesh node drain.
 type drainAnswer struct {
 	State                      string
 	Waiting, Deferred, Dropped int
@@ -64,7 +64,7 @@ func drainAllMessages(t *testing.T, nodes []*process) {
 		t.Fatal(err)
 	}
 
-	status, out, errOut := runTool(t, nodes[0], "", "drain", "--wait=0", "--output=json", source.addr.TCP)
+	status, out, errOut := runTool(t, nodes[0], "", "node", "drain", "--wait=0", "--output=json", source.addr.TCP)
 	var got drainAnswer
 	if err := json.Unmarshal([]byte(out), &got); err != nil || status != cli.ExitOK {
 		t.Fatalf("drain ended with %d: %s %s", status, out, errOut)
@@ -110,7 +110,7 @@ func TestDrainForwardsPublishesAndCanBeUndone(t *testing.T) {
 	held := consumer.Message() // the drain cannot end, and the node cannot exit, while this is in flight
 	source.Signal(syscall.SIGUSR1)
 	testkit.Wait(t, "no more than one to publish to", func() bool { return len(nodes[0].producers(forPublish)) == 1 })
-	if status, out, errOut := runTool(t, nodes[0], "", "drain", "--stay", "--wait=1h", "--detach", source.addr.HTTP); status != cli.ExitOK {
+	if status, out, errOut := runTool(t, nodes[0], "", "node", "drain", "--stay", "--wait=1h", "--detach", source.addr.HTTP); status != cli.ExitOK {
 		t.Fatal(out, errOut) // --stay cancels the exit that SIGUSR1 asked for
 	}
 	consumer.Sendf("FIN %s\n", held.ID)
@@ -130,7 +130,7 @@ func TestDrainForwardsPublishesAndCanBeUndone(t *testing.T) {
 	testkit.Wait(t, "the other node's admin API to show the drain", func() bool {
 		return strings.Contains(get(t, "http://"+nodes[0].addr.AdminHTTP+"/api/v1/nodes"), `"drain":{"state":"drained"`)
 	})
-	if status, out, errOut := runTool(t, nodes[0], "", "drain", "--undo", source.addr.HTTP); status != cli.ExitOK {
+	if status, out, errOut := runTool(t, nodes[0], "", "node", "drain", "--undo", source.addr.HTTP); status != cli.ExitOK {
 		t.Fatal(out, errOut)
 	}
 	testkit.Wait(t, "both as publishers again", func() bool { return len(nodes[0].producers(forPublish)) == 2 })
@@ -200,7 +200,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 	long(t)
 	for name, takeDown := range map[string]func(t *testing.T, p, other *process){
 		"drained": func(t *testing.T, p, other *process) {
-			if status, out, errOut := runTool(t, other, "", "drain", "--wait=2s", p.addr.TCP); status != cli.ExitOK {
+			if status, out, errOut := runTool(t, other, "", "node", "drain", "--wait=2s", p.addr.TCP); status != cli.ExitOK {
 				t.Fatalf("drain: %s %s", out, errOut)
 			}
 			p.Await()

@@ -121,7 +121,7 @@ func TestCommandsSayWhatTheyTakeAway(t *testing.T) {
 		}
 	}
 	wantWords(t, succeed(t, first, "tail", "-n", "6", "kept", "--channel=billing", "--consume"), "channel billing of topic kept is new")
-	wantWords(t, succeed(t, first, "replay", "kept", "--channel=biling", "--from=end"), "biling of topic kept is new (the topic has billing)")
+	wantWords(t, succeed(t, first, "channel", "replay", "kept", "--channel=biling", "--from=end"), "biling of topic kept is new (the topic has billing)")
 	succeed(t, first, "channel", "delete", "kept", "biling")
 
 	wantWords(t, succeed(t, first, "policy", "set", "kept*", "max-depth=9"),

@@ -91,14 +91,14 @@ func TestAnyOnePortIsEnoughForCommands(t *testing.T) {
 		other         *process
 	}{{first.addr.AdminHTTP, "anna", bare}, {bare.addr.HTTP, "bert", first}, {bare.addr.LookupHTTP, "bert", first}} {
 		o.address = l.forward(port.address)
-		o.must("topics kept", "kept 1 2")
-		o.must("nodes", "anna", "bert")
-		o.must("peek kept c", "on anna", "on bert")
+		o.must("topic list kept", "kept 1 2")
+		o.must("node list", "anna", "bert")
+		o.must("message list kept c", "on anna", "on bert")
 		o.must("journal status")
-		o.must("health", "ready")
+		o.must("node health", "ready")
 		o.must("config show", `node_name = "`+port.node)
 		o.must("backup --overwrite " + file)
-		o.must("restore --topic=kept --as=copy --dry-run "+file, "would restore 2 messages")
+		o.must("backup restore --topic=kept --as=copy --dry-run "+file, "would restore 2 messages")
 		o.must("pub sent --message=hello")
 
 		var tail *toolProcess
@@ -109,10 +109,10 @@ func TestAnyOnePortIsEnoughForCommands(t *testing.T) {
 		})
 		tail.interrupt()
 	}
-	o.must("topics sent", "sent 0 3")
+	o.must("topic list sent", "sent 0 3")
 	o.must("topic delete kept")
-	o.must("restore --topic=kept " + file)
-	o.must("peek kept c", "on anna", "on bert")
-	o.must("drain anna --wait=0")
-	o.await(cli.ExitOK, "topics kept", "kept 1 2")
+	o.must("backup restore --topic=kept " + file)
+	o.must("message list kept c", "on anna", "on bert")
+	o.must("node drain anna --wait=0")
+	o.await(cli.ExitOK, "topic list kept", "kept 1 2")
 }

@@ -20,7 +20,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
 	var none struct{ Topics []tools.TopicRow }
-	if runToolJSON(t, nodes[0], "", &none, "topics"); none.Topics == nil {
+	if runToolJSON(t, nodes[0], "", &none, "topic", "list"); none.Topics == nil {
 		t.Error("without topics the JSON has null, want an empty list")
 	}
 	for i, n := range nodes {
@@ -37,28 +37,28 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 
 	t.Run("topics", func(t *testing.T) {
 		var got struct{ Topics []tools.TopicRow }
-		runToolJSON(t, nodes[0], "", &got, "topics")
+		runToolJSON(t, nodes[0], "", &got, "topic", "list")
 		if len(got.Topics) != 2 || got.Topics[0].Topic != "orders" || got.Topics[0].Messages != 7 || got.Topics[0].Nodes != 2 ||
 			got.Topics[0].Backlog != 7 || !slices.Equal(got.Topics[0].Channels, []string{"billing"}) || got.Topics[1].Topic != "other" {
 			t.Errorf("got %+v, want orders with 7 messages on 2 nodes and channel billing, then other", got)
 		}
-		if _, out, _ := runTool(t, nodes[0], "", "topics", "--names", "o*s"); out != "orders\n" {
+		if _, out, _ := runTool(t, nodes[0], "", "topic", "list", "--names", "o*s"); out != "orders\n" {
 			t.Errorf("names: %q", out)
 		}
-		if _, out, _ := runTool(t, nodes[0], "", "topics", "--nsqd-http-address="+nodes[0].addr.HTTP); strings.Count(out, "\n") != 2 ||
+		if _, out, _ := runTool(t, nodes[0], "", "topic", "list", "--nsqd-http-address="+nodes[0].addr.HTTP); strings.Count(out, "\n") != 2 ||
 			!strings.Contains(out, "orders") {
 			t.Errorf("of one node: %q", out)
 		}
 	})
 	t.Run("channels", func(t *testing.T) {
-		_, out, _ := runTool(t, nodes[0], "", "channels", "orders")
+		_, out, _ := runTool(t, nodes[0], "", "channel", "list", "orders")
 		if f := strings.Fields(strings.Split(out, "\n")[1]); f[0] != "billing" || f[1] != "7" || f[len(f)-1] != "paused" {
 			t.Errorf("got %s, want billing, paused with depth 7", out)
 		}
 		if strings.Contains(out, "\x1b") {
 			t.Error("colours where there is no terminal")
 		}
-		if status, _, errOut := runTool(t, nodes[0], "", "channels", "nothing"); status != cli.ExitFault ||
+		if status, _, errOut := runTool(t, nodes[0], "", "channel", "list", "nothing"); status != cli.ExitFault ||
 			!strings.Contains(errOut, "topic nothing is not known") {
 			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
@@ -68,7 +68,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 			Topic, Channel, Stuck, Why string
 			Waiting                    int64
 		}
-		runToolJSON(t, nodes[0], "", &got, "lag")
+		runToolJSON(t, nodes[0], "", &got, "channel", "lag")
 		if len(got) != 1 || got[0].Channel != "billing" || got[0].Waiting != 7 || got[0].Stuck != "paused" || got[0].Why != "paused with 7 messages waiting" {
 			t.Errorf("got %+v, want only billing, paused with 7 messages waiting", got)
 		}
@@ -96,7 +96,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 	t.Run("completion", func(t *testing.T) { checkShellCompletion(t, nodes[0]) })
 	t.Run("nodes and mesh", func(t *testing.T) {
 		var got struct{ Nodes []tools.NodeRow }
-		runToolJSON(t, nodes[0], "", &got, "nodes")
+		runToolJSON(t, nodes[0], "", &got, "node", "list")
 		if len(got.Nodes) != 2 || got.Nodes[0].Health != "OK" || got.Nodes[0].HTTP == "" || got.Nodes[0].Depth+got.Nodes[1].Depth != 7 {
 			t.Errorf("got %+v, want 2 nodes, the first healthy, with a total depth of 7", got)
 		}
@@ -117,7 +117,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 			status, out, _ := runTool(t, nodes[0], "", "mesh", "--check")
 			return status == cli.ExitFault && strings.Contains(out, "1 alive")
 		})
-		if status, _, errOut := runTool(t, nodes[0], "", "topics", "--nsqd-http-address="+nodes[1].addr.HTTP); status != cli.ExitFault ||
+		if status, _, errOut := runTool(t, nodes[0], "", "topic", "list", "--nsqd-http-address="+nodes[1].addr.HTTP); status != cli.ExitFault ||
 			!strings.Contains(errOut, "incomplete") {
 			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
@@ -151,7 +151,7 @@ try nsqmesh tail or
 try nsqmesh help me
 try nsqmesh channel pa
 try nsqmesh channel pause orders ""
-try nsqmesh drain ""
+try nsqmesh node drain ""
 try nsqmesh completion ""
 try nsqmesh policy change orders:b
 try nsqmesh policy change orders:billing ret

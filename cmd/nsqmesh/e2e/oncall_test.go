@@ -40,7 +40,7 @@ const poisonedOrder = `{"order":"poisoned"}`
 func TestOperatorDoesEveryJobByCommand(t *testing.T) {
 	long(t)
 	o := &onCall{t: t, users: filepath.Join(t.TempDir(), "users")}
-	_, token, _ := nsqmesh("", "user", "add", "--file="+o.users, "--token", "root", "admin")
+	_, token, _ := nsqmesh("", "user", "create", "--file="+o.users, "--token", "root", "admin")
 	o.token = strings.TrimSpace(token)
 	flags := []string{"--auth-file=" + o.users, "--auth-clients"}
 	for _, name := range []string{"anna", "bert", "carl"} {
@@ -112,7 +112,7 @@ func (o *onCall) startTraffic() {
 			o.t.Fatal(errOut)
 		}
 	}
-	o.await(cli.ExitOK, "topics payments", "payments 0 20")
+	o.await(cli.ExitOK, "topic list payments", "payments 0 20")
 	o.must("channel create payments ledger")
 
 	config := nsq.NewConfig()
@@ -150,32 +150,32 @@ func (o *onCall) startTraffic() {
 }
 
 func (o *onCall) findTheStuckChannel() {
-	o.await(cli.ExitOK, "lag", "payments ledger 20", "20 messages waiting and no consumer")
+	o.await(cli.ExitOK, "channel lag", "payments ledger 20", "20 messages waiting and no consumer")
 }
 
 func (o *onCall) findAMessage() {
-	o.await(cli.ExitOK, `find orders "order":7}`, `{ "order": 7 }`, "retained on")
+	o.await(cli.ExitOK, `message find orders "order":7}`, `{ "order": 7 }`, "retained on")
 }
 
 func (o *onCall) sendDeadLettersBack() {
-	o.await(cli.ExitOK, "dead-letters list", "poisoned", "billing")
+	o.await(cli.ExitOK, "dead-letter list", "poisoned", "billing")
 	o.fixed.Store(true)
-	o.must("dead-letters send-back orders --all", "1 ")
+	o.must("dead-letter send-back orders --all", "1 ")
 	testkit.Wait(o.t, "the letter at its consumer", func() bool { return o.poisoned.Load() > 0 })
 }
 
 func (o *onCall) replay() {
-	o.must("replay orders --channel=biling --from=10m --preview", "channel biling of topic orders is new (the topic has billing)")
+	o.must("channel replay orders --channel=biling --from=10m --preview", "channel biling of topic orders is new (the topic has billing)")
 	before := o.poisoned.Load()
-	o.must("replay orders --channel=billing --from=10m", "will be redelivered")
+	o.must("channel replay orders --channel=billing --from=10m", "will be redelivered")
 	testkit.Wait(o.t, "a finished order that comes again", func() bool { return o.poisoned.Load() > before })
 }
 
 func (o *onCall) seeWhetherATopicIsSafe() {
-	o.await(cli.ExitOK, "topics", "memory", "fsync", "replicated 3 of 3 7d")
+	o.await(cli.ExitOK, "topic list", "memory", "fsync", "replicated 3 of 3 7d")
 	o.await(cli.ExitOK, "topic info orders", "replicas 3 of 3", "retention 7d", "retained ", "billing", "CONSUMER", "max-attempts 2 orders mesh")
 	for command, heads := range map[string]string{ // scripts find columns by them
-		"topics": "DURABILITY REPLICAS", "disk": "WAITING RETAINED REPLICAS", "journal status": "LEADER REPLICAS",
+		"topic list": "DURABILITY REPLICAS", "node disk": "WAITING RETAINED REPLICAS", "journal status": "LEADER REPLICAS",
 		"topic info orders": "CHANNEL DEPTH",
 	} {
 		o.await(cli.ExitOK, command, heads)
@@ -190,7 +190,7 @@ func (o *onCall) seeWhetherATopicIsSafe() {
 }
 
 func (o *onCall) seeWhereTheDiskGoes() {
-	o.await(cli.ExitOK, "disk", "invoices", "orders", "(journals)")
+	o.await(cli.ExitOK, "node disk", "invoices", "orders", "(journals)")
 	du := func() int64 {
 		out, _ := exec.Command("du", "-sk", o.nodes[1].dir).Output() // it complains of files that go meanwhile
 		size, _, _ := strings.Cut(string(out), "\t")
@@ -199,7 +199,7 @@ func (o *onCall) seeWhereTheDiskGoes() {
 	}
 	var d admin.Disk
 	testkit.Wait(o.t, "a total that du confirms", func() bool { // the traffic changes it now and then
-		runToolJSON(o.t, o.nodes[0], "", &d, "disk", "bert", "--token="+o.token)
+		runToolJSON(o.t, o.nodes[0], "", &d, "node", "disk", "bert", "--token="+o.token)
 		return max(du()-d.Total, d.Total-du()) < 64<<10
 	})
 	i := slices.IndexFunc(d.Topics, func(t api.TopicDisk) bool { return t.Topic == "invoices" })
@@ -210,7 +210,7 @@ func (o *onCall) seeWhereTheDiskGoes() {
 
 // team returns the user of a team, who has another port of the same node.
 func (o *onCall) team(name string, grants ...string) *onCall {
-	_, token, _ := nsqmesh("", append([]string{"user", "add", "--file=" + o.users, "--token", name}, grants...)...)
+	_, token, _ := nsqmesh("", append([]string{"user", "create", "--file=" + o.users, "--token", name}, grants...)...)
 	return &onCall{t: o.t, nodes: o.nodes, token: strings.TrimSpace(token), laptop: o.laptop, address: o.laptop.forward(o.nodes[0].addr.HTTP)}
 }
 
@@ -219,26 +219,26 @@ func (o *onCall) letATeamDoTheSame() {
 	tom := o.team("tom", "--manage=orders*", "--manage=payments", "--manage=failed")
 	for _, node := range o.nodes { // each reads the file by itself
 		testkit.Wait(o.t, "the new user", func() bool {
-			status, _, _ := runTool(o.t, node, "", "topics", "--names", "--token="+tom.token)
+			status, _, _ := runTool(o.t, node, "", "topic", "list", "--names", "--token="+tom.token)
 			return status == cli.ExitOK
 		})
 	}
 	tom.findTheStuckChannel()
 	tom.findAMessage()
-	tom.await(cli.ExitFault, "find in* xxx", "only the topics that you may consume")
+	tom.await(cli.ExitFault, "message find in* xxx", "only the topics that you may consume")
 	o.fixed.Store(false)
 	tom.must("pub orders --message=" + poisonedOrder)
-	tom.await(cli.ExitOK, "dead-letters list orders", "poisoned")
+	tom.await(cli.ExitOK, "dead-letter list orders", "poisoned")
 	o.fixed.Store(true)
-	tom.must("dead-letters send-back orders --all")
-	tom.must("replay orders --channel=billing --from=10m", "will be redelivered")
-	tom.await(cli.ExitOK, "topics", "replicated 3 of 3 7d", "only the topics that you may see")
+	tom.must("dead-letter send-back orders --all")
+	tom.must("channel replay orders --channel=billing --from=10m", "will be redelivered")
+	tom.await(cli.ExitOK, "topic list", "replicated 3 of 3 7d", "only the topics that you may see")
 	tom.await(cli.ExitOK, "topic info orders", "replicas 3 of 3")
-	tom.await(cli.ExitOK, "disk", "orders")
-	tom.await(cli.ExitOK, "risk bert", "payments 20 0 0")
-	tom.await(cli.ExitOK, "events replay", "tom")
+	tom.await(cli.ExitOK, "node disk", "orders")
+	tom.await(cli.ExitOK, "node risk bert", "payments 20 0 0")
+	tom.await(cli.ExitOK, "mesh events replay", "tom")
 	for _, command := range []string{
-		"drain carl", "policy change orders retain=1h", "journal status", "topic info invoices", "channels invoices", "lag invoices", "consumers invoices",
+		"node drain carl", "policy change orders retain=1h", "journal status", "topic info invoices", "channel list invoices", "channel lag invoices", "consumer list invoices",
 	} {
 		tom.await(cli.ExitFault, command, "tom lacks the right")
 	}
@@ -247,7 +247,7 @@ func (o *onCall) letATeamDoTheSame() {
 func (o *onCall) giveAccessToSomeTopics() {
 	vera := o.team("vera", "--manage=invoices*")
 	vera.await(cli.ExitOK, "topic info invoices", "durability fsync", "50 messages")
-	for _, command := range []string{"topics", "disk", "risk bert"} {
+	for _, command := range []string{"topic list", "node disk", "node risk bert"} {
 		vera.await(cli.ExitOK, command, "invoices")
 		if _, text := vera.run(command); strings.Contains(text, "orders") || strings.Contains(text, "payments") {
 			o.t.Errorf("%s shows her the topics of others: %s", command, text)
@@ -257,14 +257,14 @@ func (o *onCall) giveAccessToSomeTopics() {
 }
 
 func (o *onCall) drain() {
-	o.must("drain carl --detach --stay --wait=0", "warning: only 2 of 3 replicas of", "orders", "one more failure stops them")
-	o.must("drain carl --cancel")
+	o.must("node drain carl --detach --stay --wait=0", "warning: only 2 of 3 replicas of", "orders", "one more failure stops them")
+	o.must("node drain carl --cancel")
 	o.await(cli.ExitOK, "journal status")
 }
 
 func (o *onCall) seeWhatIsAtRisk() {
 	const onBert = "clicks 0 0 30 invoices 0 50 0"
-	o.await(cli.ExitOK, "risk bert", onBert, "payments 20 0 0")
+	o.await(cli.ExitOK, "node risk bert", onBert, "payments 20 0 0")
 	testkit.Wait(o.t, "a neighbour that knows the same", func() bool {
 		req, _ := http.NewRequest(http.MethodGet, o.nodes[2].nsqd("/remembered?node="+o.nodes[1].addr.HTTP), nil)
 		req.Header.Set("Authorization", "Bearer "+o.token)
@@ -281,13 +281,13 @@ func (o *onCall) seeWhatIsAtRisk() {
 		return has("clicks") && has("invoices") && has("payments")
 	})
 	o.nodes[1].Kill()
-	o.await(cli.ExitFault, "risk", "bert has been dead", onBert, "payments 20 0 0", "50 waiting on its disk, 30 lost from memory",
+	o.await(cli.ExitFault, "node risk", "bert has been dead", onBert, "payments 20 0 0", "50 waiting on its disk, 30 lost from memory",
 		"One more failure stops", "Start bert again")
 	o.await(cli.ExitFault, "topic info payments", "replicas 2 of 3", "depth 20 messages", "bert (down)")
-	for _, command := range []string{"topics", "channels payments", "nodes", "lag", "disk"} {
+	for _, command := range []string{"topic list", "channel list payments", "node list", "channel lag", "node disk"} {
 		o.await(cli.ExitFault, command, "node bert", "has been dead")
 	}
-	for command, onBertAlone := range map[string]string{"topics": "invoices 0 50", "lag": "invoices 50", "topic info invoices": "50 messages"} {
+	for command, onBertAlone := range map[string]string{"topic list": "invoices 0 50", "channel lag": "invoices 50", "topic info invoices": "50 messages"} {
 		o.await(cli.ExitFault, command, onBertAlone)
 	}
 	flowing := o.finished.Load()

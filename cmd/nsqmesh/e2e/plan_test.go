@@ -15,7 +15,7 @@ func TestEventsOutliveAllNodesOfTheirTime(t *testing.T) {
 	post(t, nodes[0].nsqd("/mpub?topic=orders"), "1\n2\n3")
 	post(t, nodes[0].nsqd("/topic/delete?topic=orders"), "")
 	eventsOf := func(n *process) string {
-		_, out, _ := runTool(t, n, "", "events")
+		_, out, _ := runTool(t, n, "", "mesh", "events")
 		return out
 	}
 	awaitCopy := func(n *process) {
@@ -28,7 +28,7 @@ func TestEventsOutliveAllNodesOfTheirTime(t *testing.T) {
 	if got := eventsOf(heir); strings.Count(got, "delete-topic") != 1 {
 		t.Errorf("want the delete once, although two nodes have it:\n%s", got)
 	}
-	succeed(t, heir, "drain", "--wait=0", nodes[1].addr.HTTP)
+	succeed(t, heir, "node", "drain", "--wait=0", nodes[1].addr.HTTP)
 	nodes[1].Await() // it hands over its last event while it stops
 	wantWords(t, eventsOf(heir), "this drops 3 messages of orders: 3 waiting", "draining", "left the mesh")
 }
@@ -46,9 +46,9 @@ func TestPreviewsOfCommandsChangeNothing(t *testing.T) {
 	id, _, _ := strings.Cut(rest, `"`)
 	for _, c := range [][2]string{
 		{"topic delete orders --preview", "3 messages of orders/billing: 2 waiting, 1 deferred"},
-		{"channel drop orders billing --preview " + id, "1 message of orders/billing: 1 deferred"},
+		{"message drop orders billing --preview " + id, "1 message of orders/billing: 1 deferred"},
 		{"channel pause orders billing --preview", "nothing would be lost"},
-		{"drain --preview " + n.addr.HTTP, "nothing would be lost"},
+		{"node drain --preview " + n.addr.HTTP, "nothing would be lost"},
 		{"topic empty orders", "the channels keep 3 messages"},
 		{"message release orders billing " + id, "released 1 message"},
 		{"channel empty orders billing --preview --json", `"state":"waiting","messages":3`},

@@ -37,7 +37,7 @@ func TestGoNSQConsumesASidecarFromAnotherNetwork(t *testing.T) {
 	l, tcp := newLaptop(t), freeAddress(t)
 	node, _ := startWithSidecar(t, "--tcp-address="+tcp, "--external-address="+byName(l.forward(tcp)))
 	o := &onCall{t: t, laptop: l, address: byName(l.forward(node.addr.LookupHTTP))}
-	o.await(cli.ExitOK, "nodes", "anna", "pod")
+	o.await(cli.ExitOK, "node list", "anna", "pod")
 	o.await(cli.ExitUsage, "mirror --topic=clicks --create --destination-address="+o.address, "copied into itself")
 
 	cmd := exec.Command(stockProgram("nsq_tail"), "--topic=clicks", "--channel=c", "--lookupd-http-address="+o.address)
@@ -49,7 +49,7 @@ func TestGoNSQConsumesASidecarFromAnotherNetwork(t *testing.T) {
 func TestCommandsLogInAtAnExternalAddress(t *testing.T) {
 	long(t)
 	users := filepath.Join(t.TempDir(), "users")
-	_, token, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "root", "admin")
+	_, token, _ := nsqmesh("", "user", "create", "--file="+users, "--token", "root", "admin")
 	l, tcp := newLaptop(t), freeAddress(t)
 	node := startNode(t, t.TempDir(), "--auth-file="+users, "--auth-clients", "--tcp-address="+tcp,
 		"--external-address="+byName(l.forward(tcp)), "--external-address="+freeAddress(t))

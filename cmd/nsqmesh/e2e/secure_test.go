@@ -154,12 +154,12 @@ func TestAMeshIsSecuredAndChangesAllSecretsUnderTraffic(t *testing.T) {
 	}
 	stranger.forbid()
 	m.awaitAgreement()
-	anna := traffic.join("anna", m.asRoot("user", "add", "--token", "anna", "operator"))
+	anna := traffic.join("anna", m.asRoot("user", "create", "--token", "anna", "operator"))
 
 	m.changeGossipKey()
 	app.awaitMessages()
 	m.changeAuthority(old, next)
-	renewed := traffic.join(owedChannel, m.asRoot("user", "add", "--token", "app2", "operator"))
+	renewed := traffic.join(owedChannel, m.asRoot("user", "create", "--token", "app2", "operator"))
 	m.editUsers("remove", "app")
 	m.root = m.editUsers("add", "--token", "--replace", "root", "admin")
 	m.reload(m.nodes...)
@@ -168,7 +168,7 @@ func TestAMeshIsSecuredAndChangesAllSecretsUnderTraffic(t *testing.T) {
 	away := m.nodes[2]
 	away.stop()
 	waitForNodes(t, 2, m.nodes[:2]...)
-	m.asRoot("user", "remove", "anna")
+	m.asRoot("user", "delete", "anna")
 	anna.forbid()
 	away.start(m.flags()...)
 	m.awaitAgreement()

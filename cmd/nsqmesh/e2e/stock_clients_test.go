@@ -122,7 +122,7 @@ func TestJavaScriptClient(t *testing.T) {
 func TestJavaScriptClientLogsIn(t *testing.T) {
 	long(t)
 	folder, users := installNSQJS(t), filepath.Join(t.TempDir(), "users")
-	_, token, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "js", "--publish=mine", "--consume=mine:print")
+	_, token, _ := nsqmesh("", "user", "create", "--file="+users, "--token", "js", "--publish=mine", "--consume=mine:print")
 	nodes := startMesh(t, 2, "--auth-file="+users, "--auth-clients")
 	roundTrip := func(topic string) *exec.Cmd {
 		return inFolder(folder, "node", "roundtrip.js", nodes[0].addr.TCP, nodes[1].addr.LookupHTTP, topic, `{"authSecret": "`+strings.TrimSpace(token)+`"}`)

@@ -117,7 +117,7 @@ func (c *nsqCluster) start(h *nsqHost) {
 	h.process = &process{t: c.t, dir: h.data, flags: flags}
 	c.t.Cleanup(h.end)
 	h.start()
-	c.mustSucceed("health", "--wait=1m", "--nsqd-http-address="+h.at.HTTP)
+	c.mustSucceed("node", "health", "--wait=1m", "--nsqd-http-address="+h.at.HTTP)
 }
 
 func (c *nsqCluster) mustSucceed(args ...string) {

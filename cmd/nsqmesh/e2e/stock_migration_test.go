@@ -41,7 +41,7 @@ func TestStockClusterBecomesAMesh(t *testing.T) {
 		c.restart(h)
 		resume()
 		c.consumeRecreated(backlog)
-		c.mustSucceed("lag", "--lookupd-http-address="+h.at.LookupHTTP)
+		c.mustSucceed("channel", "lag", "--lookupd-http-address="+h.at.LookupHTTP)
 		stage(fmt.Sprint("nodes", i+1), h)
 	}
 

@@ -11,16 +11,16 @@ import (
 func TestCommandsLogInWithAToken(t *testing.T) {
 	long(t)
 	users := filepath.Join(t.TempDir(), "users")
-	_, token, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "team", "--manage=orders*")
-	_, admin, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "root", "admin")
+	_, token, _ := nsqmesh("", "user", "create", "--file="+users, "--token", "team", "--manage=orders*")
+	_, admin, _ := nsqmesh("", "user", "create", "--file="+users, "--token", "root", "admin")
 	nodes := startMesh(t, 2, "--auth-file="+users, "--auth-clients")
 	for _, c := range []struct{ token, command, prints string }{
 		{token, "topic create orders", "created"},
 		{token, "pub orders", ""},
-		{token, "topics", "orders"},
+		{token, "topic list", "orders"},
 		{token, "tail -n 1 orders", "an order"},
-		{token, "lag", ""},
-		{token, "nodes", "OK"},
+		{token, "channel lag", ""},
+		{token, "node list", "OK"},
 		{admin, "policy set orders max-depth=9", ""},
 		{admin, "policy list", "max-depth=9"},
 		{admin, "journal status", ""},

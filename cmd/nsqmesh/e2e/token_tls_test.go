@@ -48,7 +48,7 @@ func watchedPort(t *testing.T, port, secret string) string {
 
 func TestATokenUsesTLSWhereverANodeHasIt(t *testing.T) {
 	users, ca := filepath.Join(t.TempDir(), "users"), certtest.New(t)
-	_, token, _ := nsqmesh("", "user", "add", "--file="+users, "--token", "root", "admin")
+	_, token, _ := nsqmesh("", "user", "create", "--file="+users, "--token", "root", "admin")
 	token = strings.TrimSpace(token)
 	cert, key := ca.Issue("localhost")
 	flags := []string{"--auth-file=" + users, "--auth-clients", "--tls-cert=" + cert, "--tls-key=" + key, "--https-address=127.0.0.1:0"}

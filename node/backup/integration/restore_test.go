@@ -220,14 +220,6 @@ func TestChannelsOfEarlyConsumersDoNotBlockARestore(t *testing.T) {
 	m.mustEqual(file)
 }
 
-func TestRestoreRefusesANodeThatCannotCloseTopics(t *testing.T) {
-	t.Parallel()
-	old := meddler{mesh: startMesh(t, 1), state: func(s *backup.State) { s.Loads, s.Target = false, nil }}
-	if _, err := old.plan(inBatches(t), nil); err == nil || !strings.Contains(err.Error(), "upgrade it") {
-		t.Errorf("got %v, want a refusal with the remedy", err)
-	}
-}
-
 func TestRestoreCountsOnNoDefaultThatANodeLacks(t *testing.T) {
 	t.Parallel()
 	m := startMesh(t, 1)

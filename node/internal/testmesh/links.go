@@ -175,3 +175,10 @@ func (l pipeListener) Accept() (net.Conn, error) {
 		return nil, net.ErrClosed
 	}
 }
+
+// These nodes keep no messages for late channels.
+
+func (links) MayLackChannels() bool                     { return false }
+func (links) MostKeptBytes() int64                      { return 0 }
+func (links) NoteKeeping()                              {}
+func (links) CreationTime(string, string) (int64, bool) { return 0, false }

@@ -54,9 +54,7 @@ spec:
               command: [/usr/bin/nsqmesh]
               args:
                 - backup
-                {{- if $restores }}
-                - restore
-                {{- end }}
+                - {{ ternary "restore" "create" $restores }}
                 - --lookupd-http-address=http://{{ $name }}.{{ $.Release.Namespace }}.svc:4161
                 - --wait=5m # for a node that an upgrade restarts
                 {{- if $.Values.login.enabled }}

@@ -25,7 +25,7 @@ test('find at a node of the first release says to upgrade', async t => {
   const rig = await Rig.withNode(t)
   const proxy = await rig.proxy()
   proxy.faults['/find'] = ({respond}) => respond(404, '{"message":"NOT_FOUND"}')
-  await assert.rejects(rig.client(proxy.address).find('t', 'a'), /upgrade the node/)
+  await assert.rejects(rig.client(proxy.address).find('t', 'a'), /does not serve/)
 })
 
 test('a handler can tell its last attempt', async t => {

@@ -159,7 +159,7 @@ test('a node without these routes is to be upgraded', async t => {
     proxy.faults[`/api/v1/queue/${verb}`] = ({respond}) => respond(404, '{"message":"NOT_FOUND"}')
   }
   for (const name of ['counts', 'jobs', 'pause', 'resume', 'dropWaiting', 'sendBack']) {
-    await assert.rejects(mesh[name]('t', 'c'), {unconfirmed: false, message: /upgrade the node to 1\.2/})
+    await assert.rejects(mesh[name]('t', 'c'), {unconfirmed: false, message: /does not serve/})
   }
 })
 

@@ -11,8 +11,7 @@ declare class Job {
     /** The number of this attempt, from 1. */
     attempts: number;
     /**
-     * Whether the policy's max-attempts allows no retry if this attempt fails. Nodes of 1.0.0 do not say, so
-     * there it is false.
+     * Whether the policy's max-attempts allows no retry if this attempt fails.
      */
     lastAttempt: boolean;
     /**

@@ -82,7 +82,4 @@ def verdict_of(error: BaseException) -> str | None:
     for kind in type(error).__mro__:
         if verdict := vars(kind).get("_nsqmesh_verdict"):
             return str(verdict)
-        # The classes of release 1.0.0 lack that mark.
-        if str(kind.__module__).endswith("nsqmesh._errors") and kind.__name__ != "RequestError":
-            return kind.__name__
     return None

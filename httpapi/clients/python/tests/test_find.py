@@ -49,7 +49,7 @@ def test_only_cancel_takes_the_str_of_any_id(mesh, queue):
 
 def test_find_at_a_node_of_the_first_release_says_to_upgrade(proxied, proxy):
     proxy.faults["/find"] = lambda exchange: exchange.respond(404, b'{"message":"NOT_FOUND"}')
-    with pytest.raises(RequestError, match="upgrade the node"):
+    with pytest.raises(RequestError, match="does not serve"):
         proxied.find("t", "a")
 
 

@@ -201,7 +201,7 @@ def test_a_change_that_is_cancelled_before_its_try_is_not_sent(proxy, queue):
 @pytest.mark.parametrize("verb", ["counts", "jobs", "pause", "resume", "drop-waiting", "send-back"])
 def test_a_node_without_these_routes_is_to_be_upgraded(proxied, proxy, verb):
     proxy.faults[f"/api/v1/queue/{verb}"] = lambda exchange: exchange.respond(404, b'{"message":"NOT_FOUND"}')
-    with pytest.raises(RequestError, match=r"upgrade the node to 1\.2") as raised:
+    with pytest.raises(RequestError, match=r"does not serve") as raised:
         getattr(proxied, verb.replace("-", "_"))("jobs", "c")
     assert not raised.value.unconfirmed
 

@@ -306,7 +306,7 @@ def test_unique_makes_a_queue_of_the_last_release_durable(old):
 def test_results_need_a_node_that_can_find_jobs(bare, proxy):
     proxy.faults["/find"] = lambda exchange: exchange.respond(404, b'{"message":"NOT_FOUND"}')
     bare.configure(results=True, nodes=[proxy.address])
-    with pytest.raises(CommandError, match="upgrade the node"):
+    with pytest.raises(CommandError, match="does not serve"):
         bare.start_worker()
 
 
