@@ -215,7 +215,7 @@ type Result struct {
 	// Policy has the settings before and after an action on a policy. It is absent for other actions.
 	Policy *api.PolicyChange `json:"policy,omitempty"`
 
-	// Key lets a page find the result again after a redirect, with RecentResultFor.
+	// Key lets a page find the result again after a redirect, with RecentResult.
 	Key string `json:"-"`
 
 	// Job is the whole id of the job that was cancelled or rescheduled.

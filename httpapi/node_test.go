@@ -134,8 +134,9 @@ func (n *testNode) names() string {
 
 type consumer struct{}
 
-func (consumer) Wake()  {}
-func (consumer) Close() {}
+func (consumer) Wake()          {}
+func (consumer) String() string { return "" }
+func (consumer) Close()         {}
 
 // messages returns the bodies that a new channel of the topic receives.
 func (n *testNode) messages(t *testing.T, topic string) []string {

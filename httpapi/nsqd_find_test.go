@@ -14,7 +14,7 @@ import (
 
 func TestNodeThatHasNotMetItsMeshCannotSayThatAReplicatedJobIsUnknown(t *testing.T) {
 	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
-	queues := node.NewQueues(queue.Options{DataPath: dir, Log: log}, nil)
+	queues := node.NewQueues(nil, queue.Options{DataPath: dir, Log: log})
 	t.Cleanup(func() { queues.Broker.Close() })
 	lone := node.New(node.Options{
 		Queues: queues, Registry: registry.New(registry.Options{ID: strings.Repeat("1", 32), DataPath: dir, Log: log}, nil), Log: log,

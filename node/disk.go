@@ -55,7 +55,7 @@ func (n *Node) SharesFiles() bool { return n.twins.Found() }
 // DiskUse returns the response of GET /disk.
 func (n *Node) DiskUse(topic string) (api.Disk, error) {
 	own, copies := n.journalUsage()
-	d, err := diskuse.MeasureOn(n.o.Queues.volume, n.o.Queues.dir, topic, own, copies)
+	d, err := diskuse.Measure(n.o.Queues.volume, n.o.Queues.dir, topic, own, copies)
 	d.Free, _ = n.o.Disk.Size()
 	return d, err
 }
@@ -72,7 +72,7 @@ func (n *Node) journalUsage() (own, copies []map[string]journal.Usage) {
 // limits by them.
 func (n *Node) measureUse() (diskspace.Use, error) {
 	own, copies := n.journalUsage()
-	d, err := diskuse.MeasureOn(n.o.Queues.volume, n.o.Queues.dir, "", own, copies)
+	d, err := diskuse.Measure(n.o.Queues.volume, n.o.Queues.dir, "", own, copies)
 	use := diskspace.Use{OnDisk: map[string]int64{}, InMemory: map[string]int64{}, Waiting: map[string]int64{}}
 	use.Durable = slices.ContainsFunc(slices.Concat(own, copies), func(topics map[string]journal.Usage) bool { return len(topics) > 0 })
 	for _, t := range d.Topics {

@@ -18,7 +18,7 @@ func newNodeWithFullDisk(t *testing.T) *testNode {
 	n := newNode(t, 1, func(o *Options) {
 		noError(t, o.Queues.Close())
 		o.Disk = NewDisk(func() (free, total int64) { return 1 << 10, 1 << 30 })
-		o.Queues = NewQueuesOn(o.Disk, queue.Options{DataPath: o.Queues.dir, Disk: o.Queues.volume, MemQueueSize: 1, MaxMsgSize: 1 << 20})
+		o.Queues = NewQueues(o.Disk, queue.Options{DataPath: o.Queues.dir, Disk: o.Queues.volume, MemQueueSize: 1, MaxMsgSize: 1 << 20})
 		noError(t, o.Queues.Load())
 	})
 	n.broker = n.o.Queues.Broker

@@ -55,8 +55,9 @@ func (n *testNode) put(t *testing.T, topic string, words ...string) {
 
 type nopConsumer struct{}
 
-func (nopConsumer) Wake()  {}
-func (nopConsumer) Close() {}
+func (nopConsumer) Wake()          {}
+func (nopConsumer) String() string { return "" }
+func (nopConsumer) Close()         {}
 
 func subscribe(t *testing.T, c *queue.Channel) *queue.Subscription {
 	t.Helper()

@@ -210,3 +210,11 @@ func (l pipeListener) Close() error {
 	l.closing.Do(func() { close(l.closed) })
 	return nil
 }
+
+func (m *testMesh) Member(id string) (gossip.Member, bool) {
+	all := m.Members()
+	if i := slices.IndexFunc(all, func(g gossip.Member) bool { return g.ID == id }); i >= 0 {
+		return all[i], true
+	}
+	return gossip.Member{}, false
+}

@@ -355,7 +355,7 @@ func (p *Pages) lastOutcome(req *http.Request) *outcome {
 	if key == "" {
 		return nil
 	}
-	switch r := p.Admin.RecentResultFor(req.Context(), key); {
+	switch r := p.Admin.RecentResult(req.Context(), key); {
 	case r == nil:
 		return nil
 	case r.OK && (switchedTo == "off" || switchedTo == "on"): // its summary would quote the whole schedule several times

@@ -201,7 +201,7 @@ func (t *journalTool) verify(ctx context.Context, std cli.Stdio) error {
 	if err != nil {
 		return err
 	}
-	for _, fault := range slices.Concat(replicas.Verify(t.dataPath), registry.Verify(t.dataPath)) {
+	for _, fault := range slices.Concat(replicas.Verify(nil, t.dataPath), registry.Verify(t.dataPath)) {
 		fmt.Fprintln(std.Err, fault)
 		damaged++
 	}

@@ -28,6 +28,6 @@ func (s *Server) announceIfEmpty() {
 
 // hasVoteOrReplica reports whether this node may vote in the catalog group, or may have a replica, even a damaged one.
 func (s *Server) hasVoteOrReplica() bool {
-	journals, err := replicas.CopiesOn(s.volume, s.opts.DataPath)
-	return s.opts.RaftExpect > 0 || err != nil || len(journals) > 0 || len(replicas.VerifyOn(s.volume, s.opts.DataPath)) > 0
+	journals, err := replicas.Copies(s.volume, s.opts.DataPath)
+	return s.opts.RaftExpect > 0 || err != nil || len(journals) > 0 || len(replicas.Verify(s.volume, s.opts.DataPath)) > 0
 }

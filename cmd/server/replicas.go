@@ -20,7 +20,7 @@ func (s *Server) startReplicas() {
 }
 
 // Copies lists the replicated journals in the data directory of a stopped node.
-func Copies(dataPath string) ([]string, error) { return replicas.Copies(dataPath) }
+func Copies(dataPath string) ([]string, error) { return replicas.Copies(nil, dataPath) }
 
 // RecoverJournals makes a stopped node deliver the messages in its replicas after its next start, without the other members.
 func RecoverJournals(dataPath string, ids []string) error {

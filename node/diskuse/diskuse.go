@@ -29,9 +29,9 @@ const (
 // followLink ends the path of a directory that may be a link to another disk.
 const followLink = string(filepath.Separator)
 
-// MeasureOn breaks a data directory's size down by topic. own describes the journals that the node delivers from, and
+// Measure breaks a data directory's size down by topic. own describes the journals that the node delivers from, and
 // replicas those that it only follows. If topic is set, the disk queues of other topics are skipped.
-func MeasureOn(system files.System, dir, topic string, own, replicas []map[string]journal.Usage) (api.Disk, error) {
+func Measure(system files.System, dir, topic string, own, replicas []map[string]journal.Usage) (api.Disk, error) {
 	dir = cmp.Or(dir, ".")
 	disk := files.On(system)
 	names, err := disk.Names(dir)
@@ -64,7 +64,7 @@ func MeasureOn(system files.System, dir, topic string, own, replicas []map[strin
 		}
 	}
 	for name, bytes := range queues {
-		unread := min(bytes, spool.UnreadBytesOn(system, dir, name))
+		unread := min(bytes, spool.UnreadBytes(system, dir, name))
 		queueTopic, _ := queue.SplitQueueName(name)
 		m.add(queueTopic, api.TopicDisk{Waiting: unread})
 		m.rest.Delivered += bytes - unread

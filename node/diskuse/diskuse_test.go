@@ -45,7 +45,7 @@ func dataDirectory(t *testing.T) string {
 func TestSharesAddUpToWhatDuSays(t *testing.T) {
 	dir := dataDirectory(t)
 	own := []map[string]journal.Usage{{"orders": {Unfinished: mb + 100, Retained: mb / 2, RetainedMessages: 7}, "idle": {}}}
-	d, err := MeasureOn(nil, dir, "", own, []map[string]journal.Usage{{"orders": {Unfinished: mb / 2, Retained: mb / 2, RetainedMessages: 9}}})
+	d, err := Measure(nil, dir, "", own, []map[string]journal.Usage{{"orders": {Unfinished: mb / 2, Retained: mb / 2, RetainedMessages: 9}}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -53,7 +53,7 @@ func TestSharesAddUpToWhatDuSays(t *testing.T) {
 	if !slices.Equal(d.Topics, want) || d.Rest.Delivered < mb/2 || d.Rest.Journals < mb || d.Rest.Other < mb {
 		t.Errorf("got %+v, want the topics %+v", d, want)
 	}
-	if one, err := MeasureOn(nil, dir, "clicks", nil, nil); err != nil || !slices.Equal(one.Topics, want[1:]) {
+	if one, err := Measure(nil, dir, "clicks", nil, nil); err != nil || !slices.Equal(one.Topics, want[1:]) {
 		t.Errorf("for one topic got %+v, %v", one, err)
 	}
 	out, err := exec.Command("du", "-sk", dir).Output()
@@ -66,7 +66,7 @@ func TestSharesAddUpToWhatDuSays(t *testing.T) {
 }
 
 func TestCompressedJournalIsSharedInProportion(t *testing.T) {
-	d, err := MeasureOn(nil, dataDirectory(t), "", []map[string]journal.Usage{{"a": {Unfinished: 30 * mb}, "b": {Retained: 10 * mb}}}, nil)
+	d, err := Measure(nil, dataDirectory(t), "", []map[string]journal.Usage{{"a": {Unfinished: 30 * mb}, "b": {Retained: 10 * mb}}}, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -82,7 +82,7 @@ func TestOnlyALinkToTheJournalsIsFollowed(t *testing.T) {
 			t.Skip("no links:", err)
 		}
 	}
-	if d, err := MeasureOn(nil, dir, "", nil, nil); err != nil || d.Rest.Journals/mb != 4 || d.Rest.Other >= mb {
+	if d, err := Measure(nil, dir, "", nil, nil); err != nil || d.Rest.Journals/mb != 4 || d.Rest.Other >= mb {
 		t.Errorf("got %+v, %v, want 4 MB of journals and little else", d, err)
 	}
 }

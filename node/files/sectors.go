@@ -109,9 +109,8 @@ type SectorReader struct {
 
 	Suspects *Suspects
 
-	// Doubt says what to do about a sector that fails but does not count as bad yet. The field keeps
-	// the former name of its type, because it is released.
-	Doubt SuspectPolicy
+	// OnSuspect says what to do about a sector that fails but does not count as bad yet.
+	OnSuspect SuspectPolicy
 
 	// Bad holds the offsets of the bad sectors that the last read has met, in order.
 	Bad []int64
@@ -120,7 +119,7 @@ type SectorReader struct {
 // ReadAt implements io.ReaderAt. With ErrBadSector it has read all that it can, and zeros in the place of the bad sectors.
 func (r *SectorReader) ReadAt(b []byte, offset int64) (int, error) {
 	n, err := r.readOnce(b, offset)
-	if r.Doubt != WaitOnSuspect || !errors.Is(err, errSuspect) {
+	if r.OnSuspect != WaitOnSuspect || !errors.Is(err, errSuspect) {
 		return n, err
 	}
 	r.findSuspects(offset + int64(len(b)))
@@ -155,7 +154,7 @@ func (r *SectorReader) readOnce(b []byte, offset int64) (int, error) {
 	if err != nil {
 		return n, failure
 	}
-	if r.Doubt != SkipOnSuspect && !r.diskWorks(file.Size) {
+	if r.OnSuspect != SkipOnSuspect && !r.diskWorks(file.Size) {
 		r.Suspects.forget(r.Path, 0, file.Size)
 		return n, failure
 	}
@@ -166,13 +165,13 @@ func (r *SectorReader) readOnce(b []byte, offset int64) (int, error) {
 	b = b[:min(int64(wanted), file.Size-offset)]
 	bad, certain, err := r.readSectors(b[n:], offset+int64(n))
 	switch {
-	case err != nil, len(bad) == 0 && r.Doubt != WaitOnSuspect: // only a reader that waits does its own retries
+	case err != nil, len(bad) == 0 && r.OnSuspect != WaitOnSuspect: // only a reader that waits does its own retries
 		return n, failure
 	case len(bad) == 0 && len(b) < wanted:
 		return len(b), io.EOF
 	case len(bad) == 0: // the failure has passed
 		return len(b), nil
-	case !certain && r.Doubt != SkipOnSuspect:
+	case !certain && r.OnSuspect != SkipOnSuspect:
 		return n, fmt.Errorf("%w: %w", errSuspect, failure)
 	}
 	r.Bad = bad
@@ -192,7 +191,7 @@ func (r *SectorReader) readSectors(b []byte, offset int64) (failed []int64, cert
 			return nil, false, err
 		default:
 			bad, suspects := r.Suspects.add(r.Path, sector)
-			if suspects > maxSuspects && r.Doubt != SkipOnSuspect {
+			if suspects > maxSuspects && r.OnSuspect != SkipOnSuspect {
 				return nil, false, err
 			}
 			clear(part)
@@ -281,7 +280,7 @@ func (r *SectorReader) ReadFile() (content []byte, err error) {
 // ReadAround is like ReadFile, but retries a failing sector for SectorPatience. If the sector stays bad, it returns
 // ErrBadSector and the content with zeros in that sector.
 func (v Volume) ReadAround(path string) ([]byte, error) {
-	r := SectorReader{Disk: v, Path: path, Root: filepath.Dir(path), Suspects: new(Suspects), Doubt: WaitOnSuspect}
+	r := SectorReader{Disk: v, Path: path, Root: filepath.Dir(path), Suspects: new(Suspects), OnSuspect: WaitOnSuspect}
 	return r.ReadFile()
 }
 
@@ -290,7 +289,7 @@ func (v Volume) ReadAround(path string) ([]byte, error) {
 func (v Volume) StreamAround(path string, read func(io.Reader) error) error {
 	return v.withFile(path, os.O_RDONLY, func(f Handle) error {
 		in := &sectorStream{
-			from: SectorReader{Disk: v, Path: path, File: f, Root: filepath.Dir(path), Suspects: new(Suspects), Doubt: WaitOnSuspect},
+			from: SectorReader{Disk: v, Path: path, File: f, Root: filepath.Dir(path), Suspects: new(Suspects), OnSuspect: WaitOnSuspect},
 		}
 		err := read(bufio.NewReaderSize(in, 16*SectorSize))
 		return cmp.Or(err, in.damage)

@@ -29,7 +29,7 @@ func TestWaitingReadSucceedsIfItsSectorRecoversAtOnce(t *testing.T) {
 	}
 	for size, want := range map[int]error{len(content): nil, len(content) + 1: io.EOF} {
 		file := &failsOnce{ReaderAt: strings.NewReader(content)}
-		r := SectorReader{Disk: disk, Path: path, File: file, Suspects: new(Suspects), Doubt: WaitOnSuspect}
+		r := SectorReader{Disk: disk, Path: path, File: file, Suspects: new(Suspects), OnSuspect: WaitOnSuspect}
 		b := make([]byte, size)
 		if n, err := r.ReadAt(b, 0); string(b[:n]) != content || err != want {
 			t.Errorf("reading %d bytes: got %q and %v", size, b[:n], err)

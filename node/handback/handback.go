@@ -182,7 +182,7 @@ func begin(o Options) (_ *handBack, lock io.Closer, err error) {
 		return nil, nil, fmt.Errorf("lock %s, which a running node uses: %w", o.DataPath, err)
 	}
 	h := &handBack{Options: o, disk: files.On(o.Disk), stage: filepath.Join(o.DataPath, stageDir)}
-	if err := spool.CheckOn(o.Disk, o.DataPath); err != nil {
+	if err := spool.Check(o.Disk, o.DataPath); err != nil {
 		return nil, nil, errors.Join(err, lock.Close())
 	}
 	return h, lock, nil
@@ -197,7 +197,7 @@ func (h *handBack) findSources() error {
 	for _, dir := range dirs {
 		h.sources = append(h.sources, &source{dir: dir})
 	}
-	ids, err := replicas.Copies(h.DataPath)
+	ids, err := replicas.Copies(nil, h.DataPath)
 	if err != nil {
 		return err
 	}
@@ -338,7 +338,7 @@ func (h *handBack) countLeft() error {
 		}
 		return nil
 	})
-	if err = errors.Join(err, errors.Join(replicas.Verify(h.DataPath)...)); err != nil {
+	if err = errors.Join(err, errors.Join(replicas.Verify(nil, h.DataPath)...)); err != nil {
 		return fmt.Errorf("count the messages that stay in replicas: %w", err)
 	}
 	return nil

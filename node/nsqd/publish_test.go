@@ -45,8 +45,9 @@ func wantStored(t testing.TB, h *harness, topic string, want []string) {
 
 type nopConsumer struct{}
 
-func (nopConsumer) Wake()  {}
-func (nopConsumer) Close() {}
+func (nopConsumer) Wake()          {}
+func (nopConsumer) String() string { return "" }
+func (nopConsumer) Close()         {}
 
 // TestEverySizeInAnyPieces publishes bodies around all the borders between buffer, slab and own allocation, by every
 // command, cut into random pieces.

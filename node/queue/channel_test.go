@@ -58,6 +58,8 @@ func (w *waker) Wake() {
 	}
 }
 
+func (*waker) String() string { return "" }
+
 func (w *waker) Close() { w.closed <- struct{}{} }
 
 func (w *waker) wasWoken() bool {

@@ -246,8 +246,9 @@ func TestIdleChannelIsSmall(t *testing.T) {
 
 type nopConsumer struct{}
 
-func (nopConsumer) Wake()  {}
-func (nopConsumer) Close() {}
+func (nopConsumer) Wake()          {}
+func (nopConsumer) String() string { return "" }
+func (nopConsumer) Close()         {}
 
 func heapInUse() int64 {
 	var m runtime.MemStats

@@ -94,7 +94,7 @@ func withBodies(stores []store, batch []message.Message) ([]message.Message, err
 		if len(wanted) == 0 {
 			continue
 		}
-		loaded, err := s.journal().Load(message.IDs(wanted))
+		loaded, err := s.journal.Load(message.IDs(wanted))
 		if err != nil {
 			return nil, err
 		}

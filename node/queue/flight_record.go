@@ -5,7 +5,6 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/internal/attempts"
-	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -68,8 +67,8 @@ func (s *Subscription) ending(outcome string) attempts.Ending {
 	e.Role, e.IsStandIn = attempts.Source, true
 	if s.isProxy() {
 		e.Role = attempts.Adopted
-	} else if node, ok := s.consumer.(optional.NodeConsumer); ok {
-		e.NodeID = node.NodeID()
+	} else if s.node != nil {
+		e.NodeID = s.node.NodeID()
 	}
 	return e
 }

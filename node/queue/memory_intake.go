@@ -334,9 +334,7 @@ func (in *intake) chargeBudget(now int64) {
 			if s.origin != message.FromDisk {
 				f.journalIndex += s.Count().Deferred * journalDelayCost
 			}
-			if r, ok := s.Store.(Retrier); ok {
-				f.journalIndex += r.RetryBytes()
-			}
+			f.journalIndex += s.RetryBytes()
 		}
 	} else if f.journalIndex > 0 {
 		q.timer.set(now, in.nextRecount)

@@ -162,13 +162,6 @@ func (c *Channel) Reclaim(r Reclaim) (n int) {
 	return n
 }
 
-// ReclaimWatcher is a Consumer that stands for another node, and passes on what an operator takes back.
-type ReclaimWatcher interface {
-	// Reclaimed reports deliveries for ForgetRelayed at that node. The channel is locked, so
-	// Reclaimed must not block or call it.
-	Reclaimed([]Delivery)
-}
-
 // announceReclaimed frees the room that deliveries take up at their consumers' nodes. It tells all
 // nodes with consumers, this one too, because after a failover any may have them. c.mu is held.
 func (c *Channel) announceReclaimed(ended []Delivery) {
@@ -177,8 +170,8 @@ func (c *Channel) announceReclaimed(ended []Delivery) {
 	}
 	c.forgetRelayed(ended)
 	for _, s := range c.consumers {
-		if w, ok := s.consumer.(ReclaimWatcher); ok {
-			w.Reclaimed(ended)
+		if s.node != nil {
+			s.node.Reclaimed(ended)
 		}
 	}
 }

@@ -143,7 +143,7 @@ func (q *contents) recordRelease(m message.Message) {
 // releaseStored ends up to limit delays in a backlog. A journal does that in place; a disk queue
 // appends them.
 func (c *Channel) releaseStored(b backlog, wants filter, limit int) (int, error) {
-	if j := b.store.journal(); j != nil {
+	if j := b.store.journal; j != nil {
 		return j.Release(wants, limit)
 	}
 	m := move{selection: selection{states: isDeferred, limit: limit}, send: func(batch []message.Message) error {

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/absence"
@@ -76,11 +75,8 @@ func (f *fieldChecks) addStats(s *api.Topic, r *route) {
 	s.OtherBodies, s.OtherBodiesLately = f.otherBodies.read()
 	s.ForgottenIDs, s.ForgottenIDsLately = f.forgotten.read()
 	s.ReplacedCount, s.CancelledCount = f.replaced.Load(), f.cancelled.Load()
-	if index, ok := r.sink.(Canceller); ok {
-		s.JobIDs = index.JobIDs()
-	}
-	if window, ok := r.sink.(optional.Deduplicator); ok {
-		s.RememberedIDs = window.RememberedIDs()
+	if r.sink != nil {
+		s.JobIDs, s.RememberedIDs = r.sink.JobIDs(), r.sink.RememberedIDs()
 	}
 }
 

@@ -63,8 +63,8 @@ func (q *contents) rereadLanes() {
 func (q *contents) rewindStores() {
 	q.sendAnswers()
 	for _, s := range q.stores {
-		if s.journal() != nil {
-			s.journal().SetOrdered(q.hasKeys()) // rewinds, if the channel has or had keys
+		if s.journal != nil {
+			s.journal.SetOrdered(q.hasKeys()) // rewinds, if the channel has or had keys
 			q.order.Rewound(s.origin)
 		}
 	}
@@ -147,7 +147,7 @@ func (h keyHost) TakeDeferred(wants keyed.Filter) []message.Message {
 // the journals up to date with the finishes and requeues that the channel has buffered.
 func (h keyHost) Shelf(origin message.Origin) keyed.Shelf {
 	h.q.sendAnswers()
-	return h.q.storeOf(origin).journal()
+	return h.q.storeOf(origin).journal
 }
 
 // WithBodies returns a copy of a batch with its missing bodies read from the journals, without the
@@ -171,10 +171,10 @@ func (s *Subscription) commit(batch []message.Message, stores []store) []message
 	c := s.channel
 	for _, from := range stores {
 		isFromStore := func(m message.Message) bool { return m.Origin == from.origin }
-		if from.journal() == nil || seeded.Sometimes(seeded.DeliverUnwritten, 1) || !slices.ContainsFunc(batch, isFromStore) {
+		if from.journal == nil || seeded.Sometimes(seeded.DeliverUnwritten, 1) || !slices.ContainsFunc(batch, isFromStore) {
 			continue
 		}
-		if err := from.journal().Flush(); err != nil {
+		if err := from.journal.Flush(); err != nil {
 			c.setPauseReason(stalled, true)
 			time.AfterFunc(commitRetry, func() { c.setPauseReason(stalled, false) })
 			s.Return(message.IDs(batch))

@@ -60,7 +60,7 @@ func (q *contents) dropExpired(ttl time.Duration, asLoss bool) (more bool) {
 	expired := func(timestamp int64) bool { return timestamp < tooOld && clock.Expired(timestamp, ttl) } // Expired allows for skew, and is slower
 	var n int64
 	for _, b := range q.backlogs(everything) {
-		n += asJournal(b.Backlog).DropExpired(expired)
+		n += b.DropExpired(expired)
 	}
 	if q.disk != nil {
 		n += q.disk.Delays().DropExpired(expired, maxDropped)
@@ -93,9 +93,9 @@ func (q *contents) dropLoadedExpired(expired func(timestamp int64) bool) int64 {
 
 // DropExpired drops expired messages from the front in growing batches, up to the first fresh
 // message or an error.
-func (b frontOnly) DropExpired(expired func(timestamp int64) bool) (dropped int64) {
-	for n := 1; n > 0 && dropped < maxDropped && expired(b.OldestTime()); {
-		f, err := b.Oldest(n)
+func (d *diskQueue) DropExpired(expired func(timestamp int64) bool) (dropped int64) {
+	for n := 1; n > 0 && dropped < maxDropped && expired(d.OldestTime()); {
+		f, err := d.Oldest(n)
 		if err != nil || len(f.Messages) == 0 {
 			break
 		}

@@ -12,13 +12,20 @@ import (
 // Load says how soon the consumers of a channel on one node would start more messages.
 type Load = dispatch.Load
 
-// LoadWatcher is a Source that tells other nodes the Load, so that they can share their messages
-// with this one.
-type LoadWatcher interface {
+// RelaySource is the Source of a relay. It also tells the other nodes how this one's workers are doing.
+type RelaySource interface {
+	Source
+
 	// SetLoad reports how soon the local consumers would start more messages. A load without room
 	// means that the channel has a backlog of its own, or is full. It is called before Want with the
 	// channel locked, so it must not block or call the channel.
 	SetLoad(Load)
+
+	// Progressed reports a worker's progress with a relayed message, and Failed which worker has failed one.
+	// Both come before the answer for that message, and tag is its RelayTag. The channel is locked, so they
+	// must not block or call it.
+	Progressed(tag uint32, p Progress)
+	Failed(tag uint32, id message.ID, f Failure)
 }
 
 // Inlet connects a channel to the Source of a relay. The channel asks for its messages when
@@ -26,11 +33,7 @@ type LoadWatcher interface {
 // store, count or expire them: every answer goes back to the node that has lent them.
 type Inlet struct {
 	channel *Channel
-	source  Source
-
-	// watcher and progress are the source if it has those interfaces, and otherwise nil.
-	watcher  LoadWatcher
-	progress ProgressWatcher
+	source  RelaySource
 
 	// Channel.mu guards the fields below.
 
@@ -58,7 +61,7 @@ type Inlet struct {
 
 // Attach connects the channel to a relay. It fails with ErrExiting, or with ErrHasSource until the
 // previous inlet is closed.
-func (c *Channel) Attach(s Source) (*Inlet, error) {
+func (c *Channel) Attach(s RelaySource) (*Inlet, error) {
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
 	switch {
@@ -68,8 +71,6 @@ func (c *Channel) Attach(s Source) (*Inlet, error) {
 		return nil, ErrHasSource
 	}
 	c.inlet = &Inlet{channel: c, source: s}
-	c.inlet.watcher, _ = s.(LoadWatcher)
-	c.inlet.progress, _ = s.(ProgressWatcher)
 	return c.inlet, nil
 }
 
@@ -238,9 +239,7 @@ func (in *Inlet) balance(reserved int, now int64) (answers []Answer) {
 		in.returnArrived(in.arrived.Len()-c.relayCapacity(), Returned)
 	}
 	load := c.loadForRelay()
-	if in.watcher != nil {
-		in.watcher.SetLoad(load)
-	}
+	in.source.SetLoad(load)
 	if want := max(load.Room, reserved, in.ahead()); want != in.wanted || in.mustRepeatWant {
 		in.wanted, in.mustRepeatWant = want, false
 		in.source.Want(want)
@@ -278,9 +277,7 @@ func (c *Channel) explainToRelay(m *message.Message, why Failure) {
 	if m.Origin != message.FromRelay || c.inlet == nil || m.RelayTag() == noSourceNode {
 		return
 	}
-	if w, ok := c.inlet.source.(FailureWatcher); ok {
-		w.Failed(m.RelayTag(), m.ID, why)
-	}
+	c.inlet.source.Failed(m.RelayTag(), m.ID, why)
 }
 
 // answerAllRelayed gives up all relayed messages. Those that no consumer has seen are returned,

@@ -37,6 +37,10 @@ func (f *fakeSource) Answer(batch []Answer) {
 	f.answers = append(f.answers, batch...)
 }
 
+func (*fakeSource) SetLoad(Load)                       {}
+func (*fakeSource) Progressed(uint32, Progress)        {}
+func (*fakeSource) Failed(uint32, message.ID, Failure) {}
+
 func withSource(t *testing.T, o *Options) (*Channel, *fakeSource) {
 	t.Helper()
 	f := &fakeSource{t: t, c: testChannel(t, o)}

@@ -4,7 +4,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -25,13 +24,6 @@ type Progress struct {
 	// Took is the time since the delivery, or as long as a full connection would take. 0 only says
 	// that the process has begun to get relayed messages.
 	Took time.Duration
-}
-
-// ProgressWatcher is a Source that tells the source nodes of messages of the progress with them.
-type ProgressWatcher interface {
-	// Progressed reports a worker's progress with a relayed message, before the answer for that
-	// message. tag is its RelayTag. The channel is locked, so Progressed must not block or call it.
-	Progressed(tag uint32, p Progress)
 }
 
 const (
@@ -146,12 +138,10 @@ func (s *Subscription) reportProgress(m *message.Message, took, now int64) {
 func (s *Subscription) forwardProgress(m *message.Message, took int64) {
 	c, p := s.channel, Progress{Process: s.process.id, Took: time.Duration(took)}
 	switch isRelayed := m.Origin == message.FromRelay; {
-	case isRelayed && c.inlet != nil && c.inlet.progress != nil && m.RelayTag() != noSourceNode:
-		c.inlet.progress.Progressed(m.RelayTag(), p)
-	case !isRelayed && c.dispatcher.HasRelayed():
-		if outlet, ok := c.outlet.(optional.ProgressSpreader[Progress]); ok {
-			outlet.Progressed(p)
-		}
+	case isRelayed && c.inlet != nil && m.RelayTag() != noSourceNode:
+		c.inlet.source.Progressed(m.RelayTag(), p)
+	case !isRelayed && c.dispatcher.HasRelayed() && c.outlet != nil:
+		c.outlet.Progressed(p)
 	}
 }
 

@@ -5,7 +5,6 @@ import (
 	"fmt"
 
 	"github.com/nsqmesh/nsqmesh/node/field"
-	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -21,8 +20,8 @@ func (uniqueError) Error() string {
 }
 func (uniqueError) Unwrap() error { return ErrNoReplace }
 
-// Canceller is a Stream that knows the ids of its unfinished messages, if the policy has replace or unique.
-type Canceller interface {
+// JobStream is the part of a Stream that knows the ids of its unfinished messages, if the policy has replace or unique.
+type JobStream interface {
 	// Resolve returns the form of field.Field.Value in which the job with an id is known.
 	Resolve(field.TypedID) (string, error)
 
@@ -31,6 +30,14 @@ type Canceller interface {
 
 	// JobIDs returns how many ids are in memory.
 	JobIDs() int64
+
+	// CountReplacing returns how many messages of a batch would replace another or, under unique, be left
+	// out. Those add no job to the topic, so max-depth does not count them.
+	CountReplacing(batch []message.Message) int64
+
+	// Reschedule stores a batch with one copy of the message old in its place, if that is still
+	// unfinished. It reports whether a consumer got the old one first.
+	Reschedule(old message.ID, batch []message.Message) (ran bool, _ error)
 }
 
 func replaces(p *policy.Limits) bool { return p != nil && !p.Replace.IsZero() }
@@ -46,8 +53,8 @@ func (t *Topic) Cancel(typed string) (message.Cancellation, error) {
 	if err := t.checkState(r, r.sink, &request{from: client}); err != nil {
 		return message.NotFound, err
 	}
-	sink, isDurable := r.sink.(Canceller)
-	if !hasJobIDs(r.policy) || !isDurable {
+	sink := r.sink
+	if !hasJobIDs(r.policy) || sink == nil {
 		return message.NotFound, ErrNoReplace
 	}
 	wanted, err := r.policy.JobField().ParseID(typed)
@@ -120,13 +127,9 @@ type rescheduling struct {
 }
 
 // store writes the batch in place of the old message, and records in s.ran whether a consumer got
-// the old message first. It returns ErrNoReplace if sink cannot replace messages.
+// the old message first.
 func (s *rescheduling) store(t *Topic, r *route, sink Stream, batch []message.Message) (err error) {
-	home, isDurable := sink.(optional.Rescheduler)
-	if !isDurable {
-		return ErrNoReplace
-	}
-	if s.ran, err = home.Reschedule(s.old, batch); err != nil {
+	if s.ran, err = sink.Reschedule(s.old, batch); err != nil {
 		return err
 	}
 	t.fields.replaced.Add(1)

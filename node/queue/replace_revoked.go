@@ -11,16 +11,6 @@ import (
 // a copy. The channel asks before each delivery and each retry, so it does not matter where the copy
 // is at that moment.
 
-// Revoker is a Store that can revoke messages which it has lent. Its methods are called with the
-// channel locked.
-type Revoker interface {
-	// HasRevoked is false if Revoked need not be asked.
-	HasRevoked() bool
-
-	// Revoked returns whether a lent message was revoked. Any answer but Kept ends such a message.
-	Revoked(id message.ID) message.Revoked
-}
-
 // mayHaveRevoked reports whether any message in memory may have been replaced or cancelled. If not,
 // callers need not check each one. c.mu is held.
 func (c *Channel) mayHaveRevoked() bool {
@@ -28,10 +18,7 @@ func (c *Channel) mayHaveRevoked() bool {
 		return len(c.observer.outdated.byJob) > 0
 	}
 	q := &c.contents
-	return q.hasJournal() && slices.ContainsFunc(q.stores, func(s store) bool {
-		r, ok := s.Store.(Revoker)
-		return ok && r.HasRevoked()
-	})
+	return q.hasJournal() && slices.ContainsFunc(q.stores, store.HasRevoked)
 }
 
 // revoked returns whether a message in memory was replaced, cancelled or neither. A relayed one is
@@ -40,8 +27,8 @@ func (c *Channel) revoked(m *message.Message) message.Revoked {
 	if c.observer != nil && m.Origin != message.FromRelay {
 		return c.observer.outdated.covers(m)
 	}
-	if r, ok := c.contents.storeOf(m.Origin).Store.(Revoker); ok {
-		return r.Revoked(m.ID)
+	if s := c.contents.storeOf(m.Origin); s.Store != nil {
+		return s.Revoked(m.ID)
 	}
 	return message.NotRevoked
 }

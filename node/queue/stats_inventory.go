@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
@@ -113,8 +112,7 @@ func (q *contents) mayHaveOnDisk() bool { return q.unreadable() != nil || q.disk
 
 // mayHideMessages is false only if a channel that has failed to open is known to have no stored message.
 func (c *Channel) mayHideMessages() bool {
-	journals, hasJournals := c.durable.(optional.CursorKeeper)
-	return c.contents.mayHaveOnDisk() || (hasJournals && journals.MayHaveMessagesFor(c.name))
+	return c.contents.mayHaveOnDisk() || (c.durable != nil && c.durable.MayHaveMessagesFor(c.name))
 }
 
 // hiddenQueueError is the failure to open a channel whose disk queue or journals may have messages.

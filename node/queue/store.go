@@ -93,6 +93,18 @@ type Store interface {
 
 	// Halt stops deliveries, and waits for one that is under way.
 	Halt()
+
+	// The remaining methods are called with the channel locked.
+
+	// RetryBytes returns the memory with which the store tracks messages that wait for another
+	// delivery, without the deferred ones.
+	RetryBytes() int64
+
+	// HasRevoked is false if Revoked need not be asked.
+	HasRevoked() bool
+
+	// Revoked returns whether a lent message was replaced or cancelled. Any answer but Kept ends such a message.
+	Revoked(id message.ID) message.Revoked
 }
 
 // Backlog holds waiting messages of a topic or channel outside its memory. Count, Standing and
@@ -111,8 +123,26 @@ type Backlog interface {
 	// delivered until they are removed.
 	Oldest(n int) (Front, error)
 
-	// Empty drops all messages.
-	Empty() error
+	// Pick returns a function that is like Oldest, for the wanted messages among those that are there now. No id
+	// below lowest is wanted. It returns nil if only the front of the backlog can be removed.
+	Pick(lowest message.ID, wants func(*message.Message) bool) func(n int) (Front, error)
+
+	// Flush returns when all answers and removals so far are durable.
+	Flush() error
+
+	// DropAll drops all messages, and returns how many were there and not lent. It counts them meanwhile, so
+	// traffic does not falsify the number.
+	DropAll() (int64, error)
+
+	// DropExpired drops the oldest messages while their timestamps are expired, and returns how
+	// many. After maxDropped it may end early.
+	DropExpired(expired func(timestamp int64) bool) int64
+
+	// Added counts the waiting messages that this node has added while the backlog is Foreign.
+	Added() int64
+
+	// DropAdded drops up to n of the oldest of those, and returns how many. It may wait for the disk.
+	DropAdded(n int64) int64
 }
 
 // Counts are the messages of a Backlog.
@@ -135,7 +165,7 @@ type Standing struct {
 	Safety policy.Safety
 
 	// Foreign is set if another node accepted the messages within its own max-depth, so that they do
-	// not count for this node's. Mixed has an exception.
+	// not count for this node's. Backlog.Added has an exception.
 	Foreign bool
 
 	// Rank orders the stores of a channel, which reads the lowest first. Its disk queue has 0.
@@ -157,7 +187,7 @@ type Front struct {
 
 	// Remove takes the batch out of the queue. Those of its messages that are in keep go to the end
 	// of the queue instead. A Front from Pick or from a Lender ignores keep and removes the whole
-	// batch. So a Lender must also be a Picker, whose batches hold only the messages to remove.
+	// batch. So only some of a Lender's messages must be removed through Pick.
 	Remove func(keep []message.Message) error
 }
 

@@ -16,6 +16,9 @@ type store struct {
 	Store
 	origin message.Origin
 
+	// journal is the same store if it is in a journal, and otherwise nil.
+	journal JournalStore
+
 	// replicated is set if the journal had replicas when it was added, and so can get another
 	// leader.
 	replicated bool
@@ -30,15 +33,9 @@ type store struct {
 	mismatchSince *time.Time
 }
 
-// journal returns the store if it is in a journal, and otherwise nil.
-func (s store) journal() JournalStore {
-	j, _ := s.Store.(JournalStore)
-	return j
-}
-
 // AddStore makes the channel read from one more journal, which calls Deliver from now on. Its
 // messages are tagged with a new origin number. Nothing changes if the channel has ended.
-func (c *Channel) AddStore(s Store) {
+func (c *Channel) AddStore(s JournalStore) {
 	q := &c.contents
 	c.mu.Lock()
 	defer c.unlockAndDispatch()
@@ -53,13 +50,13 @@ func (c *Channel) AddStore(s Store) {
 			break
 		}
 	}
-	added := store{Store: s, origin: q.lastOrigin, replicated: isReplicated(s), mismatchSince: new(time.Time)}
+	added := store{Store: s, journal: s, origin: q.lastOrigin, replicated: isReplicated(s), mismatchSince: new(time.Time)}
 	q.stores = append(slices.Clip(q.stores), added)
 	n := s.Count()
 	// The store's backlog counts as handed over to this node, except for the part that already
 	// counts as received.
 	c.counts.handedOver -= n.Waiting + n.Deferred - int64(n.Received)
-	if journal := added.journal(); journal != nil {
+	if journal := added.journal; journal != nil {
 		journal.SetOrdered(q.hasKeys())
 	}
 	// Consumers may still hold messages of the journal from before a failover or restart, so ask for

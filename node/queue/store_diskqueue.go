@@ -141,9 +141,13 @@ func (d *diskQueue) Oldest(n int) (Front, error) {
 	}}, err
 }
 
-// These are found by type assertion, so a changed method would silently turn them off.
-var (
-	_ Dropper = (*diskQueue)(nil)
-	_ flusher = (*diskQueue)(nil)
-	_ flusher = JournalStore(nil)
-)
+// Pick returns nil, because only the front of a disk queue can be removed.
+func (*diskQueue) Pick(message.ID, func(*message.Message) bool) func(int) (Front, error) { return nil }
+
+// A disk queue has only this node's messages, and gives them away when it delivers them.
+
+func (*diskQueue) Added() int64                       { return 0 }
+func (*diskQueue) DropAdded(int64) int64              { return 0 }
+func (*diskQueue) RetryBytes() int64                  { return 0 }
+func (*diskQueue) HasRevoked() bool                   { return false }
+func (*diskQueue) Revoked(message.ID) message.Revoked { return message.NotRevoked }

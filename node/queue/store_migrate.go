@@ -98,7 +98,7 @@ func (t *Topic) copyWouldCrowdDisk() bool {
 		return false
 	}
 	heldTwice := func(channel string) int64 {
-		return min(spool.UnreadBytesOn(o.Disk, o.DataPath, QueueName(t.name, channel)), cmp.Or(max(o.MaxBytesPerFile, 0), never))
+		return min(spool.UnreadBytes(o.Disk, o.DataPath, QueueName(t.name, channel)), cmp.Or(max(o.MaxBytesPerFile, 0), never))
 	}
 	bytes := heldTwice("")
 	for _, c := range r.consuming {

@@ -3,7 +3,6 @@ package queue
 import (
 	"errors"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/internal/parallel"
 )
 
@@ -14,8 +13,8 @@ import (
 
 // syncCopies syncs n messages that the topic has just stored in sink or, if that is nil, in its queues.
 func (t *Topic) syncCopies(sink Stream, n int, originals Replaced) error {
-	if s, ok := sink.(optional.CopySyncer[Replaced]); ok {
-		return s.SyncCopies(n, originals)
+	if sink != nil {
+		return sink.SyncCopies(n, originals)
 	}
 	err := t.queue.disk.syncCopies() // first, because messages move from there to the channels
 	return errors.Join(err, t.syncChannels())

@@ -33,10 +33,10 @@ type Identity struct {
 // generationStep divides a generation into a count of starts, and random bits below it.
 const generationStep = 1 << 16
 
-// OpenIdentityOn loads or creates a node's id, and raises and saves its generation, by which peers tell this start from
+// OpenIdentity loads or creates a node's id, and raises and saves its generation, by which peers tell this start from
 // earlier ones. Only a new node fails on a full disk, because peers correct a generation that is too low. A nil disk is
 // the real one.
-func OpenIdentityOn(disk files.System, dataPath string) (Identity, error) {
+func OpenIdentity(disk files.System, dataPath string) (Identity, error) {
 	st := stateFiles{disk: files.On(disk), dir: dataPath}
 	saved, err := identityIn(&st).Load(nil)
 	if err != nil {

@@ -154,7 +154,7 @@ func (st *stateFiles) loggedPolicies() (entries []savedEntry) {
 func (st *stateFiles) keepRemains() {
 	var remains []byte
 	for _, name := range []string{stateFile, logFile} {
-		r := files.SectorReader{Disk: st.disk, Path: st.path(name), Suspects: new(files.Suspects), Doubt: files.SkipOnSuspect}
+		r := files.SectorReader{Disk: st.disk, Path: st.path(name), Suspects: new(files.Suspects), OnSuspect: files.SkipOnSuspect}
 		content, _ := r.ReadFile()
 		remains = append(remains, content...)
 	}

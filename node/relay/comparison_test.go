@@ -176,8 +176,9 @@ type realClient struct {
 	buffer       [256]message.Message
 }
 
-func (c *realClient) Wake()  { c.stage.calls <- c.take }
-func (c *realClient) Close() {}
+func (c *realClient) Wake()        { c.stage.calls <- c.take }
+func (*realClient) String() string { return "" }
+func (c *realClient) Close()       {}
 
 func (c *realClient) take() {
 	defer c.subscription.Release()

@@ -27,7 +27,7 @@ func TestFramesAboutSiblingsKeepTheirFormat(t *testing.T) {
 	for stored, got := range map[string][]byte{
 		"01 05 ac02":              appendProcesses(1, []queue.Process{5, 300})(nil),
 		"01 ac02 e807":            appendProgress(1, queue.Progress{Process: 300, Took: time.Microsecond})(nil),
-		"05 01 01 00 00 00 00 01": appendLoad(nil, queue.Load{Room: 5, Consumers: 1, Free: 1, OnlyTwins: true}),
+		"05 01 01 00 00 00 00 01": appendLoad(nil, queue.Load{Room: 5, Consumers: 1, Free: 1, OnlySiblings: true}),
 	} {
 		if string(got) != string(wiretest.Parse(t, stored)) {
 			t.Errorf("got %x, want %s", got, stored)

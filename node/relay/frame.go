@@ -83,7 +83,7 @@ func appendLoad(b []byte, l queue.Load) []byte {
 	for _, n := range [...]int64{int64(l.Room), int64(l.Consumers), int64(l.Free), int64(l.Ahead), int64(l.Pace), int64(l.Delay), int64(healthy)} {
 		b = binary.AppendUvarint(b, uint64(n))
 	}
-	if l.OnlyTwins { // the last field is optional
+	if l.OnlySiblings { // the last field is optional
 		b = append(b, 1)
 	}
 	return b
@@ -94,7 +94,7 @@ func readLoad(r *message.Reader) queue.Load {
 	count := func() int { return int(min(r.Uint(), 1<<20)) }
 	duration := func() time.Duration { return time.Duration(min(r.Uint(), uint64(15*time.Minute))) }
 	l := queue.Load{Room: count(), Consumers: count(), Free: count(), Ahead: count(), Pace: duration(), Delay: duration(), Healthy: r.Uint() != 0}
-	l.OnlyTwins = len(r.Rest) > 0 && r.Uint() != 0
+	l.OnlySiblings = len(r.Rest) > 0 && r.Uint() != 0
 	return l
 }
 

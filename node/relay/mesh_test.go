@@ -313,6 +313,8 @@ func (c *consumer) Wake() {
 	}
 }
 
+func (*consumer) String() string { return "" }
+
 func (c *consumer) Close() {}
 
 func (m *mesh) consume(node string, ready int) *consumer {

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/optional"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -58,9 +57,6 @@ func (rc *remoteConsumer) nameProcesses() {
 		rc.processes.Store(version)
 	}
 }
-
-// A channel finds this method by type assertion.
-var _ optional.ProgressSpreader[queue.Progress] = (*outlet)(nil)
 
 // Progressed tells all subscribed nodes, in the background, of a local worker's progress, such as
 // an answer or a TOUCH. They can then restart the timeouts of messages that wait in that worker.

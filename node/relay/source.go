@@ -97,13 +97,6 @@ type source struct {
 	pullDelayed bool
 }
 
-// A channel finds these by type assertion, so a changed method would silently turn them off.
-var (
-	_ queue.LoadWatcher     = (*source)(nil)
-	_ queue.FailureWatcher  = (*source)(nil)
-	_ queue.ProgressWatcher = (*source)(nil)
-)
-
 // offer names a subscription at a source node, from which messages can be pulled.
 type offer struct {
 	from *upstream

@@ -42,15 +42,15 @@ func (g *group) mayStore(bytes int64) bool {
 // OtherDisks describes the disks of the other replicas of a journal.
 type OtherDisks struct{ g *group }
 
-// Cramped reports whether a journal that this node leads is low on disk: no majority of its replicas
+// AreMostLow reports whether a journal that this node leads is low on disk: no majority of its replicas
 // has enough free space.
-func (d OtherDisks) Cramped() bool { return d.g.lowOnDisk.Load() }
+func (d OtherDisks) AreMostLow() bool { return d.g.lowOnDisk.Load() }
 
 // Lacking returns how many bytes each replica must free so that a majority regains its minimum of free disk space. That
 // is the median shortage, or this node's if the median is unknown.
 func (d OtherDisks) Lacking() int64 {
 	m := d.g.currentState().member
-	if m == nil || !d.Cramped() {
+	if m == nil || !d.AreMostLow() {
 		return 0
 	}
 	var shortages []int64

@@ -24,7 +24,7 @@ func TestPublishesNeedAMajorityWithRoom(t *testing.T) {
 		check("c at its reserve", true, true)
 		w.nodes["b"].used.Store(testDisk - testReserve + 1)
 		check("b as well, which leaves room for small topics", true, true)
-		if !(OtherDisks{w.nodes["a"].replicas.group(id)}).Cramped() {
+		if !(OtherDisks{w.nodes["a"].replicas.group(id)}).AreMostLow() {
 			t.Error("a takes large topics too")
 		}
 		w.nodes["b"].used.Store(0)

@@ -104,11 +104,11 @@ func TestReplicasThatContradictTheirLeaderStopAndCanBeRecovered(t *testing.T) {
 		}
 		w.endRealGroups()
 		b := w.nodes["b"]
-		others, _ := Copies(b.dir)
+		others, _ := Copies(nil, b.dir)
 		if got, err := b.storedBodies(id), Recover(b.dir, id, b.log()); len(got) != 3 || err != nil {
 			t.Fatalf("b has %d of 3 messages, and is recovered with %v", len(got), err)
 		}
-		all, _ := Copies(b.dir)
+		all, _ := Copies(nil, b.dir)
 		recovered := slices.DeleteFunc(all, func(id string) bool { return slices.Contains(others, id) })[0]
 		b = w.boot("b")
 		wait(10 * time.Second)

@@ -52,7 +52,7 @@ func TestDamagedMembershipCostsNoMessagesAndNoOtherCopy(t *testing.T) {
 			if c.alone {
 				os.Remove(first + ".copy")
 			}
-			if faults := Verify(b.dir); len(faults) != c.faults {
+			if faults := Verify(nil, b.dir); len(faults) != c.faults {
 				t.Errorf("%s: verify finds %v", c.name, faults)
 			}
 			w.boot("b")

@@ -26,10 +26,7 @@ func (s membership) shouldHaveLog() bool { return s.Ended == 0 && s.Joined }
 func DirOf(id string) (dir string, ok bool) { return filepath.Join(replicasDir, id), validID(id) }
 
 // Copies returns the journals of which a stopped node has a replica.
-func Copies(dataPath string) (ids []string, err error) { return CopiesOn(nil, dataPath) }
-
-// CopiesOn is like Copies on a given disk.
-func CopiesOn(disk files.System, dataPath string) (ids []string, err error) {
+func Copies(disk files.System, dataPath string) (ids []string, err error) {
 	all, err := listReplicaDirs(disk, dataPath)
 	for _, dir := range all {
 		if s, _, err := dir.read(unknownNode); err == nil && s.shouldHaveLog() {
@@ -42,10 +39,7 @@ func CopiesOn(disk files.System, dataPath string) (ids []string, err error) {
 }
 
 // Verify checks the small files that describe each replica of a stopped node. Inspect reads the replicas' logs.
-func Verify(dataPath string) (faults []error) { return VerifyOn(nil, dataPath) }
-
-// VerifyOn is like Verify on a given disk.
-func VerifyOn(disk files.System, dataPath string) (faults []error) {
+func Verify(disk files.System, dataPath string) (faults []error) {
 	all, err := listReplicaDirs(disk, dataPath)
 	faults = append(faults, err)
 	for _, dir := range all {
@@ -64,7 +58,7 @@ func VerifyOn(disk files.System, dataPath string) (faults []error) {
 // Inspect calls use with each replica of a stopped node, and changes no file. It goes on after an error, and returns
 // all errors together.
 func Inspect(dataPath string, log *slog.Logger, use func(id string, j *journal.Journal) error) error {
-	ids, failed := Copies(dataPath)
+	ids, failed := Copies(nil, dataPath)
 	for _, id := range ids {
 		failed = errors.Join(failed, InspectOne(dataPath, id, log, func(j *journal.Journal) error { return use(id, j) }))
 	}
@@ -85,7 +79,7 @@ func InspectOne(dataPath, id string, log *slog.Logger, use func(*journal.Journal
 // is empty. Members of the old journal that do return remain a separate group and deliver the same messages again. Damaged entries are
 // left out and logged.
 func Recover(dataPath, id string, log *slog.Logger) error {
-	if all, err := Copies(dataPath); err != nil || !slices.Contains(all, id) {
+	if all, err := Copies(nil, dataPath); err != nil || !slices.Contains(all, id) {
 		return errors.Join(fmt.Errorf("%w: %s", ErrNoCopy, id), err)
 	}
 	old := replicaDirOf(nil, dataPath, id)

@@ -379,7 +379,7 @@ func TestNewerFormatOfDelaysIsRefused(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "q.delayed")
 	os.Mkdir(dir, 0o700)
 	dirContent{"1.idx": appendDue(nil, 0, dueFormat+1)}.write(t, dir)
-	if err := CheckOn(nil, filepath.Dir(dir)); !errors.Is(err, files.ErrNewerFormat) {
+	if err := Check(nil, filepath.Dir(dir)); !errors.Is(err, files.ErrNewerFormat) {
 		t.Errorf("got %v, want a refusal", err)
 	}
 }

@@ -67,14 +67,14 @@ type dueFile struct {
 
 func (f *queueFiles) duePath() string { return filepath.Join(f.dir, f.name+".due.dat") }
 
-// CheckOn returns an error if a data directory holds files of an unknown format. A nil disk is the real one.
-func CheckOn(disk files.System, dir string) error {
+// Check returns an error if a data directory holds files of an unknown format. A nil disk is the real one.
+func Check(disk files.System, dir string) error {
 	all, err := files.On(disk).List(dir)
 	holdsDelays := strings.HasSuffix(dir, delayDirSuffix)
 	for _, e := range all {
 		switch path := filepath.Join(dir, e.Name); {
 		case e.IsDir && strings.HasSuffix(path, delayDirSuffix):
-			if inside := CheckOn(disk, path); errors.Is(inside, files.ErrNewerFormat) {
+			if inside := Check(disk, path); errors.Is(inside, files.ErrNewerFormat) {
 				err = errors.Join(err, inside)
 			}
 		case strings.HasSuffix(path, ".due.dat"), holdsDelays && filepath.Ext(path) == indexSuffix:

@@ -51,7 +51,7 @@ func TestBadSectorCostsOnlyTheRecordsInIt(t *testing.T) {
 			for _, sector := range c.sectors {
 				disk.Spoil(filesLike(t, o, c.file)[0], sector*files.SectorSize)
 			}
-			if err = errors.Join(err, CheckOn(disk, o.Dir)); err != nil {
+			if err = errors.Join(err, Check(disk, o.Dir)); err != nil {
 				t.Fatal(err)
 			}
 			if c.passes {

@@ -21,7 +21,7 @@ func reopenWithout(t *testing.T, pattern string) (*Queue, *testdisk.Disk) {
 	takeFrom(t, q, 3)
 	disk := new(testdisk.Disk)
 	disk.Fail(testdisk.Open, pattern)
-	if err := errors.Join(q.Close(nil), CheckOn(disk, o.Dir)); err != nil {
+	if err := errors.Join(q.Close(nil), Check(disk, o.Dir)); err != nil {
 		t.Fatal(err)
 	}
 	o.Disk = disk

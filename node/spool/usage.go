@@ -16,8 +16,8 @@ func QueueOf(file string) (name string, ok bool) {
 	return "", false
 }
 
-// UnreadBytesOn returns the size of a queue's messages that were not read, as of its last sync. The queue may be open.
-func UnreadBytesOn(disk files.System, dir, name string) int64 {
+// UnreadBytes returns the size of a queue's messages that were not read, as of its last sync. The queue may be open.
+func UnreadBytes(disk files.System, dir, name string) int64 {
 	f := queueFiles{disk: files.On(disk), dir: dir, name: name}
 	s, _, _ := f.loadMeta() // without it, nothing counts as read
 	return f.unreadBytes(s) + f.disk.DirSize(f.delayDir())

@@ -31,7 +31,7 @@ func (s *Store) sectorReader(name string, file io.ReaderAt, onSuspect files.Susp
 	if s.o.ReadOnly {
 		onSuspect = files.SkipOnSuspect
 	}
-	return &files.SectorReader{Disk: files.On(s.o.Disk), Path: s.path(name), File: file, Root: s.dir, Suspects: s.o.Suspects, Doubt: onSuspect}
+	return &files.SectorReader{Disk: files.On(s.o.Disk), Path: s.path(name), File: file, Root: s.dir, Suspects: s.o.Suspects, OnSuspect: onSuspect}
 }
 
 // Uncache makes the next reads of all files come from the disk, as far as that is possible.

@@ -87,8 +87,8 @@ func TestNodeWithoutDurableTopicsWritesToTheLastByte(t *testing.T) {
 
 type replicas struct{ lacking int64 }
 
-func (c replicas) Cramped() bool  { return c.lacking > 0 }
-func (c replicas) Lacking() int64 { return c.lacking }
+func (c replicas) AreMostLow() bool { return c.lacking > 0 }
+func (c replicas) Lacking() int64   { return c.lacking }
 
 func TestDisksOfOtherCopiesCount(t *testing.T) {
 	j := keeperOf(9000, threeTopics).ForJournal(replicas{lacking: mb})

@@ -189,8 +189,9 @@ func bodiesOf(batch []message.Message) (bodies []string) {
 // polling is a consumer that needs no signals.
 type polling struct{}
 
-func (polling) Wake()  {}
-func (polling) Close() {}
+func (polling) Wake()          {}
+func (polling) String() string { return "" }
+func (polling) Close()         {}
 
 func subscribe(t *testing.T, c *queue.Channel, ready int) *queue.Subscription {
 	t.Helper()

@@ -131,7 +131,9 @@ func (s *stream) SyncCopies(n int, originals queue.Replaced) error {
 	return s.journal.Sync()
 }
 
-// Start implements queue.Starter.
+// Flush has nothing to do, because each removal from a stream waits for its write.
+func (s *stream) Flush() error { return nil }
+
 func (s *stream) Start(batch []message.Message) (queue.Write, error) { return s.stored.Start(batch) }
 
 func (s *stream) IsAway() bool           { return s.topic.js.isAway(s.topic.state.Load().policy, s.journal) }
@@ -140,7 +142,6 @@ func (s *stream) Trim(limit int64) int64 { return s.stored.Trim(limit) }
 func (s *stream) Count() queue.Counts    { return queue.Counts{Waiting: s.stored.Waiting()} }
 func (s *stream) OldestTime() int64      { return s.stored.OldestTime() }
 func (s *stream) Scan() queue.Scanner    { return s.stored.Scan() }
-func (s *stream) Empty() error           { return s.stored.Empty() }
 
 func (s *stream) DropExpired(expired func(int64) bool) int64 { return s.stored.DropExpired(expired) }
 
@@ -162,12 +163,7 @@ func (s *stream) Oldest(n int) (queue.Front, error) {
 }
 
 // Pick adapts the journal's Pick to package queue. A removal counts as a move, so that a running backup notices it.
-func (s *stream) Pick(wants func(*message.Message) bool) func(int) (queue.Front, error) {
-	return s.PickFrom(0, wants)
-}
-
-// PickFrom is a faster Pick for a caller that wants no id below lowest.
-func (s *stream) PickFrom(lowest message.ID, wants func(*message.Message) bool) func(int) (queue.Front, error) {
+func (s *stream) Pick(lowest message.ID, wants func(*message.Message) bool) func(int) (queue.Front, error) {
 	next := s.stored.PickFrom(lowest, wants)
 	return func(n int) (queue.Front, error) {
 		batch, remove, err := next(n, queue.MoveBytes)

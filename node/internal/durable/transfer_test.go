@@ -76,7 +76,7 @@ func TestMessagesOfAJournalThatIsHandedOverAreNotFinished(t *testing.T) {
 	s, _ := consumeBodies(t, c, 3)
 	takeBodies(t, s, 2)
 	store := cursorsOf(c)[0]
-	for _, change := range []func(queue.Store){c.RemoveStore, c.AddStore} {
+	for _, change := range []func(queue.JournalStore){func(s queue.JournalStore) { c.RemoveStore(s) }, c.AddStore} {
 		change(store)
 		if got := b.stats(c); got.Finished() != 3 {
 			t.Errorf("%d messages count as finished, want 3: %+v", got.Finished(), got)

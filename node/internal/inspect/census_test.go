@@ -120,3 +120,6 @@ func TestCensusIsUnsettledIfANodeFallsSilentAfterItsFirstRound(t *testing.T) {
 		}
 	}
 }
+
+func (m *fadingMesh) Member(id string) (gossip.Member, bool) { return m.other, id == m.other.ID }
+func (m *fadingMesh) LowestProtocol() int                    { return gossip.Protocol }

@@ -150,7 +150,6 @@ func (p *Peers) NearIDs() []string {
 // describe converts the registry's list to Members. It takes their liveness from gossip, which learns of a change
 // first.
 func (p *Peers) describe(docs []registry.DocumentStatus) Members {
-	met := p.memberFinder()
 	all := make(Members, 0, len(docs))
 	for _, d := range docs {
 		m := Member{
@@ -158,7 +157,7 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 			Alive: d.Alive, Left: d.Left, Remembered: d.Remembered,
 		}
 		m.NoReplicas = m.Sidecar && !p.HasReplicas(m)
-		m.Gossip = met(m.ID)
+		m.Gossip = p.inGossip(m.ID)
 		switch g := m.Gossip; {
 		case m.Self:
 		case p.mesh == nil:
@@ -172,29 +171,12 @@ func (p *Peers) describe(docs []registry.DocumentStatus) Members {
 	return all
 }
 
-// finder is a Mesh that finds one member without listing all. Mesh itself cannot get the method,
-// because package node exports it.
-type finder interface {
-	Member(id string) (gossip.Member, bool)
-}
-
-var _ finder = (*gossip.Mesh)(nil)
-
-// memberFinder returns a function that finds a member in gossip, or returns nil.
-func (p *Peers) memberFinder() func(id string) *gossip.Member {
-	if mesh, finds := p.mesh.(finder); finds {
-		return func(id string) *gossip.Member {
-			if m, found := mesh.Member(id); found {
-				return &m
-			}
-			return nil
-		}
-	}
-	met := map[string]*gossip.Member{}
+// inGossip returns a member as gossip sees it, or nil.
+func (p *Peers) inGossip(id string) *gossip.Member {
 	if p.mesh != nil {
-		for _, m := range p.mesh.Members() {
-			met[m.ID] = &m
+		if m, found := p.mesh.Member(id); found {
+			return &m
 		}
 	}
-	return func(id string) *gossip.Member { return met[id] }
+	return nil
 }

@@ -32,6 +32,8 @@ import (
 // Mesh connects this node to the others. gossip.Mesh documents the methods.
 type Mesh interface {
 	Members() []gossip.Member
+	Member(id string) (_ gossip.Member, found bool)
+	LowestProtocol() int
 	Neighbours() []string
 	Alive(id string) bool
 	Forgotten(id string) bool

@@ -197,7 +197,7 @@ func TestQuestionOnAStreamEndsWhenItsMemberDies(t *testing.T) {
 	})
 }
 
-// findingMesh finds single members, as gossip.Mesh does.
+// findingMesh has chosen neighbours.
 type findingMesh struct {
 	*fakeMesh
 	near []string
@@ -205,7 +205,9 @@ type findingMesh struct {
 
 func (m findingMesh) Neighbours() []string { return m.near }
 
-func (m findingMesh) Member(id string) (gossip.Member, bool) {
+func (m *fakeMesh) Member(id string) (gossip.Member, bool) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
 	if i := slices.IndexFunc(m.members, func(g gossip.Member) bool { return g.ID == id }); i >= 0 {
 		return m.members[i], true
 	}

@@ -8,22 +8,13 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// protocolReporter is a Mesh that knows which protocols its members speak. Mesh itself cannot get
-// the method, because package node exports it.
-type protocolReporter interface{ LowestProtocol() int }
-
-var _ protocolReporter = (*gossip.Mesh)(nil)
-
 // Protocol returns the highest protocol version that all members speak, including those that are down. It is the only
 // check for enabling a feature that some node might ignore or misread.
 func (p *Peers) Protocol() int {
-	switch mesh := p.mesh.(type) {
-	case nil:
+	if p.mesh == nil {
 		return gossip.Protocol
-	case protocolReporter:
-		return mesh.LowestProtocol()
 	}
-	return gossip.OldestProtocol
+	return p.mesh.LowestProtocol()
 }
 
 // durableDefaultProtocol is the first version whose nodes make a topic durable without a policy.
@@ -32,7 +23,7 @@ const durableDefaultProtocol = 18
 // LacksDurableDefault reports whether a member keeps a topic in memory unless a policy says otherwise,
 // as a node of release 1.2 does.
 func (p *Peers) LacksDurableDefault(id string) bool {
-	g := p.memberFinder()(id)
+	g := p.inGossip(id)
 	return g != nil && g.Protocol != 0 && g.Protocol < durableDefaultProtocol
 }
 

@@ -182,3 +182,13 @@ func (links) MayLackChannels() bool                     { return false }
 func (links) MostKeptBytes() int64                      { return 0 }
 func (links) NoteKeeping()                              {}
 func (links) CreationTime(string, string) (int64, bool) { return 0, false }
+
+func (l links) Member(id string) (gossip.Member, bool) {
+	all := l.Members()
+	if i := slices.IndexFunc(all, func(g gossip.Member) bool { return g.ID == id }); i >= 0 {
+		return all[i], true
+	}
+	return gossip.Member{}, false
+}
+
+func (links) LowestProtocol() int { return gossip.OldestProtocol }

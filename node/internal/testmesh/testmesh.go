@@ -188,5 +188,6 @@ func (n *Node) Subscribe(topic, channel string, terms queue.Terms) *queue.Subscr
 
 type consumer struct{}
 
-func (consumer) Wake()  {}
-func (consumer) Close() {}
+func (consumer) Wake()          {}
+func (consumer) String() string { return "" }
+func (consumer) Close()         {}

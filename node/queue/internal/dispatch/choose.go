@@ -52,7 +52,7 @@ func (d *Dispatcher) choose(ofConsumers, ofNodes, isRelayed bool) (best *Recipie
 		isAsking := r.ready > 0
 		switch {
 		case r.room <= r.granted || r.zone > farthest:
-		case r.node.OnlyTwins && !isFull && !d.needsHelp(here): // it would be a detour to the same workers
+		case r.node.OnlySiblings && !isFull && !d.needsHelp(here): // it would be a detour to the same workers
 		case isFull && isQuick && !isAsking: // the consumers here will have room again in a moment
 		default:
 			l := d.load(r)

@@ -32,15 +32,15 @@ type Load struct {
 	// Healthy is set if a consumer has been finishing its messages lately.
 	Healthy bool
 
-	// OnlyTwins tells the source node that relaying a message here would be a detour, because it would
+	// OnlySiblings tells the source node that relaying a message here would be a detour, because it would
 	// reach a worker process that seems to be connected to the source node too. Such consumers are
-	// siblings; the field keeps their former name, which queue.Load has released.
+	// siblings.
 	//
 	// It is set if there are siblings, and no other consumer has room. If another has room, all fields
 	// but Room leave the siblings out.
-	OnlyTwins bool
+	OnlySiblings bool
 
-	// othersFull is set with OnlyTwins if there are other consumers, so the load may still improve.
+	// othersFull is set with OnlySiblings if there are other consumers, so the load may still improve.
 	// It is not sent to other nodes.
 	othersFull bool
 }
@@ -69,7 +69,7 @@ func (l Load) Improves(old Load) bool {
 		return true
 	case l.Room == 0:
 		return false
-	case old.OnlyTwins && !l.OnlyTwins:
+	case old.OnlySiblings && !l.OnlySiblings:
 		return true
 	}
 	return l.Room > 2*old.Room || l.Free > 2*old.Free || l.wait(0) < old.wait(0)/2
@@ -88,7 +88,7 @@ func (d *Dispatcher) Load() Load {
 		}
 	}
 	all, _ := d.loadOf(withSiblings)
-	all.OnlyTwins, all.othersFull = d.siblings > 0, d.hasSiblingsAndOthers()
+	all.OnlySiblings, all.othersFull = d.siblings > 0, d.hasSiblingsAndOthers()
 	return all
 }
 

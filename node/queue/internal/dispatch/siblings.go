@@ -91,6 +91,6 @@ func (d *Dispatcher) needsHelp(r *Recipient) bool {
 // holds.
 func (d *Dispatcher) forgetSiblings() {
 	for _, r := range d.nodes {
-		r.node.OnlyTwins = false
+		r.node.OnlySiblings = false
 	}
 }
