@@ -17,6 +17,7 @@ require (
 	github.com/hashicorp/raft-boltdb/v2 v2.3.1
 	github.com/julienschmidt/httprouter v1.3.0
 	github.com/klauspost/compress v1.21.1
+	github.com/mattn/go-runewidth v0.0.35
 	github.com/netresearch/go-cron v0.19.0
 	github.com/nsqio/go-diskqueue v1.2.0 // pinned: node/spool writes its files, too
 	github.com/nsqio/go-nsq v1.2.0
@@ -36,6 +37,7 @@ require (
 	github.com/armon/go-metrics v0.4.1 // indirect; later versions are hashicorp/go-metrics
 	github.com/boltdb/bolt v1.3.1 // indirect; raft-boltdb imports it
 	github.com/cespare/xxhash/v2 v2.3.0 // indirect
+	github.com/clipperhouse/uax29/v2 v2.2.0 // indirect
 	github.com/fatih/color v1.19.0 // indirect
 	github.com/google/btree v1.1.3 // indirect
 	github.com/hashicorp/errwrap v1.1.0 // indirect

@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin/internal/audit"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -146,7 +147,7 @@ func TestCopiesAreBoundedAndAFloodPushesOutOnlyItsOwnKind(t *testing.T) {
 		a, witness := newFakeFleet(1, nil).admin(), newFakeFleet(1, nil).admin()
 		a.Share = witness.KeepCopies
 		a.Record(AuditEntry{Through: strings.Repeat("x", 1<<20), Action: Action{Kind: DeleteTopic, Topic: "orders"}})
-		for i := range maxAuditEntries + 50 {
+		for i := range audit.MaxEntries + 50 {
 			time.Sleep(time.Millisecond)
 			a.Record(AuditEntry{Action: Action{Kind: CreateTopic, Topic: fmt.Sprint(i)}})
 		}
@@ -157,10 +158,10 @@ func TestCopiesAreBoundedAndAFloodPushesOutOnlyItsOwnKind(t *testing.T) {
 			witness.KeepCopies(batch)
 			a.KeepCopies(batch)
 		}
-		got := witness.copies.latest(2 * maxAuditEntries)
+		got := witness.copies.latest(2 * audit.MaxEntries)
 		slices.Reverse(got)
-		if len(got) != maxAuditEntries || got[0].Action.Topic != "orders" || got[1].Action.Topic != "51" || len(a.copies.entries) > 0 {
-			t.Errorf("the witness has %d copies, first %+v; the node has %d of its own", len(got), got[:2], len(a.copies.entries))
+		if len(got) != audit.MaxEntries || got[0].Action.Topic != "orders" || got[1].Action.Topic != "51" || len(a.copies.All()) > 0 {
+			t.Errorf("the witness has %d copies, first %+v; the node has %d of its own", len(got), got[:2], len(a.copies.All()))
 		}
 	})
 }
@@ -171,7 +172,7 @@ func TestChangeOfAStoppedNodeIsInItsLog(t *testing.T) {
 	if err := RecordStopped(nil, file, AuditEntry{Action: Action{Kind: DiscardJournal}}); err != nil {
 		t.Fatal(err)
 	}
-	if got := openAudit(t, file).entries; len(got) != 2 || got[1].Via != "n1" || got[1].Action.Kind != DiscardJournal {
+	if got := openAudit(t, file).All(); len(got) != 2 || got[1].Via != "n1" || got[1].Action.Kind != DiscardJournal {
 		t.Errorf("got %+v", got)
 	}
 }
@@ -181,12 +182,12 @@ func FuzzKeepCopies(f *testing.F) {
 	f.Fuzz(func(t *testing.T, batch []byte) {
 		a := newFakeFleet(1, nil).admin()
 		a.KeepCopies(batch)
-		once := len(a.copies.entries)
+		once := len(a.copies.All())
 		a.KeepCopies(batch)
-		if got := len(a.copies.entries); got != once {
+		if got := len(a.copies.All()); got != once {
 			t.Errorf("%d copies became %d", once, got)
 		}
-		for _, e := range mergeDuplicates(a.copies.entries) {
+		for _, e := range mergeDuplicates(a.copies.All()) {
 			_ = e.Result.Account()
 		}
 	})

@@ -1,33 +1,21 @@
 package admin
 
 import (
-	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
-	"io"
-	"io/fs"
 	"log/slog"
-	"maps"
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin/internal/audit"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
-
-// maxAuditEntries is the number of entries that a node keeps in memory. Its file holds up to twice as many.
-const maxAuditEntries = 1000
 
 // auditFormat is the format of the lines that this program writes. Without a number a line has format 1.
 const auditFormat = 1
-
-// byteOrderMark begins files that some editors save.
-const byteOrderMark = "\ufeff"
 
 // auditLine is an action in the file.
 type auditLine struct {
@@ -36,103 +24,35 @@ type auditLine struct {
 	Crash *api.Crash `json:"crash,omitempty"`
 }
 
-// auditLog holds the actions performed through this node, or its events, oldest first. It keeps them in memory and in a file with
-// one JSON object per line.
-type auditLog struct {
-	disk files.Volume
+// auditLog holds the actions performed through this node, its events, or its copies of those of other nodes.
+type auditLog struct{ *audit.Log[AuditEntry] }
 
-	// file is empty if the entries are kept in memory only.
-	file string
-
-	log *slog.Logger
-
-	// mu guards the fields below. It is held while the file is written.
-	mu sleep.Mutex
-
-	// entries may exceed maxAuditEntries by a tenth before it is trimmed.
-	entries []AuditEntry
-
-	// lines counts the lines in the file. From twice maxAuditEntries on, the next write replaces the
-	// file; load sets that value to force this.
-	lines int
+// auditLines tells a log what it must know of entries.
+var auditLines = audit.Codec[AuditEntry]{
+	Encode: encodeLines, Decode: decodeLine,
+	Kind:   func(e *AuditEntry) string { return string(e.Action.Kind) },
+	When:   func(e *AuditEntry) time.Time { return e.When },
+	IsSame: func(a, b *AuditEntry) bool { return a.When.Equal(b.When) && a.id() == b.id() },
 }
 
-// load reads the entries of earlier runs. It skips invalid lines, such as one that a crash truncated. A file in a newer format is
-// left untouched, and this run's entries are kept in memory only.
-func (l *auditLog) load() error {
-	if l.file == "" {
-		return nil
-	}
-	var read decodedLines
-	err := l.disk.StreamAround(l.file, func(in io.Reader) (err error) {
-		read, err = decodeLines(in)
-		return err
-	})
-	damaged := errors.Is(err, files.ErrBadSector)
-	switch {
-	case damaged:
-		l.log.Error("failed to read a part of a log of events", "file", l.file, "err", err)
-	case errors.Is(err, fs.ErrNotExist):
-		return nil
-	case err != nil:
-		return fmt.Errorf("read audit log: %w", err)
-	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.entries, l.lines = trim(read.entries), read.lines
-	switch {
-	case read.newerFormat > 0:
-		l.log.Error("audit log has a newer format, keeping new entries in memory only", "file", l.file, "format", read.newerFormat)
-		l.file = ""
-	case damaged, read.oversized: // an append to a damaged file might fail
-		l.rewrite()
-	case read.endsInLine: // rewrite the file next time, so that no entry continues a broken line
-		l.lines = 2 * maxAuditEntries
-	}
-	return nil
+func newAuditLog(disk files.System, file string, log *slog.Logger) auditLog {
+	return auditLog{audit.New(auditLines, files.On(disk), file, log)}
 }
 
-// decodedLines is the content of a log file, or of a batch of copies.
-type decodedLines struct {
-	entries []AuditEntry
+// add records an entry, within its bounds.
+func (l auditLog) add(e AuditEntry) { l.Add(e.bounded().clone()) }
 
-	// lines also counts those that cannot be decoded.
-	lines int
-
-	// newerFormat is the format of any line that is too new to be read, or 0.
-	newerFormat int
-
-	// oversized is set if some entry was far beyond its bounds.
-	oversized bool
-
-	// endsInLine is set if the last line lacks its newline.
-	endsInLine bool
-}
-
-// decodeLines returns the entries that it can read, within their bounds. It fails only if in does.
-func decodeLines(in io.Reader) (d decodedLines, _ error) {
-	cutter := &jsonCutter{in: in}
-	lines := bufio.NewReader(cutter)
-	for {
-		text, err := lines.ReadBytes('\n')
-		var line auditLine
-		switch {
-		case json.Unmarshal(bytes.TrimPrefix(text, []byte(byteOrderMark)), &line) != nil:
-		case line.Format > auditFormat:
-			d.newerFormat = line.Format
-		default:
-			line.crash = line.Crash
-			d.entries = append(d.entries, line.bounded())
-		}
-		if errors.Is(err, io.EOF) {
-			d.oversized, d.endsInLine = cutter.hasCut, len(text) > 0
-			return d, nil
-		}
-		if err != nil {
-			return d, err
-		}
-		d.lines++
+// decodeLine returns the entry of a line within its bounds, or the format of a line that is too new.
+func decodeLine(text []byte) (e AuditEntry, newerFormat int, err error) {
+	var line auditLine
+	if err := json.Unmarshal(text, &line); err != nil {
+		return e, 0, err
 	}
+	if line.Format > auditFormat {
+		return e, line.Format, nil
+	}
+	line.crash = line.Crash
+	return line.bounded(), 0, nil
 }
 
 func encodeLines(entries ...AuditEntry) []byte {
@@ -143,119 +63,13 @@ func encodeLines(entries ...AuditEntry) []byte {
 	return text.Bytes()
 }
 
-// trim shortens a list, oldest first, to maxAuditEntries. It removes the oldest of the most frequent kind, so that a thousand nodes that
-// start, or a script that creates topics, push out no delete.
-func trim(list []AuditEntry) []AuditEntry {
-	if len(list) <= maxAuditEntries {
-		return list
-	}
-	counts, surplus := map[Kind]int{}, map[Kind]int{}
-	for i := range list {
-		counts[list[i].Action.Kind]++
-	}
-	kinds := slices.Sorted(maps.Keys(counts))
-	for range len(list) - maxAuditEntries {
-		most := slices.MaxFunc(kinds, func(a, b Kind) int { return counts[a] - counts[b] })
-		counts[most]--
-		surplus[most]++
-	}
-	return slices.DeleteFunc(list, func(e AuditEntry) bool {
-		surplus[e.Action.Kind]--
-		return surplus[e.Action.Kind] >= 0
-	})
-}
-
-// trimNewestFirst sorts a list with the newest entry first, and shortens it as trim does.
+// trimNewestFirst sorts a list with the newest entry first, and shortens it as a log does.
 func trimNewestFirst(list []AuditEntry) []AuditEntry {
 	sortNewestFirst(list)
 	slices.Reverse(list)
-	list = trim(list)
+	list = auditLines.Trim(list)
 	slices.Reverse(list)
 	return list
-}
-
-// add records an entry, within its bounds.
-func (l *auditLog) add(e AuditEntry) {
-	e = e.bounded().clone()
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.entries = append(l.entries, e)
-	l.write(e)
-}
-
-// merge inserts the entries that the log lacks, in the order of their times.
-func (l *auditLog) merge(entries []AuditEntry) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	var added []AuditEntry
-	sortNewestFirst(entries)
-	for _, e := range slices.Backward(entries) {
-		if l.indexOf(e.id()) >= 0 {
-			continue
-		}
-		at := len(l.entries)
-		for at > 0 && l.entries[at-1].When.After(e.When) {
-			at--
-		}
-		l.entries = slices.Insert(l.entries, at, e)
-		added = append(added, e)
-	}
-	l.write(added...)
-}
-
-func (l *auditLog) has(id entryID) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.indexOf(id) >= 0
-}
-
-// indexOf returns the index of an entry, or -1 if the log lacks it. l.mu is held.
-func (l *auditLog) indexOf(id entryID) int {
-	for i := range l.entries {
-		if e := &l.entries[i]; e.When.UnixNano() == id.when && e.id() == id {
-			return i
-		}
-	}
-	return -1
-}
-
-// write persists entries that were just added. It appends them to the file, or rewrites a file that has grown long. An error
-// is only logged, because the action has already happened. l.mu is held.
-func (l *auditLog) write(entries ...AuditEntry) {
-	if len(l.entries) > maxAuditEntries+maxAuditEntries/10 { // trimming moves all entries, so it is done rarely
-		l.entries = trim(l.entries)
-	}
-	if l.file == "" || len(entries) == 0 {
-		return
-	}
-	if l.lines >= 2*maxAuditEntries {
-		l.rewrite()
-		return
-	}
-	l.lines += len(entries)
-	if err := l.disk.Append(l.file, encodeLines(entries...)); err != nil {
-		l.log.Error("failed to write audit log", "err", err)
-	}
-}
-
-// rewrite replaces the file with the entries in memory. l.mu is held.
-func (l *auditLog) rewrite() {
-	l.lines = len(l.entries)
-	if err := l.disk.Replace(l.file, encodeLines(l.entries...)); err != nil {
-		l.log.Error("failed to write audit log", "err", err)
-	}
-}
-
-// backward yields the entries without copying them, the latest first. It holds l.mu meanwhile.
-func (l *auditLog) backward(yield func(*AuditEntry) bool) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.entries = trim(l.entries)
-	for i := range slices.Backward(l.entries) {
-		if !yield(&l.entries[i]) {
-			return
-		}
-	}
 }
 
 // mergedLogs is the key of the merged log in the cache. The answers that it is made of begin with it, so they are

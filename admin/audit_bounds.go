@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/admin/internal/audit"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
@@ -13,7 +14,7 @@ import (
 
 const (
 	// maxEntryBytes limits the JSON of an event or a copy.
-	maxEntryBytes = 8 << 10
+	maxEntryBytes = audit.MaxString
 
 	// maxActionEntryBytes limits an entry with its results per node, which has its action twice.
 	maxActionEntryBytes = 2 * maxEntryBytes

@@ -17,6 +17,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/admin/internal/audit"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
@@ -102,21 +103,21 @@ func TestGrownLogIsReadInLittleMemoryAndShrinks(t *testing.T) {
 	if took := after.TotalAlloc - before.TotalAlloc; took > uint64(len(line)) {
 		t.Errorf("a line of %d bytes took %d", len(line), took)
 	}
-	wantShrunk(t, l.entries)
+	wantShrunk(t, l.All())
 	if left, _ := os.ReadFile(file); len(left) > maxEntryBytes {
 		t.Errorf("the file still has %d bytes", len(left))
 	}
-	wantShrunk(t, openAudit(t, file).entries)
+	wantShrunk(t, openAudit(t, file).All())
 }
 
 func TestGrownEntriesOfAnOlderNodeAreCut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, a := newLoggedFleet(2)
-		f.logs[f.address(1)].audit.entries = []AuditEntry{grownEntry(20_000)}
+		f.logs[f.address(1)].audit.Add(grownEntry(20_000))
 		all, _ := f.merge(t, a, 51, 50)
 		wantShrunk(t, all.Entries)
 		a.KeepCopies(encodeLines(grownEntry(20_000)))
-		wantShrunk(t, a.copies.entries)
+		wantShrunk(t, a.copies.All())
 	})
 }
 
@@ -134,13 +135,13 @@ func FuzzJSONCutter(f *testing.F) {
 			sent.Policy[fmt.Sprint(i)] = text
 		}
 		whole, _ := json.Marshal(sent)
-		cutter := &jsonCutter{in: iotest.HalfReader(bytes.NewReader(whole))}
+		cutter := &audit.Cutter{In: iotest.HalfReader(bytes.NewReader(whole))}
 		cut, _ := io.ReadAll(cutter)
 		var got Action
-		if err := json.Unmarshal(cut, &got); err != nil || got.Name != sent.Name || cutter.hasCut == bytes.Equal(cut, whole) {
+		if err := json.Unmarshal(cut, &got); err != nil || got.Name != sent.Name || cutter.HasCut == bytes.Equal(cut, whole) {
 			t.Fatalf("got %.200s, %v", cut, err)
 		}
-		if len(got.IDs) != min(int(count), maxStringRun) || len(got.Policy) != min(int(count), maxStringRun/2) {
+		if len(got.IDs) != min(int(count), audit.MaxStringRun) || len(got.Policy) != min(int(count), audit.MaxStringRun/2) {
 			t.Errorf("got %d and %d of %d elements", len(got.IDs), len(got.Policy), count)
 		}
 		for _, id := range got.IDs {

@@ -1,7 +1,6 @@
 package admin
 
 import (
-	"bytes"
 	"slices"
 )
 
@@ -57,9 +56,10 @@ func (a *Admin) Copies() (batches [][]byte) {
 
 // KeepCopies stores the audit entries in another node's batch that this node lacks, so that they outlive that node.
 func (a *Admin) KeepCopies(batch []byte) {
-	read, _ := decodeLines(bytes.NewReader(batch)) // memory cannot fail
-	a.copies.merge(slices.DeleteFunc(read.entries, func(e AuditEntry) bool {
-		return e.Via == a.Name && (a.audit.has(e.id()) || a.events.has(e.id())) // a new node may have the name of one that is gone
-	}))
+	entries := slices.DeleteFunc(auditLines.DecodeAll(batch), func(e AuditEntry) bool {
+		return e.Via == a.Name && (a.audit.Has(&e) || a.events.Has(&e)) // a new node may have the name of one that is gone
+	})
+	sortNewestFirst(entries)
+	a.copies.Merge(entries)
 	a.cache.invalidate(mergedLogs)
 }

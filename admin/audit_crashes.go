@@ -45,10 +45,8 @@ func (r *recentCrashes) add(e AuditEntry) {
 }
 
 // addAll keeps the crashes in a log that was just loaded.
-func (r *recentCrashes) addAll(l *auditLog) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, e := range l.entries {
+func (r *recentCrashes) addAll(l auditLog) {
+	for _, e := range l.All() {
 		r.add(e)
 	}
 }

@@ -169,8 +169,8 @@ func (w *watcher) recordEvents(ctx context.Context, view *api.Mesh) {
 }
 
 // lacksCleanStop reports whether the log has a start or failure of a node that no Stopped event follows.
-func (l *auditLog) lacksCleanStop(node string) bool {
-	for e := range l.backward {
+func (l auditLog) lacksCleanStop(node string) bool {
+	for e := range l.Backward {
 		k := e.Action.Kind
 		if slices.Contains([]Kind{Started, Crashed, Stopped, Died}, k) && slices.Equal(e.Action.Nodes, []string{node}) {
 			return k != Stopped

@@ -12,6 +12,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/admin/internal/audit"
 )
 
 // The logs of the nodes overlap: changes are copied from node to node, and every node records the starts and stops of all
@@ -86,7 +88,7 @@ func (a *auditAnswer) add(e listedEntry) {
 // ReadStream decodes an answer entry by entry, and cuts each to its bounds, so that the whole JSON
 // is never in memory.
 func (a *auditAnswer) ReadStream(body io.Reader) error {
-	in := json.NewDecoder(&jsonCutter{in: body})
+	in := json.NewDecoder(&audit.Cutter{In: body})
 	fields := map[json.Token]any{
 		"now": &a.Now, "entries": &a.Entries, "events": &a.Events, "copies": &a.Copies, "sum": &a.Sum, "keys": &a.Keys,
 	}
@@ -139,8 +141,8 @@ func (e *AuditEntry) isRoutine() bool {
 // ownEntries yields this node's logged actions, its events, and its copies of other nodes' entries, each log newest
 // first. An entry is valid only during its yield.
 func (a *Admin) ownEntries(yield func(listedEntry) bool) {
-	for list, log := range []*auditLog{&a.audit, &a.events, &a.copies} {
-		for e := range log.backward {
+	for list, log := range []auditLog{a.audit, a.events, a.copies} {
+		for e := range log.Backward {
 			if !yield(listedEntry{list, e}) {
 				return
 			}

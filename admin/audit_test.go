@@ -9,14 +9,15 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/nsqmesh/nsqmesh/admin/internal/audit"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
-func openAudit(t *testing.T, file string) *auditLog {
+func openAudit(t *testing.T, file string) auditLog {
 	t.Helper()
-	l := &auditLog{disk: files.On(nil), file: file, log: slog.New(slog.DiscardHandler)}
-	if err := l.load(); err != nil {
+	l := newAuditLog(nil, file, slog.New(slog.DiscardHandler))
+	if err := l.Load(); err != nil {
 		t.Fatal(err)
 	}
 	return l
@@ -36,14 +37,16 @@ func TestAuditLogSurvivesRestartsAndBrokenLines(t *testing.T) {
 	}
 	openAudit(t, file).add(AuditEntry{Who: "carl"})
 	l = openAudit(t, file)
-	for i := range 2 * maxAuditEntries {
-		if i == 0 && (len(l.entries) != 3 || l.entries[2].Who != "carl") {
-			t.Fatalf("%d entries are left", len(l.entries))
+	for i := range 2 * audit.MaxEntries {
+		if i == 0 && (len(l.All()) != 3 || l.All()[2].Who != "carl") {
+			t.Fatalf("%d entries are left", len(l.All()))
 		}
 		l.add(AuditEntry{Who: "dora"})
 	}
-	if l = openAudit(t, file); len(l.entries) != maxAuditEntries || l.lines > 2*maxAuditEntries || l.latest(1)[0].Who != "dora" {
-		t.Errorf("%d entries from %d lines", len(l.entries), l.lines)
+	text, _ := os.ReadFile(file)
+	lines := bytes.Count(text, []byte("\n"))
+	if l = openAudit(t, file); len(l.All()) != audit.MaxEntries || lines > 2*audit.MaxEntries || l.latest(1)[0].Who != "dora" {
+		t.Errorf("%d entries from %d lines", len(l.All()), lines)
 	}
 }
 
@@ -55,26 +58,27 @@ func TestNewerAuditLogIsNotModified(t *testing.T) {
 	}
 	l := openAudit(t, file)
 	l.add(AuditEntry{Who: "bert"})
-	if b, err := os.ReadFile(file); err != nil || !bytes.Equal(b, text) || len(l.entries) != 2 {
-		t.Errorf("the file is %q, %v, with %d entries", b, err, len(l.entries))
+	if b, err := os.ReadFile(file); err != nil || !bytes.Equal(b, text) || len(l.All()) != 2 {
+		t.Errorf("the file is %q, %v, with %d entries", b, err, len(l.All()))
 	}
 }
 
 func TestBadSectorCostsOnlyTheEventsInIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		disk := &simdisk.BadDisk{System: files.OS{}}
-		l := auditLog{disk: files.On(disk), file: filepath.Join(t.TempDir(), "events"), log: slog.New(slog.DiscardHandler)}
-		l.disk.Replace(l.file, encodeLines(make([]AuditEntry, 200)...))
-		disk.Spoil(l.file, 0)
-		if err := l.load(); err != nil || len(l.entries) < 100 || len(l.entries) == 200 {
-			t.Errorf("got %d of 200 events, %v", len(l.entries), err)
+		file := filepath.Join(t.TempDir(), "events")
+		l := newAuditLog(disk, file, slog.New(slog.DiscardHandler))
+		files.On(disk).Replace(file, encodeLines(make([]AuditEntry, 200)...))
+		disk.Spoil(file, 0)
+		if err := l.Load(); err != nil || len(l.All()) < 100 || len(l.All()) == 200 {
+			t.Errorf("got %d of 200 events, %v", len(l.All()), err)
 		}
 	})
 }
 
 // latest returns up to n entries, the latest first.
-func (l *auditLog) latest(n int) (list []AuditEntry) {
-	for e := range l.backward {
+func (l auditLog) latest(n int) (list []AuditEntry) {
+	for e := range l.Backward {
 		list = append(list, *e)
 	}
 	return list[:min(n, len(list))]

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 
+	"github.com/nsqmesh/nsqmesh/admin/internal/login"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
@@ -32,7 +33,7 @@ func (u *User) maxBodyBytes() int64 {
 		return maxActionBytes
 	}
 	if u.needsLogin() {
-		return maxLoginBody
+		return login.MaxBody
 	}
 	return maxSmallBody
 }
@@ -51,7 +52,7 @@ func limitForm(req *http.Request, u *User) {
 		return
 	}
 	// A parsed query can take twenty times its size, and must not be held while a stranger delays the body.
-	body, err := io.ReadAll(http.MaxBytesReader(nil, req.Body, maxLoginBody))
+	body, err := io.ReadAll(http.MaxBytesReader(nil, req.Body, login.MaxBody))
 	if err != nil { // net/http will still wait for the rest
 		body, req.URL.RawQuery = nil, ""
 	}

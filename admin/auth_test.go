@@ -10,13 +10,11 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync/atomic"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"golang.org/x/crypto/bcrypt"
 
+	"github.com/nsqmesh/nsqmesh/admin/internal/login"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 
@@ -25,8 +23,6 @@ type guarded struct {
 	h     http.Handler
 	users *access.Users
 	token string
-
-	logins *loginLimiter
 }
 
 func newGuarded(t *testing.T, adapt ...func(*Options)) *guarded {
@@ -58,7 +54,7 @@ func newGuarded(t *testing.T, adapt ...func(*Options)) *guarded {
 		_, _ = w.Write([]byte(u.Name + " " + u.Role.String() + " " + FormToken(req.Context())))
 	})
 	a := New(o)
-	return &guarded{a.Handler(pages), users, token, a.logins}
+	return &guarded{a.Handler(pages), users, token}
 }
 
 func (g *guarded) ask(method, path, body string, set ...func(*http.Request)) *httptest.ResponseRecorder {
@@ -111,7 +107,7 @@ func TestAuthentication(t *testing.T) {
 		"an asset path does not bypass login": {"/nsq/assets/../topics", nil, 307, ""},
 		"ping is public":                      {"/nsq/ping", nil, 200, "OK"},
 		"a session identifies its user":       {"/nsq/topics", []func(*http.Request){session}, 200, "anna admin "},
-		"a forged session is rejected":        {"/nsq/topics", []func(*http.Request){header("Cookie", sessionCookie+"=YW5uYXw5OTk5OTk5OTk5fHg")}, 303, ""},
+		"a forged session is rejected":        {"/nsq/topics", []func(*http.Request){header("Cookie", login.SessionCookie+"=YW5uYXw5OTk5OTk5OTk5fHg")}, 303, ""},
 		"a token has its role":                {"/nsq/topics", []func(*http.Request){header("Authorization", "Bearer "+g.token)}, 200, "ci viewer "},
 		"a wrong token is rejected":           {"/nsq/api/v1/overview", []func(*http.Request){header("Authorization", "Bearer nsq_x")}, 401, `{"message":"UNAUTHORIZED"}`},
 		"a node is let in":                    {"/nsq/topics", []func(*http.Request){header("Authorization", "Bearer "+g.users.NodeToken())}, 200, "a node admin "},
@@ -186,39 +182,15 @@ func TestLogIn(t *testing.T) {
 
 func TestLoginAttemptsAreLimited(t *testing.T) {
 	g := newGuarded(t)
-	for range loginTries {
+	for range login.Tries {
 		g.ask("POST", "/nsq/login", "user=anna&password=no")
 	}
 	if w := g.ask("POST", "/nsq/login", "user=anna&password=secret12345"); w.Header().Get("Location") != "/nsq/login?failed=later" {
-		t.Errorf("after %d tries one more leads to %s", loginTries, w.Header().Get("Location"))
+		t.Errorf("after %d tries one more leads to %s", login.Tries, w.Header().Get("Location"))
 	}
 	if w := g.ask("POST", "/nsq/login", "user=anna&password=secret12345", from("10.9.9.9:1")); w.Header().Get("Location") != "/nsq/" {
 		t.Errorf("from elsewhere the right password leads to %s", w.Header().Get("Location"))
 	}
-}
-
-func TestSimultaneousLoginAttemptsAreLimited(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		g := newGuarded(t)
-		busy := g.logins.busy
-		for range cap(busy) {
-			busy <- struct{}{}
-		}
-		var checked atomic.Int64
-		for range 5 * loginTries {
-			go func() {
-				if g.ask("POST", "/nsq/login", "user=anna&password=no").Header().Get("Location") == "/nsq/login?failed=1" {
-					checked.Add(1)
-				}
-			}()
-		}
-		synctest.Wait()
-		<-busy // they take turns
-		synctest.Wait()
-		if n := checked.Load(); n != loginTries {
-			t.Errorf("%d passwords were checked, want %d", n, loginTries)
-		}
-	})
 }
 
 func TestLocalPathNamesNoOtherHost(t *testing.T) {
@@ -230,31 +202,11 @@ func TestLocalPathNamesNoOtherHost(t *testing.T) {
 	}
 }
 
-func TestFailedLoginsBlockTemporarily(t *testing.T) {
-	now := time.Now()
-	g := newLoginLimiter()
-	for i := range nameTries {
-		if !g.allows(now, "anna", fmt.Sprint(i)) {
-			t.Fatal("blocked too soon")
-		}
-		g.record(now, false, "anna", fmt.Sprint(i))
-	}
-	if g.allows(now, "anna", "elsewhere") || !g.allows(now, "bert", "1") || !g.allows(now.Add(loginWindow), "anna", "elsewhere") {
-		t.Error("want only anna blocked, and only for a minute")
-	}
-	for i := range 3 * maxFailedLogins {
-		g.record(now, false, "anna", fmt.Sprint(i))
-	}
-	if len(g.failed) > maxFailedLogins+3 {
-		t.Errorf("%d failures are remembered", len(g.failed))
-	}
-}
-
 func TestMistakesBehindAProxyLockOutOneUser(t *testing.T) {
 	for name, proxy := range map[string]string{"a trusted proxy": "10.0.0.1:1", "another proxy": "192.168.0.1:1"} {
 		t.Run(name, func(t *testing.T) {
 			g := newGuarded(t)
-			for range loginTries {
+			for range login.Tries {
 				g.ask("POST", "/nsq/login", "user=eve&password=no", from(proxy), header("X-Forwarded-For", "10.1.1.1"))
 			}
 			if w := g.ask("POST", "/nsq/login", "user=anna&password=secret12345", from(proxy), header("X-Forwarded-For", "10.1.1.2")); w.Header().Get("Location") != "/nsq/" {
@@ -276,7 +228,7 @@ func TestProxyNamesTheClient(t *testing.T) {
 		req := httptest.NewRequest("GET", "/", nil)
 		req.RemoteAddr = c.sender
 		req.Header.Set("X-Forwarded-For", c.forwarded)
-		if got := p.client(req); got != c.want {
+		if got := p.Client(req); got != c.want {
 			t.Errorf("from %s for %q: %s, want %s", c.sender, c.forwarded, got, c.want)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/clientname"
 	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
@@ -174,7 +174,7 @@ type ClientRow struct {
 // Name returns the client id with the host name, as errors, attempts and dead letters give it before
 // the address.
 func (c *ClientRow) Name() string {
-	return cmp.Or(plaintext.ClientName(c.ClientID, c.Hostname), c.RemoteAddress)
+	return cmp.Or(clientname.ClientName(c.ClientID, c.Hostname), c.RemoteAddress)
 }
 
 // Client is a connection in /stats.

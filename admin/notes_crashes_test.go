@@ -65,7 +65,7 @@ func TestLossOutlastsACrashLoopAndARestartForAnHour(t *testing.T) {
 		file := filepath.Join(t.TempDir(), EventFileName)
 		start := func() *Admin {
 			a := newFakeFleet(1, nil).admin()
-			a.events.file = file
+			a.events = newAuditLog(nil, file, a.Log)
 			if err := a.Load(); err != nil {
 				t.Fatal(err)
 			}

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 // Bodies, and the names that clients give themselves, may hold anything. These functions make them safe for pages and terminals alike.
 
 // OneLine returns text with escapes, such as \n and \x1b, for the characters that would steer a terminal, end the line, or change the
 // direction of writing.
-func OneLine(text string) string { return plaintext.OneLine(text) }
+func OneLine(text string) string { return safetext.OneLine(text) }
 
 // The formats of FormatBody besides the empty one, which indents JSON.
 const (
@@ -30,13 +30,13 @@ func FormatBody(body []byte, as string) string {
 	if as == AsHex || !IsText(body) {
 		return strings.TrimSuffix(hex.Dump(body), "\n")
 	}
-	text := bytes.TrimPrefix(body, []byte(byteOrderMark))
+	text := bytes.TrimPrefix(body, []byte("\ufeff"))
 	var indented bytes.Buffer
 	indented.Write(body[:len(body)-len(text)]) // the mark stays visible, because a consumer may fail on it
 	if as != AsText && nesting(body) <= maxNesting && json.Indent(&indented, bytes.TrimSpace(text), "", "  ") == nil {
 		body = indented.Bytes()
 	}
-	return plaintext.Lines(string(body))
+	return safetext.Lines(string(body))
 }
 
 // maxNesting limits the JSON that is indented: 20 KB of brackets would become 200 MB.

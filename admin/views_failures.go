@@ -8,8 +8,10 @@ import (
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/clientname"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 const (
@@ -61,7 +63,7 @@ func sumByError(all []api.FailureTally) (rows []api.FailureTally) {
 	slices.SortStableFunc(all, func(x, y api.FailureTally) int { return cmp.Compare(x.AgoMs, y.AgoMs) })
 	indexOf := map[string]int{}
 	for _, t := range all {
-		key := plaintext.ErrorKey(t.Reason, t.Error)
+		key := errtext.ErrorKey(t.Reason, t.Error)
 		if _, has := indexOf[key]; !has {
 			first := api.FailureTally{Failure: t.Failure, ByConnection: map[string]int64{}} // t's own map is cached
 			first.Count = 0
@@ -87,7 +89,7 @@ func mergeFailures(all []api.FailureTally) []api.Failure {
 	for _, row := range rows[:min(len(rows), shownErrors)] {
 		byWorker := map[string]int64{}
 		for name, count := range row.ByConnection {
-			byWorker[plaintext.WithoutPort(name)] += count
+			byWorker[clientname.WithoutPort(name)] += count
 		}
 		row.Workers, row.TopWorkerCount = len(byWorker), row.ByConnection[row.TopWorker]
 		// A connection says more than its worker's name, unless most of that worker's failures were on others.
@@ -119,7 +121,7 @@ func outstanding(counts map[string]int64) (top string, most int64) {
 // makeOneLine escapes texts that a node has sent, because anybody may register with a lookup as one.
 func makeOneLine(texts ...*string) {
 	for _, text := range texts {
-		*text = plaintext.OneLine(*text)
+		*text = safetext.OneLine(*text)
 	}
 }
 
@@ -142,7 +144,7 @@ func DescribeOtherWorkers(f api.Failure) string {
 	switch top {
 	case "":
 		return text + keepIf(f.Workers == 1 && !f.MoreWorkers, " of that name")
-	case plaintext.ConnectionName(f.Worker):
+	case clientname.ConnectionName(f.Worker):
 		top = "this one"
 	}
 	return text + ", but " + atLeast + Plural(f.TopWorkerCount, "time") + " at " + top

@@ -6,8 +6,8 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // Traces returns the traces that a channel's workers have sent to any node. A channel that does not exist
@@ -65,7 +65,7 @@ func mergeTraces(answers replies[api.Traces]) *TraceList {
 			continue
 		}
 		seen[t.Fingerprint] = true
-		t.Text = plaintext.Lines(t.Text)
+		t.Text = safetext.Lines(t.Text)
 		makeOneLine(&t.Reason, &t.Error, &t.ID, &t.Worker)
 		list.Traces = append(list.Traces, t)
 	}

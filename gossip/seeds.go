@@ -13,7 +13,7 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -122,7 +122,7 @@ var (
 
 // readSeeds reads one seed a line; what follows a '#' is a comment. It fails if there is none.
 func readSeeds(path string) (seeds []string, err error) {
-	b, err := plaintext.ReadFile(path)
+	b, err := textfile.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

@@ -10,11 +10,11 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -127,12 +127,12 @@ func (a *Nsqd) latestErrors(_ *http.Request, q *params) (any, error) {
 func (a *Nsqd) traces(_ *http.Request, q *params) (any, error) {
 	channel, wanted := a.findChannel(q), map[string]bool{}
 	for _, text := range q.all("error") {
-		wanted[plaintext.WithoutIDs(text)] = true
+		wanted[errtext.WithoutIDs(text)] = true
 	}
 	if q.err != nil {
 		return nil, q.err
 	}
-	isUnwanted := func(t api.Trace) bool { return len(wanted) > 0 && !wanted[plaintext.WithoutIDs(t.Error)] }
+	isUnwanted := func(t api.Trace) bool { return len(wanted) > 0 && !wanted[errtext.WithoutIDs(t.Error)] }
 	return api.Traces{Traces: slices.DeleteFunc(channel.Traces(), isUnwanted)}, nil
 }
 

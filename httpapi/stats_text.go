@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 // statsText renders /stats in stock's layout. Scripts read it with regular expressions, so every space counts.
@@ -76,7 +76,7 @@ func pausedText(paused bool) string {
 // clientText shows what a client has published or, if that is nothing, what it has consumed.
 func clientText(c *api.Client, now time.Time) string {
 	_, port, _ := net.SplitHostPort(c.RemoteAddress) // empty on a Unix socket
-	head := fmt.Sprintf("[%-21s] ", plaintext.OneLine(fmt.Sprintf("%s %s:%s %s", cmp.Or(c.Version, "V2"), c.Hostname, port, c.UserAgent)))
+	head := fmt.Sprintf("[%-21s] ", safetext.OneLine(fmt.Sprintf("%s %s:%s %s", cmp.Or(c.Version, "V2"), c.Hostname, port, c.UserAgent)))
 	connected := now.Sub(time.Unix(c.Connected, 0)).Truncate(time.Second)
 	if len(c.PubCounts) == 0 {
 		return head + fmt.Sprintf("state: %d inflt: %-4d rdy: %-4d fin: %-8d re-q: %-8d msgs: %-8d connected: %s\n",

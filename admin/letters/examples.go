@@ -8,7 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 )
 
 const (
@@ -55,7 +55,7 @@ func (e *Examples) Add(m *api.FoundMessage) {
 	if m.Letter == nil || m.Letter.Error == "" {
 		return
 	}
-	if plaintext.LooksCut(m.Letter.Error) {
+	if errtext.LooksCut(m.Letter.Error) {
 		e.cut++
 	}
 	var before string
@@ -63,7 +63,7 @@ func (e *Examples) Add(m *api.FoundMessage) {
 		if p := e.placeAt(placeKey{i, before}); p != nil {
 			p.add(word, m.Letter.Error)
 		}
-		if before = word; plaintext.MayBeID(word) {
+		if before = word; errtext.MayBeID(word) {
 			before = ""
 		}
 	}
@@ -77,8 +77,8 @@ func wordsOf(text string) []string {
 	if utf8.RuneCountInString(text) < len(text) { // Chinese has no space between an id and a code
 		spaced = beyondASCII.ReplaceAllString(text, " $0 ")
 	}
-	words := plaintext.Words(spaced)
-	if plaintext.IsCutError(text) && len(words) > 1 {
+	words := errtext.Words(spaced)
+	if errtext.IsCutError(text) && len(words) > 1 {
 		return words[:len(words)-1] // the last one is a fragment
 	}
 	return append(words, "") // an error also differs from another by ending sooner

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 )
 
 // nameOf returns a different word without digits for each number.
@@ -45,7 +45,7 @@ func TestExamplesOfOneCutErrorAreFewAndSaySo(t *testing.T) {
 	var examples Examples
 	for i := range 100 {
 		text := fmt.Sprint(strings.Repeat("7", i%9), i, " at ", strings.Repeat("x", 300))
-		examples.Add(letter("a", plaintext.BriefError(text), 0))
+		examples.Add(letter("a", errtext.BriefError(text), 0))
 	}
 	if got := examples.List(); len(got) != examplesOfIDs || !strings.Contains(fmt.Sprint(examples.Warnings()), "cut in 100 letters") {
 		t.Errorf("got %q and %q", got, examples.Warnings())

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 func letter(channel, text string, second int64) *api.FoundMessage {
@@ -39,7 +39,7 @@ func TestLettersAreCountedByOriginAndErrorWithoutIDs(t *testing.T) {
 func TestLongErrorsAreComparedAsFarAsTheyAreKnown(t *testing.T) {
 	trace := strings.Repeat(" at frame", 20)
 	cut := func(idLength int, cause string) string {
-		return plaintext.Brief(strings.Repeat("7", idLength)+trace+" "+cause+trace, 256)
+		return safetext.Brief(strings.Repeat("7", idLength)+trace+" "+cause+trace, 256)
 	}
 	for name, c := range map[string]struct {
 		errors []string

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 )
 
 // Traces finds the traces of a group among those of its channel. Only the short error connects the two,
@@ -55,7 +55,7 @@ type stem struct {
 }
 
 func stemOf(text string) stem {
-	s := stem{words: withoutIDs(text), isCut: plaintext.IsCutError(text)}
+	s := stem{words: withoutIDs(text), isCut: errtext.IsCutError(text)}
 	if message, frames, isStack := strings.Cut(text, beforeFrame); isStack {
 		innermost, _, _ := strings.Cut(frames, beforeFrame)
 		s.thrownAt = withoutIDs(message) + beforeFrame + innermost

@@ -5,12 +5,12 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 )
 
 func TestAGroupFindsItsTracesWhereverItsErrorWasCut(t *testing.T) {
 	long := func(id, cause string) string {
-		return plaintext.BriefError("order " + id + strings.Repeat(" in", 20) + cause + strings.Repeat(" step7", 50))
+		return errtext.BriefError("order " + id + strings.Repeat(" in", 20) + cause + strings.Repeat(" step7", 50))
 	}
 	traces := NewTraces([]api.Trace{
 		{Error: long("12345", " refused"), Text: "refused"}, {Error: long("1", " invalid"), Text: "invalid"}, {Error: "order 1", Text: "short"},
@@ -28,7 +28,7 @@ func TestAGroupFindsItsTracesWhereverItsErrorWasCut(t *testing.T) {
 
 func TestAGroupFindsTheTraceOfItsBugHoweverItsHandlerWasCalled(t *testing.T) {
 	stack := func(message string, frames ...string) string {
-		return plaintext.BriefError(message + "\n    at " + strings.Join(frames, "\n    at "))
+		return errtext.BriefError(message + "\n    at " + strings.Join(frames, "\n    at "))
 	}
 	const bill, afterPoll, afterTimer = "bill (/app/bill.js:3:9)", "async #handle (consumer.js:9:1)", "runNextTicks (node:internal:60:5)"
 	traces := NewTraces([]api.Trace{{Error: stack("no order 17", bill, afterPoll)}})

@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/letters"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -88,7 +88,7 @@ func TestTheTracesOfEveryChannelCanBeReached(t *testing.T) {
 }
 
 func TestASendBackWarnsOfDropOldestFirstAndOfACutErrorCalmly(t *testing.T) {
-	cut := plaintext.BriefError(strings.Repeat("refused ", 50))
+	cut := errtext.BriefError(strings.Repeat("refused ", 50))
 	found := lettersWith(cut, cut)
 	found.Messages[1].Places[0].State = api.InFlight // another warning
 	rules := policy.Rules{{Pattern: "t", Policy: policy.Policy{"max-depth": "9", "when-full": "drop-oldest"}}}

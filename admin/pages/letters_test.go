@@ -20,8 +20,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/letters"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -110,7 +110,7 @@ func lettersWith(errors ...string) (found api.Found) {
 func TestConfirmationShowsASecondCodeAndSaysThatErrorsAreCut(t *testing.T) {
 	var errors []string
 	for i := range 41 {
-		errors = append(errors, plaintext.BriefError(fmt.Sprint(10+i, " returned ", 400+i/40, " ", strings.Repeat("x", 300))))
+		errors = append(errors, errtext.BriefError(fmt.Sprint(10+i, " returned ", 400+i/40, " ", strings.Repeat("x", 300))))
 	}
 	found := lettersWith(errors...)
 	h := site(t, singleNode(fakeNode{"GET /messages/find": found}), access.Admin)

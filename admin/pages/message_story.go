@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/letters"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 )
 
 // story says what has become of a message. Retries mostly repeat one error, so the errors stand apart from the attempts.
@@ -121,11 +121,11 @@ func (s *story) find(origin api.QueueName, text string) *cause {
 // isSameError reads a cut error to its last whole word, unlike a row of errors, so that it hides no late difference.
 func isSameError(a, b string) bool {
 	wordsOf := func(text string) (words []string) {
-		plaintext.EachWordWithoutIDs(errorLines(text), func(word string) { words = append(words, word) })
+		errtext.EachWordWithoutIDs(errorLines(text), func(word string) { words = append(words, word) })
 		return words
 	}
 	x, y := wordsOf(a), wordsOf(b)
-	if plaintext.IsCutError(a) && plaintext.IsCutError(b) { // longer ids make a node cut the same error sooner
+	if errtext.IsCutError(a) && errtext.IsCutError(b) { // longer ids make a node cut the same error sooner
 		n := max(min(len(x), len(y))-1, 0)
 		x, y = x[:n], y[:n]
 	}

@@ -8,7 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 )
 
 const (
@@ -76,7 +76,7 @@ func TestAJobsPageSaysIfItHasNoTraceOfItsOwn(t *testing.T) {
 
 func TestAJobsPageHidesNoDifferenceBetweenItsErrors(t *testing.T) {
 	late := func(cause string) string {
-		return plaintext.BriefError(strings.Repeat("call ", 30) + cause + strings.Repeat(" more", 30))
+		return errtext.BriefError(strings.Repeat("call ", 30) + cause + strings.Repeat(" more", 30))
 	}
 	attempts := failedAttempts(`slow 31ms\n  at pay`, "no answer in time", late("declined"), late("expired"), `slow 52ms\n  at pay`)
 	attempts[1].Outcome = api.AttemptTimedOut

@@ -9,7 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/admin/letters"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 )
 
 const (
@@ -99,12 +99,12 @@ func (p *Pages) errorRows(v *visit, c *admin.ChannelDetail) []errorRow {
 	origin := api.QueueName{Topic: c.Topic, Channel: c.Name}
 	traces, byKey := newChannelTraces(p.Admin.TracesOfErrors(v.ctx(), origin, c.Errors)), map[string][]api.Trace{}
 	for _, t := range traces.all {
-		key := plaintext.ErrorKey(t.Reason, t.Error)
+		key := errtext.ErrorKey(t.Reason, t.Error)
 		byKey[key] = append(byKey[key], t)
 	}
 	return mapSlice(c.Errors, func(f api.Failure) errorRow {
 		row := errorRow{
-			Failure: f, Key: plaintext.ErrorKey(f.Reason, f.Error),
+			Failure: f, Key: errtext.ErrorKey(f.Reason, f.Error),
 			OtherWorkers: admin.DescribeOtherWorkers(f), StandsOut: f.TopWorker != "",
 			Cell: errorCell{Reason: f.Reason, Error: f.Error, Origin: origin, Page: v},
 		}

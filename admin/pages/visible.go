@@ -4,7 +4,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 // showInvisible escapes the invisible characters in the text of a page. html/template lets them through, and one override of the direction
@@ -21,7 +21,7 @@ func showInvisible(page string) string {
 			end = len(part)
 		}
 		shown.WriteString(part[:end])
-		shown.WriteString(plaintext.Lines(strings.ReplaceAll(part[end:], "\r\n", "\n"))) // a checkout on Windows has such templates
+		shown.WriteString(safetext.Lines(strings.ReplaceAll(part[end:], "\r\n", "\n"))) // a checkout on Windows has such templates
 	}
 	return shown.String()
 }

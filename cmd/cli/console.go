@@ -10,7 +10,8 @@ import (
 	"sync"
 	"time"
 	"unicode"
-	"unicode/utf8"
+
+	"github.com/mattn/go-runewidth"
 
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
@@ -119,8 +120,8 @@ func (p Paint) Title(s string) string { return p.colour("1", s) }
 
 var colours = regexp.MustCompile("\x1b\\[(0|1|3[123])m")
 
-// visibleWidth counts the characters of s, without colour codes.
-func visibleWidth(s string) int { return utf8.RuneCountInString(colours.ReplaceAllString(s, "")) }
+// visibleWidth counts the columns that s takes in a terminal, without colour codes.
+func visibleWidth(s string) int { return runewidth.StringWidth(colours.ReplaceAllString(s, "")) }
 
 func (p Paint) colour(code, s string) string {
 	if !p || s == "" {

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/term"
 
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 // terminal is a writer that shows control characters as escapes. Message bodies, client names and the answers of servers
@@ -82,11 +82,11 @@ func (t *terminal) Write(p []byte) (int, error) {
 	done := 0
 	if t.painted.Load() {
 		for _, colour := range colours.FindAllStringIndex(text, -1) {
-			shown.WriteString(plaintext.Lines(text[done:colour[0]]) + text[colour[0]:colour[1]])
+			shown.WriteString(safetext.Lines(text[done:colour[0]]) + text[colour[0]:colour[1]])
 			done = colour[1]
 		}
 	}
-	shown.WriteString(plaintext.Lines(text[done:]))
+	shown.WriteString(safetext.Lines(text[done:]))
 	if _, err := io.WriteString(t.screen, shown.String()); err != nil {
 		return 0, err
 	}

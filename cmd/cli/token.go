@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 )
 
 // Token is the secret with which a command logs in: the token of a user, or a secret for an authorization server. Its zero value is none.
@@ -39,7 +39,7 @@ func (t *Token) Read(std Stdio) (token string, err error) {
 	case t.given != "" && t.file != "":
 		return "", WrongUsage("use --%s or --%[1]s-file, not both", t.flag)
 	case t.file != "":
-		text, err := plaintext.ReadFile(t.file)
+		text, err := textfile.ReadFile(t.file)
 		if err != nil {
 			return "", fmt.Errorf("read --%s-file: %w", t.flag, err)
 		}

@@ -17,7 +17,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 )
 
 // APIFlags configures the HTTP client of the tools.
@@ -90,7 +90,7 @@ func (a *APIFlags) rootCAs() (*x509.CertPool, error) {
 	if err != nil {
 		pool = x509.NewCertPool()
 	}
-	pem, _ := plaintext.ReadFile(a.RootCA) // a lost file must not stop a command for another mesh, and only makes it trust less
+	pem, _ := textfile.ReadFile(a.RootCA) // a lost file must not stop a command for another mesh, and only makes it trust less
 	pool.AppendCertsFromPEM(pem)
 	return pool, nil
 }
@@ -262,7 +262,7 @@ func Authorities(file string) (*x509.CertPool, error) {
 	if file == "" {
 		return nil, nil
 	}
-	pem, err := plaintext.ReadFile(file)
+	pem, err := textfile.ReadFile(file)
 	if err != nil {
 		return nil, err
 	}

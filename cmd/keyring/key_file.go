@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // keyFile holds all lines of a gossip key file, so that an edit preserves comments.
@@ -133,7 +133,7 @@ func (f keyFile) text() []byte {
 }
 
 func readKeyFile(path string) (*keyFile, error) {
-	text, err := plaintext.ReadFile(path)
+	text, err := textfile.ReadFile(path)
 	if err != nil {
 		return nil, err
 	}

@@ -23,9 +23,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/tools"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
+	"github.com/nsqmesh/nsqmesh/node/datalock"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
@@ -144,7 +144,7 @@ type journalName struct {
 
 // inspect calls use with each journal of the node, and returns how many damaged parts were met.
 func (t *journalTool) inspect(log *slog.Logger, use func(journalName, *journal.Journal) error) (damaged int64, _ error) {
-	lock, err := queue.LockDir(t.dataPath)
+	lock, err := datalock.ForCommand(t.dataPath)
 	if err != nil {
 		return 0, fmt.Errorf("lock %s, which a running node uses: %w", t.dataPath, err)
 	}

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/node/datalock"
 	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 )
@@ -67,7 +67,7 @@ func whileStopped(dataPath string, change func() error) error {
 	if !slices.ContainsFunc([]string{"nsqmesh.id", "nsqd.dat"}, func(name string) bool { return existsIn(dataPath, name) }) {
 		return fmt.Errorf("%s is not the data directory of a node", dataPath)
 	}
-	lock, err := queue.LockDir(dataPath)
+	lock, err := datalock.ForCommand(dataPath)
 	if err != nil {
 		return fmt.Errorf("lock %s, which a running node uses: %w", dataPath, err)
 	}

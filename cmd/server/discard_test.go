@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/datalock"
 )
 
 func TestDiscardDeletesOnlyWhatIsNamedAndOnlyOnAStoppedNode(t *testing.T) {
@@ -35,7 +35,7 @@ func TestDiscardDeletesOnlyWhatIsNamedAndOnlyOnAStoppedNode(t *testing.T) {
 		if err := os.CopyFS(dir, content); err != nil {
 			t.Fatal(err)
 		}
-		lock, err := queue.LockDir(dir)
+		lock, err := datalock.ForCommand(dir)
 		if err != nil || c.do(dir) == nil {
 			t.Fatalf("%s: the lock (%v) did not stop it", name, err)
 		}

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -29,8 +29,8 @@ func TestATraceGoesToItsWorkersNode(t *testing.T) {
 	huge := "begin\n" + strings.Repeat("<\n", 3<<20) + "end"
 	for _, c := range []struct{ request, body, reason, short, begins, ends string }{
 		{"/fail?body=trace&error=short", long, "requeued", "short", long, long},
-		{"/reject?body=trace", long, "rejected", plaintext.BriefError(long), long, long},
-		{"/fail?error=" + url.QueryEscape(long), "", "requeued", plaintext.BriefError(long), long, long},
+		{"/reject?body=trace", long, "rejected", errtext.BriefError(long), long, long},
+		{"/fail?error=" + url.QueryEscape(long), "", "requeued", errtext.BriefError(long), long, long},
 		{"/fail?body=trace&error=huge", huge, "requeued", "huge", huge[:7000], huge[len(huge)-7000:]},
 	} {
 		mustPost(t, "", atA+"/pub?topic=jobs", "x")

@@ -16,7 +16,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/tomlfile"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -137,9 +137,9 @@ func readMeshFile(path string, in io.Reader) (_ *tomlfile.Mesh, err error) {
 	var text []byte
 	if path == "-" {
 		path = "standard input"
-		text, err = plaintext.Read(in)
+		text, err = textfile.Read(in)
 	} else {
-		text, err = plaintext.ReadFile(path)
+		text, err = textfile.ReadFile(path)
 	}
 	if err != nil {
 		return nil, err

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 )
 
 // The formats of pub's input.
@@ -101,11 +101,11 @@ func (s *recordSource) Read(p []byte) (int, error) {
 
 // text returns the input in UTF-8, without a byte-order mark and the lines to skip.
 func (f inputFormat) text(in io.Reader) (*bufio.Reader, error) {
-	assumed := plaintext.UTF8
+	assumed := textfile.UTF8
 	if f.encoding == encodingWindows {
-		assumed = plaintext.Windows1252
+		assumed = textfile.Windows1252
 	}
-	text, err := plaintext.NewReader(in, assumed)
+	text, err := textfile.NewReader(in, assumed)
 	if err != nil {
 		return nil, err
 	}

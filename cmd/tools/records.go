@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"sync/atomic"
 
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 )
 
 const (
@@ -151,7 +151,7 @@ func (r *recordReader) readPlain(in io.Reader, interrupted func() bool) (err err
 
 // checkTextStart skips a byte-order mark and rejects input that is not text. It looks only at the first bytes that arrive.
 func (r *recordReader) checkTextStart(b *bufio.Reader) error {
-	head, err := plaintext.Head(b)
+	head, err := textfile.Head(b)
 	if err != nil {
 		return err
 	}
@@ -170,7 +170,8 @@ func (r *recordReader) checkTextStart(b *bufio.Reader) error {
 
 // textStart returns the length of a byte-order mark to skip, or an error with advice if the input is not UTF-8 text.
 func textStart(head []byte) (skip int, err error) {
-	if skip, err = plaintext.Start(head); err != nil {
+	skip = len(head) - len(bytes.TrimPrefix(head, []byte("\ufeff")))
+	if err = textfile.Check(head); err != nil {
 		err = fmt.Errorf("%w (--whole publishes it as one message, --delimiter='\\n' its lines as they are; "+
 			"--format=csv and --format=json also read UTF-16)", err)
 	}
@@ -184,7 +185,7 @@ func checkText(name string) error {
 		return err
 	}
 	defer f.Close()
-	head, err := plaintext.Head(bufio.NewReader(f))
+	head, err := textfile.Head(bufio.NewReader(f))
 	if err == nil || errors.Is(err, io.EOF) {
 		_, err = textStart(head)
 	}

@@ -101,7 +101,7 @@ func TestBinaryInputIsNotPublished(t *testing.T) {
 	}
 	var errOut bytes.Buffer
 	args := []string{"--topic=t", "--nsqd-tcp-address=127.0.0.1:1", "--retry=0s", good, bad}
-	if status := Pub().Run(args, cli.Stdio{Err: &errOut}); status != cli.ExitFault || !strings.Contains(errOut.String(), bad+": it is compressed with gzip") {
+	if status := Pub().Run(args, cli.Stdio{Err: &errOut}); status != cli.ExitFault || !strings.Contains(errOut.String(), bad+": it contains zero bytes, so it is compressed") {
 		t.Errorf("exit status %d: %s", status, errOut.String())
 	}
 }

@@ -20,7 +20,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 const toHTTPManual = `nsqmesh to-http sends the messages of a topic to HTTP servers and finishes each
@@ -270,14 +270,14 @@ func (t *toHTTPTool) send(address string, m *nsq.Message) error {
 
 // statusError returns the error of an answer that is no delivery. Its type says who is at fault.
 func statusError(method string, resp *http.Response, postponing statusList) error {
-	err := fmt.Errorf("%s answers %s", method, plaintext.Brief(resp.Status, 100))
+	err := fmt.Errorf("%s answers %s", method, safetext.Brief(resp.Status, 100))
 	delay, hasDelay := retryAfter(resp.Header)
 	switch status := resp.StatusCode; {
 	case hasDelay && slices.Contains(postponing.statuses, status):
 		return busy{err, delay}
 	case status/100 == 3:
 		to, _, _ := strings.Cut(resp.Header.Get("Location"), "?")
-		return fmt.Errorf("%w: the redirect to %s is not followed", err, plaintext.Brief(to, 100))
+		return fmt.Errorf("%w: the redirect to %s is not followed", err, safetext.Brief(to, 100))
 	case status == http.StatusRequestTimeout || status == http.StatusTooManyRequests:
 		return err
 	case status/100 == 4:

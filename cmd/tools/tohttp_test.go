@@ -15,8 +15,8 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 	"github.com/nsqmesh/nsqmesh/node/client"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 var messageID = nsq.MessageID([]byte("0123456789abcdef"))
@@ -185,7 +185,7 @@ func TestToHTTPFinishesOnlyWhatAServerHasAccepted(t *testing.T) {
 func TestEachStatusIsAnErrorOfItsOwn(t *testing.T) {
 	kindOf := func(status int) string {
 		answer := &http.Response{StatusCode: status, Status: strconv.Itoa(status)} // Tomcat sends no words after it
-		return plaintext.WithoutIDs(statusError(http.MethodPost, answer, statusList{}).Error())
+		return errtext.WithoutIDs(statusError(http.MethodPost, answer, statusList{}).Error())
 	}
 	if kindOf(400) == kindOf(500) {
 		t.Errorf("both count as %q", kindOf(400))

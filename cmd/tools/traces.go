@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 )
 
 // channelPath returns the path of a channel in the admin API.
@@ -42,7 +42,7 @@ func printChannelTraces(all []api.Trace, std cli.Stdio) {
 	var keys []string
 	byKey := map[string][]api.Trace{}
 	for _, t := range all {
-		key := plaintext.WithoutIDs(t.Error)
+		key := errtext.WithoutIDs(t.Error)
 		keys, byKey[key] = append(keys, key), append(byKey[key], t)
 	}
 	for _, key := range unique(keys) {

@@ -13,8 +13,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"golang.org/x/crypto/bcrypt"
+
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 )
 
 // ReloadInterval is the interval at which the users file is checked for changes, while it is in use.
@@ -68,7 +69,7 @@ func OpenUsers(path string, log *slog.Logger) (*Users, error) {
 
 // load reads the file and reports whether it has changed. It compares the text, because a copy may keep the time of a file.
 func (u *Users) load() (changed bool, err error) {
-	text, err := plaintext.ReadFile(u.path)
+	text, err := textfile.ReadFile(u.path)
 	if err != nil {
 		return false, fmt.Errorf("read users: %w", err)
 	}

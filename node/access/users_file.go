@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // The users file has a line for each account. Empty lines and comments are kept.
@@ -191,7 +191,7 @@ func accountOf(line string) *Account {
 
 // readLines returns the lines of a valid file, without their ends.
 func readLines(path string) (lines []string, err error) {
-	text, err := plaintext.ReadFile(path)
+	text, err := textfile.ReadFile(path)
 	if err == nil {
 		_, err = parseUsers(text)
 	}

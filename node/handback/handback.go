@@ -24,10 +24,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/datalock"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/journal"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
 	"github.com/nsqmesh/nsqmesh/node/spool"
 )
@@ -178,7 +178,7 @@ func Preview(o Options) (Result, error) {
 
 // begin locks the data directory, and checks that this release can read its queues.
 func begin(o Options) (_ *handBack, lock io.Closer, err error) {
-	if lock, err = queue.LockDir(o.DataPath); err != nil {
+	if lock, err = datalock.ForCommand(o.DataPath); err != nil {
 		return nil, nil, fmt.Errorf("lock %s, which a running node uses: %w", o.DataPath, err)
 	}
 	h := &handBack{Options: o, disk: files.On(o.Disk), stage: filepath.Join(o.DataPath, stageDir)}

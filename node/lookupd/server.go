@@ -17,8 +17,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/clientname"
 	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/tcpserver"
@@ -241,7 +241,7 @@ func (s *session) identify() ([]byte, error) {
 	if p.BroadcastAddress == "" || p.TCPPort == 0 || p.HTTPPort == 0 || p.Version == "" {
 		return nil, fatal("E_BAD_BODY IDENTIFY missing fields")
 	}
-	plaintext.CutNames(&p.Hostname, &p.BroadcastAddress, &p.Version, &p.TopologyZone, &p.TopologyRegion, &p.Member)
+	clientname.CutNames(&p.Hostname, &p.BroadcastAddress, &p.Version, &p.TopologyZone, &p.TopologyRegion, &p.Member)
 	p.RemoteAddress = s.conn.RemoteAddr().String()
 	s.nsqd = s.registry.IdentifyMember(p.Producer, p.Member)
 	s.o.Log.Info("nsqd connected", "remote", p.RemoteAddress, "broadcast", p.BroadcastAddress,

@@ -11,8 +11,8 @@ import (
 	"github.com/klauspost/compress/flate"
 	"github.com/klauspost/compress/s2"
 
+	"github.com/nsqmesh/nsqmesh/internal/clientname"
 	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -147,7 +147,7 @@ func (c *conn) identify() error {
 	c.negotiated.stopsAtError = stopsAtError(id.UserAgent)
 	c.negotiated.dismissal = id.dismissal()
 	c.negotiated.sharesWrites = !c.negotiated.stopsAtError && (id.ReadsAfterError || !id.ReportDuplicates)
-	plaintext.CutNames(&id.ClientID, &id.Hostname, &id.UserAgent, &id.ProcessID, &id.TopologyZone, &id.TopologyRegion)
+	clientname.CutNames(&id.ClientID, &id.Hostname, &id.UserAgent, &id.ProcessID, &id.TopologyZone, &id.TopologyRegion)
 	c.negotiated.terms.Process = id.process()
 	c.mu.Lock()
 	c.info.ClientID, c.info.Hostname, c.info.UserAgent = id.ClientID, id.Hostname, id.UserAgent

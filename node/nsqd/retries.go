@@ -4,9 +4,10 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/internal/clientname"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 	"github.com/nsqmesh/nsqmesh/node/internal/traces"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -35,7 +36,7 @@ func (s *consumer) explain(id message.ID, rest []byte) {
 		return
 	}
 	why := queue.Failure{Outcome: outcome, Error: immutable(text)}.Cleaned()
-	if whole := plaintext.WithoutPasswords(traces.FromLine(immutable(text))); whole != why.Error {
+	if whole := errtext.WithoutPasswords(traces.FromLine(immutable(text))); whole != why.Error {
 		s.sub.KeepTrace([]message.ID{id}, why, traces.Clean(whole)) // like Cleaned, it copies the text
 	}
 	s.sub.Explain(id, why)
@@ -43,7 +44,7 @@ func (s *consumer) explain(id message.ID, rest []byte) {
 
 // workerName returns the name by which errors and dead letters refer to the connection.
 func (c *conn) workerName() string {
-	name := plaintext.ClientName(c.info.ClientID, c.info.Hostname)
+	name := clientname.ClientName(c.info.ClientID, c.info.Hostname)
 	if name == "" || strings.HasPrefix(c.info.RemoteAddress, name+":") { // without IDENTIFY the name is the IP address
 		return c.info.RemoteAddress
 	}

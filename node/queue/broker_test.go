@@ -14,6 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/datalock"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -506,7 +507,7 @@ func TestLoadRefusesBadOptionsAndFiles(t *testing.T) {
 			if err := New(*o).Load(); err == nil || !strings.Contains(err.Error(), c.want) {
 				t.Errorf("%v, want %s", err, c.want)
 			}
-			if lock, err := LockDir(filepath.Dir(o.DataPath + "/x")); err == nil {
+			if lock, err := datalock.ForCommand(filepath.Dir(o.DataPath + "/x")); err == nil {
 				lock.Close()
 			} else if !errors.Is(err, os.ErrNotExist) {
 				t.Errorf("the lock was kept: %v", err)

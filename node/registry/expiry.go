@@ -4,6 +4,8 @@ import (
 	"container/heap"
 	"slices"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/internal/minheap"
 )
 
 // expiry says when an entry expires, unless it is replaced before.
@@ -31,17 +33,10 @@ func (e entry) hasExpired(now instant) bool {
 }
 
 // expiring is a heap, the next expiry first.
-type expiring []expiry
+type expiring = minheap.Of[expiry]
 
-func (h expiring) Len() int           { return len(h) }
-func (h expiring) Less(i, j int) bool { return h[i].at < h[j].at }
-func (h expiring) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *expiring) Push(v any)        { *h = append(*h, v.(expiry)) }
-func (h *expiring) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
-}
+// Before orders the heap.
+func (y expiry) Before(other expiry) bool { return y.at < other.at }
 
 // minPurge is the smallest heap from which replaced items are purged. A lower value would rebuild
 // small heaps often, and a higher one keeps more dead items.
@@ -67,7 +62,8 @@ func (x *index) expire(now instant) (own []string) {
 			x.clock.schedule(next.at)
 			break
 		}
-		expired := heap.Pop(&x.expiring).(expiry)
+		expired := x.expiring[0]
+		heap.Pop(&x.expiring)
 		if expired.replaced() {
 			continue
 		}

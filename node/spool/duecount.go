@@ -4,6 +4,8 @@ import (
 	"container/heap"
 	"slices"
 	"sync"
+
+	"github.com/nsqmesh/nsqmesh/internal/minheap"
 )
 
 // dueCount counts the messages on disk that are not due yet. It has a lock of its own, so that counting never waits for the disk.
@@ -19,14 +21,14 @@ func (c *dueCount) add(due, now int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.dropPassed(now)
-	heap.Push(&c.added, due)
+	heap.Push(&c.added, minheap.Time(due))
 }
 
 // remove undoes an add.
 func (c *dueCount) remove(due int64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	heap.Push(&c.removed, due)
+	heap.Push(&c.removed, minheap.Time(due))
 	if len(c.removed) > dueSurplus && 3*len(c.removed) > len(c.added) {
 		c.subtractRemoved()
 	}
@@ -67,20 +69,10 @@ func (c *dueCount) after(now int64) int64 {
 	return int64(max(len(c.added)-len(c.removed), 0))
 }
 
-// next returns the earliest due time after now, or 0.
-func (c *dueCount) next(now int64) int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.dropPassed(now); len(c.added) == 0 {
-		return 0
-	}
-	return c.added[0]
-}
-
 // dropPassed drops the times that have passed, and those at the front that cancel each other.
 func (c *dueCount) dropPassed(now int64) {
 	for _, h := range []*times{&c.added, &c.removed} {
-		for len(*h) > 0 && (*h)[0] <= now {
+		for len(*h) > 0 && (*h)[0] <= minheap.Time(now) {
 			heap.Pop(h)
 		}
 	}
@@ -95,16 +87,4 @@ func (c *dueCount) dropPassed(now int64) {
 	}
 }
 
-// times implements heap.Interface.
-type times []int64
-
-func (h times) Len() int           { return len(h) }
-func (h times) Less(i, j int) bool { return h[i] < h[j] }
-func (h times) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *times) Push(t any)        { *h = append(*h, t.(int64)) }
-
-func (h *times) Pop() any {
-	last := (*h)[len(*h)-1]
-	*h = (*h)[:len(*h)-1]
-	return last
-}
+type times = minheap.Of[minheap.Time]

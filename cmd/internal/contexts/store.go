@@ -15,8 +15,8 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // options is a context: values by the name of their option.
@@ -111,7 +111,7 @@ func (s store) load(name string) (options, error) {
 	if err != nil {
 		return nil, err
 	}
-	text, err := plaintext.ReadFile(path)
+	text, err := textfile.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, s.notFound(name)
 	}
@@ -167,7 +167,7 @@ func (s store) current() (string, error) {
 	if _, err := os.Stat(path); err != nil || s.dir == "" {
 		return "", nil
 	}
-	text, err := plaintext.ReadFile(path)
+	text, err := textfile.ReadFile(path)
 	if err != nil {
 		return "", fmt.Errorf("read the current context: %w", err)
 	}

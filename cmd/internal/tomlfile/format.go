@@ -9,7 +9,7 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
@@ -27,7 +27,7 @@ func FormatMesh(e api.Export) string {
 		fmt.Fprintf(&b, "\n[%v]\n%s = %s\n", toml.Key{topicKey, topic}, channelsKey, formatList(e.Topics[topic]))
 	}
 	if len(e.Gaps) > 0 {
-		fmt.Fprintf(&b, "\n# INCOMPLETE: %s\n", plaintext.OneLine(strings.Join(e.Gaps, "; ")))
+		fmt.Fprintf(&b, "\n# INCOMPLETE: %s\n", safetext.OneLine(strings.Join(e.Gaps, "; ")))
 	} else {
 		b.WriteString("\n[end] # Keep this last: --prune refuses a file that may have been cut short.\n")
 	}

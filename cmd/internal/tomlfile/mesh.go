@@ -8,7 +8,7 @@ import (
 	"github.com/BurntSushi/toml"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
@@ -143,5 +143,5 @@ func located(name string, line int, text string) error {
 	if line > 0 {
 		name = fmt.Sprintf("%s:%d", name, line)
 	}
-	return fmt.Errorf("%s: %.1000s", name, plaintext.OneLine(text))
+	return fmt.Errorf("%s: %.1000s", name, safetext.OneLine(text))
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/tomlfile"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/textfile"
 )
 
 // Apply gives the node's mesh the policies, topics and channels of a mesh file, as "nsqmesh apply" does. A policy with more
@@ -24,7 +24,7 @@ func (n *Node) Apply(path string) {
 }
 
 func (n *Node) apply(path string) error {
-	text, err := plaintext.ReadFile(path)
+	text, err := textfile.ReadFile(path)
 	if err != nil {
 		return err
 	}

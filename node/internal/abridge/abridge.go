@@ -10,7 +10,7 @@ import (
 )
 
 // mark stands for the middle. Its indent makes it a part of the stack frame before it, so that
-// plaintext.BriefError does not take it for the cause.
+// errtext.BriefError does not take it for the cause.
 const mark = "\n          [... the middle is left out ...]\n"
 
 // longLine is how many bytes each part may lose in order to have only whole lines.

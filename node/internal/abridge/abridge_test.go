@@ -8,7 +8,7 @@ import (
 	"testing/iotest"
 	"unicode/utf8"
 
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 )
 
 const limit = 1000
@@ -36,7 +36,7 @@ func FuzzTextKeepsBothEnds(f *testing.F) {
 
 func TestLeavingOutFramesKeepsTheShortError(t *testing.T) {
 	text := "Traceback:\n" + strings.Repeat("  File \"a.py\", line 7, in f\n    f(order)\n", 100) + "RecursionError"
-	if got := plaintext.BriefError(Text(text, limit)); got != plaintext.BriefError(text) {
+	if got := errtext.BriefError(Text(text, limit)); got != errtext.BriefError(text) {
 		t.Errorf("got %q", got)
 	}
 }

@@ -9,7 +9,8 @@ import (
 	"unsafe"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/clientname"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
 )
 
 const (
@@ -57,7 +58,7 @@ func (r *Records) Failures(now int64) api.Failures {
 var kindSeed = maphash.MakeSeed()
 
 // kindOf returns the same number for the same error about different jobs.
-func kindOf(text string) uint64 { return maphash.String(kindSeed, plaintext.WithoutIDs(text)) }
+func kindOf(text string) uint64 { return maphash.String(kindSeed, errtext.WithoutIDs(text)) }
 
 // errorList holds up to maxCounted different errors, the newest last. Repetitions are counted, so that
 // a frequent error does not push out a rare one.
@@ -91,7 +92,7 @@ func (list *errorList) addAll(b *block) {
 	}
 	var workers [maxLabels]string
 	for i := range b.labels {
-		workers[i] = plaintext.ConnectionName(b.labels[i].Worker)
+		workers[i] = clientname.ConnectionName(b.labels[i].Worker)
 	}
 	for _, e := range b.entries {
 		if l := &b.labels[e.label]; l.ListedAs != "" {

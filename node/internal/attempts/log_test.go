@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // smallNode is a memory limit that leaves 256 KiB for records.
@@ -182,7 +182,7 @@ func TestErrorsThatDifferOnlyInIDsShareARow(t *testing.T) {
 		{"no mailbox ann.lee@example.com", "no mailbox bob@example.org", 1},
 		{"订单7连接被拒绝", "订单4711连接被拒绝", 1},
 		{"订单7连接被拒绝", "订单7地址无效", 2},
-		{plaintext.Brief("order 7"+long, 256), plaintext.Brief("order 4711"+long, 256), 1},
+		{safetext.Brief("order 7"+long, 256), safetext.Brief("order 4711"+long, 256), 1},
 		{"order 7: timeout", "order 7: refused", 2},
 		{"GET /users/7", "GET /orders/7", 2},
 		{"got status code 404", "got status code 500", 2},

@@ -9,7 +9,7 @@ import (
 	"unicode/utf16"
 	"unicode/utf8"
 
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 func finds(text, body string, ignoreCase bool) bool {
@@ -137,7 +137,7 @@ func FuzzAValueIsFoundAsItIsMeantAndAsItIsPrinted(f *testing.F) {
 		if err := json.Indent(&indented, []byte(body), "    ", "  "); err != nil {
 			t.Fatal(err)
 		}
-		printed := plaintext.Lines(indented.String())
+		printed := safetext.Lines(indented.String())
 		for _, text := range append(strings.Split(printed, "\n"), printed, value, escapeSome(value, typed)+`", "b"`) {
 			if !finds(text, body, ignoreCase) {
 				t.Errorf("%q does not find %q", text, body)

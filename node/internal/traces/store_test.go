@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 var jobs, mails = api.QueueName{Topic: "jobs", Channel: "c"}, api.QueueName{Topic: "mails", Channel: "c"}
@@ -33,7 +34,7 @@ func checkBounds(t *testing.T, s *Store) {
 	for name, c := range s.channels {
 		for _, e := range c.examples {
 			sum += e.bytes()
-			if len(e.Text) > MaxText || plaintext.Lines(e.Text) != e.Text {
+			if len(e.Text) > MaxText || safetext.Lines(e.Text) != e.Text {
 				t.Errorf("it keeps %q", e.Text)
 			}
 		}
@@ -149,7 +150,7 @@ func TestARareTraceOutlastsAFloodWhereverItsWordsVary(t *testing.T) {
 		const length = 2 * maxPerChannel
 		for _, when := range []int{0, length / 2, length} {
 			s := NewStore(0)
-			add := func(text string) { s.Add(jobs, example(plaintext.BriefError(text), text)) }
+			add := func(text string) { s.Add(jobs, example(errtext.BriefError(text), text)) }
 			for i := range length + 1 {
 				add(strings.ReplaceAll(c.floods[i%len(c.floods)], "%", word(i)))
 				if i == when {

@@ -3,14 +3,15 @@ package delivery
 import (
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/internal/errtext"
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/plaintext"
 )
 
 // The limits of a Failure's texts, in bytes.
 const (
 	MaxWorker = 160
-	MaxError  = plaintext.MaxError
+	MaxError  = errtext.MaxError
 )
 
 // Failure says who failed a delivery, and why. It travels between nodes.
@@ -31,6 +32,6 @@ type Failure struct {
 // Cleaned returns f with texts that are within their limits, print as one line, and share no memory
 // with those of f.
 func (f Failure) Cleaned() Failure {
-	f.Worker, f.Error = strings.Clone(plaintext.Brief(f.Worker, MaxWorker)), strings.Clone(plaintext.BriefError(f.Error))
+	f.Worker, f.Error = strings.Clone(safetext.Brief(f.Worker, MaxWorker)), strings.Clone(errtext.BriefError(f.Error))
 	return f
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/minheap"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/delivery"
@@ -47,7 +48,7 @@ type evicted struct {
 	lanes   *lanes
 
 	// asleep holds the keys whose first message is not due, the earliest first.
-	asleep minHeap[wakeup]
+	asleep minheap.Of[wakeup]
 
 	// awake lists the hashes of the keys whose messages must be read back, in that order.
 	awake []uint64

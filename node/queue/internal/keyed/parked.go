@@ -4,6 +4,7 @@ import (
 	"container/heap"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/internal/minheap"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -18,7 +19,7 @@ func (ls *lanes) First(n int, wants Filter) (some []message.Message) {
 		}
 		return rest
 	}
-	lines := make(minHeap[laneTail], 0, min(len(ls.byKey), ls.parked))
+	lines := make(minheap.Of[laneTail], 0, min(len(ls.byKey), ls.parked))
 	for _, l := range ls.byKey {
 		if rest := fromWanted(l.parked); len(rest) > 0 {
 			lines = append(lines, rest)
@@ -105,7 +106,7 @@ func (r laneTail) Before(other laneTail) bool { return message.ByAge(r[0], other
 // dueTimes counts the due times of a changing set that are still to come. A heap cannot find a time,
 // so removed ones go into a second.
 type dueTimes struct {
-	added, removed minHeap[instant]
+	added, removed minheap.Of[minheap.Time]
 
 	// passed is the wall clock at the last count. Neither heap has a time up to it.
 	passed int64
@@ -113,7 +114,7 @@ type dueTimes struct {
 
 func (d *dueTimes) add(due int64) {
 	if due > d.passed {
-		heap.Push(&d.added, instant(due))
+		heap.Push(&d.added, minheap.Time(due))
 	}
 }
 
@@ -122,13 +123,13 @@ func (d *dueTimes) remove(due int64) {
 	if due <= d.passed {
 		return
 	}
-	heap.Push(&d.removed, instant(due))
+	heap.Push(&d.removed, minheap.Time(due))
 	if 2*len(d.removed) < len(d.added) {
 		return
 	}
 	slices.Sort(d.added) // a sorted slice is a valid heap
 	slices.Sort(d.removed)
-	var kept minHeap[instant]
+	var kept minheap.Of[minheap.Time]
 	for _, at := range d.added {
 		if len(d.removed) > 0 && d.removed[0] == at {
 			d.removed = d.removed[1:]
@@ -145,28 +146,10 @@ func (d *dueTimes) count(clock *message.Clock) int64 {
 		return 0
 	}
 	d.passed = max(d.passed, clock.Now())
-	for _, h := range []*minHeap[instant]{&d.added, &d.removed} {
-		for len(*h) > 0 && (*h)[0] <= instant(d.passed) {
+	for _, h := range []*minheap.Of[minheap.Time]{&d.added, &d.removed} {
+		for len(*h) > 0 && (*h)[0] <= minheap.Time(d.passed) {
 			heap.Pop(h)
 		}
 	}
 	return int64(len(d.added) - len(d.removed))
-}
-
-type instant int64
-
-func (i instant) Before(other instant) bool { return i < other }
-
-// minHeap implements heap.Interface.
-type minHeap[T interface{ Before(T) bool }] []T
-
-func (h minHeap[T]) Len() int           { return len(h) }
-func (h minHeap[T]) Less(i, j int) bool { return h[i].Before(h[j]) }
-func (h minHeap[T]) Swap(i, j int)      { h[i], h[j] = h[j], h[i] }
-func (h *minHeap[T]) Push(x any)        { *h = append(*h, x.(T)) }
-
-// Pop returns nothing, so callers read the first element before.
-func (h *minHeap[T]) Pop() any {
-	*h = (*h)[:len(*h)-1]
-	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"container/heap"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/minheap"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
@@ -36,7 +37,7 @@ type pacer struct {
 	rotatedAt     int64
 
 	// waiting holds the lanes that wait for nothing but their time, the earliest first.
-	waiting minHeap[wakeup]
+	waiting minheap.Of[wakeup]
 }
 
 // pacing is the part of a lane that belongs to key-rate.

@@ -1,4 +1,5 @@
-package plaintext
+// Package safetext makes the text of strangers safe to show, in terminals, logs and pages.
+package safetext
 
 import (
 	"strconv"
@@ -69,8 +70,8 @@ func isInvisible(r, before rune) bool {
 	return unicode.In(r, unicode.Cf, unicode.Other_Default_Ignorable_Code_Point)
 }
 
-// cutMark stands for the part of a text that is left out.
-const cutMark = "..."
+// CutMark stands for the part of a text that is left out.
+const CutMark = "..."
 
 // Brief is OneLine in at most limit bytes, of which the last three are "..." if text was cut. Its cost does not grow with the length of
 // text, and a second call changes nothing.
@@ -79,9 +80,9 @@ func Brief(text string, limit int) string {
 	if len(line) <= limit {
 		return line
 	}
-	end := limit - len(cutMark)
+	end := limit - len(CutMark)
 	for end > 0 && !utf8.RuneStart(line[end]) {
 		end--
 	}
-	return line[:end] + cutMark
+	return line[:end] + CutMark
 }

@@ -1,11 +1,10 @@
-package plaintext
+package textfile
 
 import (
 	"errors"
 	"io"
 	"strings"
 	"testing"
-	"unicode/utf8"
 )
 
 func TestTextIsReadAsItWasTyped(t *testing.T) {
@@ -16,12 +15,21 @@ func TestTextIsReadAsItWasTyped(t *testing.T) {
 		"\ufeffaü\r\n":                "aü\r\n",
 		"\xff\xfea\x00\xfc\x00\n\x00": "aü\n",
 		"\xfe\xff\x00a\x00\xfc\x00\n": "aü\n",
-		"a\x00\xfc\x00":               "aü",
-		"\x00a\x00\xfc":               "aü",
-		"a\rb\r":                      "a\nb\n",
+		"50%\r100%\n":                 "50%\r100%\n",
+		"last line\r":                 "last line\r",
 	} {
 		if got, err := Read(strings.NewReader(saved)); string(got) != want || err != nil {
 			t.Errorf("%q: got %q, %v, want %q", saved, got, err, want)
+		}
+	}
+}
+
+func TestWhatHasNoLinesIsRefusedWithItsCause(t *testing.T) {
+	for saved, want := range map[string]string{
+		"one\rtwo\r": "carriage return", "o\x00n\x00e\x00\n\x00": "UTF-16", "\x1f\x8b\x08\x00\x00\x00\x00\x00\n": "compressed",
+	} {
+		if _, err := Read(strings.NewReader(saved)); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%q: got %v, want %q", saved, err, want)
 		}
 	}
 }
@@ -49,16 +57,4 @@ func TestEndlessInputIsRefused(t *testing.T) {
 	if _, err := Read(endless("\x00")); err == nil || !strings.Contains(err.Error(), "zero bytes") {
 		t.Errorf("zeros: %v", err)
 	}
-}
-
-func FuzzText(f *testing.F) {
-	for _, seed := range []string{"a\x1b[2J\n", "\xff\xfea\x00", "\u202e\x9b", "a\rb"} {
-		f.Add(seed)
-	}
-	f.Fuzz(func(t *testing.T, saved string) {
-		text, _ := Read(strings.NewReader(saved))
-		if shown := OneLine(saved + string(text)); !utf8.ValidString(shown) || strings.ContainsFunc(shown, controlsLayout) {
-			t.Errorf("%q is shown as %q", saved, shown)
-		}
-	})
 }

@@ -1,8 +1,10 @@
-package plaintext
+package errtext
 
 import (
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 var longErrors = map[string]struct{ text, begins string }{
@@ -54,11 +56,11 @@ func FuzzBriefError(f *testing.F) {
 	f.Add("a short error\n\tat a.B\nkeeps its order")
 	f.Fuzz(func(t *testing.T, text string) {
 		got := BriefError(text)
-		if len(got) > MaxError || OneLine(got) != got || BriefError(got) != got {
+		if len(got) > MaxError || safetext.OneLine(got) != got || BriefError(got) != got {
 			t.Errorf("%q became %q, which is not fit to be stored", text, got)
 		}
 		isLong, mayHaveQuery, mayHaveFrame := len(text) > MaxError, strings.Contains(text, "?"), strings.ContainsAny(text, " \t")
-		if mayChange := isLong && (mayHaveQuery || mayHaveFrame); !mayChange && got != Brief(text, MaxError) {
+		if mayChange := isLong && (mayHaveQuery || mayHaveFrame); !mayChange && got != safetext.Brief(text, MaxError) {
 			t.Errorf("%q became %q, although the rule does not apply", text, got)
 		}
 		if isLong && !mayHaveQuery && !IsCutError(got) {

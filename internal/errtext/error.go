@@ -1,8 +1,11 @@
-package plaintext
+// Package errtext shortens the errors of workers, masks their passwords, and groups those that differ only in ids.
+package errtext
 
 import (
 	"strings"
 	"unicode/utf8"
+
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 // MaxError is the number of bytes that a node keeps of a worker's error.
@@ -10,13 +13,13 @@ const MaxError = 256
 
 // IsCutError reports whether a node has cut a stored error for its length.
 func IsCutError(text string) bool {
-	return len(text) > MaxError-utf8.UTFMax && strings.HasSuffix(text, cutMark) // a cut splits no character
+	return len(text) > MaxError-utf8.UTFMax && strings.HasSuffix(text, safetext.CutMark) // a cut splits no character
 }
 
 // LooksCut reports whether a stored error probably lacks its end. Unlike IsCutError, it includes
 // those that a worker has cut: at MaxError, or within a long query.
 func LooksCut(text string) bool {
-	return IsCutError(text) || len(text) == MaxError || strings.HasSuffix(text, "?"+cutMark)
+	return IsCutError(text) || len(text) == MaxError || strings.HasSuffix(text, "?"+safetext.CutMark)
 }
 
 // BriefError returns a worker's error as a node keeps it: on one line, within MaxError, and without
@@ -32,7 +35,7 @@ func BriefError(text string) string {
 // loses more causes than it wins.
 func shortenError(text string) string {
 	if len(text) <= MaxError {
-		return Brief(text, MaxError)
+		return safetext.Brief(text, MaxError)
 	}
 	lineEnd := "\n"
 	if !strings.Contains(text, lineEnd) { // a REQ is one line, and has escapes instead
@@ -50,7 +53,7 @@ func shortenError(text string) string {
 			break
 		}
 	}
-	return Brief(strings.TrimPrefix(string(others)+string(frames), "\n"), MaxError)
+	return safetext.Brief(strings.TrimPrefix(string(others)+string(frames), "\n"), MaxError)
 }
 
 // appendLine appends a line break and a line, until b has well more than Brief will read.
@@ -90,7 +93,7 @@ const (
 	queryCharacters = "0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz_%&=.+/~-"
 )
 
-// withoutLongQueries replaces each long query with cutMark.
+// withoutLongQueries replaces each long query with safetext.CutMark.
 func withoutLongQueries(line string) string {
 	if len(line) <= longQuery {
 		return line
@@ -99,7 +102,7 @@ func withoutLongQueries(line string) string {
 	for part := range strings.SplitAfterSeq(line, "?") {
 		rest, followsQuestionMark := strings.TrimLeft(part, queryCharacters), b.Len() > 0
 		if followsQuestionMark && len(part)-len(rest) >= longQuery {
-			part = cutMark + rest
+			part = safetext.CutMark + rest
 		}
 		b.WriteString(part)
 	}

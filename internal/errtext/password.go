@@ -1,8 +1,10 @@
-package plaintext
+package errtext
 
 import (
 	"strings"
 	"unicode"
+
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 // mask stands for a password, as in url.URL.Redacted.
@@ -51,7 +53,7 @@ func passwordOfUser(scheme, rest string) (start, end int) {
 	afterDigits := strings.TrimLeft(password, "0123456789")
 	mayBePort := afterDigits == "" || strings.ContainsAny(afterDigits[:1], "/?#,;:.')]}>")
 	if !hasHost {
-		kept, _, _ := strings.Cut(password, cutMark)
+		kept, _, _ := strings.Cut(password, safetext.CutMark)
 		if mayBePort || !isCutAt(rest[start+len(kept):]) {
 			return 0, 0
 		}
@@ -90,7 +92,7 @@ func hasArgument(text string) bool {
 // isCutAt reports whether a text may have been cut where rest begins. An abridged trace has its mark on the next line.
 func isCutAt(rest string) bool {
 	nextLine := strings.TrimLeft(strings.TrimPrefix(rest, `\n`), "\n ")
-	return rest == "" || strings.HasPrefix(rest, cutMark) || strings.HasPrefix(nextLine, "["+cutMark)
+	return rest == "" || strings.HasPrefix(rest, safetext.CutMark) || strings.HasPrefix(nextLine, "["+safetext.CutMark)
 }
 
 // passwordOfArgument finds the value of an argument whose name ends in password, passwd or pwd. Some errors quote only
@@ -108,7 +110,7 @@ func passwordOfArgument(before, value string) (start, end int) {
 	default:
 		return 0, 0
 	}
-	for end < len(value) && value[end] != next && !endsWord(value[end:]) && value[end:] != cutMark {
+	for end < len(value) && value[end] != next && !endsWord(value[end:]) && value[end:] != safetext.CutMark {
 		end++
 	}
 	return 0, end

@@ -1,10 +1,12 @@
-package plaintext
+package errtext
 
 import (
 	"slices"
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
 )
 
 // beforeCodes are the words after which a number says what went wrong, and not to whom.
@@ -18,7 +20,7 @@ const wordsOfCutText = 16
 func WithoutIDs(text string) string {
 	words := make([]string, 0, wordsOfCutText)
 	EachWordWithoutIDs(text, func(word string) { words = append(words, word) })
-	if strings.HasSuffix(text, cutMark) {
+	if strings.HasSuffix(text, safetext.CutMark) {
 		words = words[:min(len(words), wordsOfCutText)]
 	}
 	return strings.Join(words, " ")

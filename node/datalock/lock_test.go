@@ -1,6 +1,6 @@
 //go:build darwin || dragonfly || freebsd || linux || netbsd || openbsd
 
-package queue
+package datalock
 
 import (
 	"bytes"
@@ -23,17 +23,23 @@ func lockOptions(dir string, log *bytes.Buffer) *Options {
 
 // Two directories with one lock file are like two mounts of a share.
 func TestDirectoryOfAnotherMachinesNodeIsRefused(t *testing.T) {
-	here, there := testOptions(t), testOptions(t)
-	first := loadBroker(t, there)
-	if err := os.Link(filepath.Join(there.DataPath, lockFileName), filepath.Join(here.DataPath, lockFileName)); err != nil {
+	here, there := lockOptions(t.TempDir(), new(bytes.Buffer)), lockOptions(t.TempDir(), new(bytes.Buffer))
+	first, err := ForNode(*there)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.Link(filepath.Join(there.DataPath, FileName), filepath.Join(here.DataPath, FileName)); err != nil {
 		t.Fatal(err)
 	}
 	startHere := func() error {
-		b := New(*here)
-		return errors.Join(b.Load(), b.Close())
+		lock, err := ForNode(*here)
+		if err != nil {
+			return err
+		}
+		return lock.Close()
 	}
 	runCommandHere := func() error {
-		lock, err := LockDir(here.DataPath)
+		lock, err := ForCommand(here.DataPath)
 		if err != nil {
 			return err
 		}
@@ -51,7 +57,7 @@ func TestDirectoryOfAnotherMachinesNodeIsRefused(t *testing.T) {
 
 func TestCommandsLeaveNoLockFile(t *testing.T) {
 	dir := t.TempDir()
-	lock, err := LockDir(dir)
+	lock, err := ForCommand(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -76,7 +82,7 @@ func TestNodeStartsWithoutTheLockOfItsFile(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			var log bytes.Buffer
 			dir, began := t.TempDir(), time.Now()
-			_ = os.Mkdir(filepath.Join(dir, lockFileName), 0o700)
+			_ = os.Mkdir(filepath.Join(dir, FileName), 0o700)
 			l, err := lockData(lockOptions(dir, &log), c.lock)
 			if err != nil {
 				t.Fatalf("%s: %v", name, err)
@@ -95,9 +101,9 @@ func TestNodeStartsWithoutTheLockOfItsFile(t *testing.T) {
 
 func TestCommandKeepsOtherMachinesOutUntilItEnds(t *testing.T) {
 	dir := t.TempDir()
-	path := filepath.Join(dir, lockFileName)
+	path := filepath.Join(dir, FileName)
 	_ = os.WriteFile(path, nil, 0o600)
-	lock, err := LockDir(dir)
+	lock, err := ForCommand(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,12 +120,12 @@ func TestNodeThatHasLostItsLockGoesOnOnlyIfNobodyElseCame(t *testing.T) {
 	}{
 		"nobody came": {func(*testing.T, string) error { return nil }, nil},
 		"a node without a lease runs": {func(t *testing.T, dir string) error {
-			lock, err := files.TryLock(filepath.Join(dir, lockFileName), os.O_RDWR)
+			lock, err := files.TryLock(filepath.Join(dir, FileName), os.O_RDWR)
 			t.Cleanup(func() { lock.Unlock() })
 			return err
 		}, files.ErrTakenOver},
 		"a command has run": {func(_ *testing.T, dir string) error {
-			lock, err := LockDir(dir)
+			lock, err := ForCommand(dir)
 			if err != nil {
 				return err
 			}
@@ -143,7 +149,7 @@ func TestNodeThatHasLostItsLockGoesOnOnlyIfNobodyElseCame(t *testing.T) {
 			if err := o.Lease.Disk().SyncDir(dir); !errors.Is(err, c.wants) {
 				t.Errorf("%s: got %v, want %v", name, err, c.wants)
 			}
-			if _, err := LockDir(dir); c.wants == nil && err == nil {
+			if _, err := ForCommand(dir); c.wants == nil && err == nil {
 				t.Errorf("%s: the node has not locked the file again", name)
 			}
 		})

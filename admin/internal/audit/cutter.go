@@ -1,24 +1,27 @@
-package admin
+package audit
 
 import "io"
 
-// maxStringRun is how many strings of a list or map a jsonCutter passes on. It exceeds the names and
+// MaxStringRun is how many strings of a list or map a Cutter passes on. It exceeds the names and
 // values of any struct, and of a policy with all settings.
-const maxStringRun = 200
+const MaxStringRun = 200
 
-// jsonCutter passes lines of JSON on, without the ends of long strings and of long lists of strings.
+// MaxString is how many characters of a string a Cutter passes on.
+const MaxString = 8 << 10
+
+// Cutter passes lines of JSON on, without the ends of long strings and of long lists of strings.
 // Releases up to 0.11.0 wrote audit entries of up to 100 MB, which a small node cannot decode whole.
-type jsonCutter struct {
-	in io.Reader
+type Cutter struct {
+	In io.Reader
 
-	// hasCut is set once anything was left out.
-	hasCut bool
+	// HasCut is set once anything was left out.
+	HasCut bool
 
 	// line begins again after each newline, so that a damaged line spoils no other.
 	line cutterState
 }
 
-// cutterState is the position of a jsonCutter within a line.
+// cutterState is the position of a Cutter within a line.
 type cutterState struct {
 	inString bool
 
@@ -37,17 +40,17 @@ type cutterState struct {
 }
 
 // Read implements io.Reader.
-func (c *jsonCutter) Read(p []byte) (kept int, err error) {
+func (c *Cutter) Read(p []byte) (kept int, err error) {
 	for kept == 0 && err == nil && len(p) > 0 {
 		var n int
-		n, err = c.in.Read(p)
+		n, err = c.In.Read(p)
 		for _, b := range p[:n] {
 			if c.line.keeps(b) {
 				p[kept] = b
 				kept++
 			}
 		}
-		c.hasCut = c.hasCut || kept < n
+		c.HasCut = c.HasCut || kept < n
 	}
 	return kept, err
 }
@@ -63,7 +66,7 @@ func (s *cutterState) keeps(b byte) bool {
 		s.inString, s.characters = true, 0
 		s.run++
 	case b == ',':
-		s.skipsList = s.run >= maxStringRun
+		s.skipsList = s.run >= MaxStringRun
 	case b == '[', b == ']', b == '{', b == '}':
 		s.run, s.skipsList = 0, false
 	}
@@ -85,5 +88,5 @@ func (s *cutterState) keepsInString(b byte) bool {
 		s.escaped = b == '\\'
 		s.characters++
 	}
-	return s.characters <= maxEntryBytes
+	return s.characters <= MaxString
 }

@@ -1,4 +1,10 @@
-package queue
+// Package datalock keeps a second node, or a command, out of a data directory.
+//
+// A node locks its data directory twice. The lock of the directory itself keeps out all programs on this machine, stock
+// nsqd included. NFS passes only the locks of files to its server, so other machines see the lock of FileName.
+// A node that cannot have that second lock says so, and starts. A share may also drop it. In both cases a second node
+// can start, and Options.Lease then ends the first.
+package datalock
 
 import (
 	"errors"
@@ -13,14 +19,9 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
-// A node locks its data directory twice. The lock of the directory itself keeps out all programs on this machine, stock
-// nsqd included. NFS passes only the locks of files to its server, so other machines see the lock of lockFileName.
-// A node that cannot have that second lock says so, and starts. A share may also drop it. In both cases a second node
-// can start, and Options.Lease then ends the first.
-
 const (
-	// lockFileName is empty, and is never removed, because two nodes could then lock different files.
-	lockFileName = "nsqmesh.lock"
+	// FileName is empty, and is never removed, because two nodes could then lock different files.
+	FileName = "nsqmesh.lock"
 
 	// lockPatience limits the wait for a share's lock service, which a firewall may hide.
 	lockPatience = 5 * time.Second
@@ -28,16 +29,16 @@ const (
 
 var errLockIsOverdue = errors.New("the volume's lock service does not answer")
 
-// LockDir takes the lock of a data directory for a command that works on a stopped node. It fails if a node uses the
+// ForCommand takes the lock of a data directory for a command that works on a stopped node. It fails if a node uses the
 // directory, also on another machine. It changes no file, except to end the lease of a node that has lost its lock.
 // Closing the result releases the lock.
-func LockDir(path string) (io.Closer, error) {
+func ForCommand(path string) (io.Closer, error) {
 	dir, err := lockDir(path)
 	if err != nil {
 		return nil, err
 	}
-	l := &dataLock{dir: dir}
-	l.file = requestLock(func() (*files.Lock, error) { return files.TryLock(filepath.Join(path, lockFileName), os.O_RDONLY) })
+	l := &Lock{dir: dir}
+	l.file = requestLock(func() (*files.Lock, error) { return files.TryLock(filepath.Join(path, FileName), os.O_RDONLY) })
 	switch err := l.file.await(); { // after a stock nsqd the file is missing
 	case errors.Is(err, files.ErrLocked):
 		return nil, errors.Join(inUseElsewhere(path), l.Close())
@@ -52,11 +53,11 @@ func LockDir(path string) (io.Closer, error) {
 
 func inUseElsewhere(dir string) error {
 	return fmt.Errorf("a node uses %s, perhaps on another machine; if that machine is gone for good, remove %s",
-		dir, filepath.Join(dir, lockFileName))
+		dir, filepath.Join(dir, FileName))
 }
 
-// dataLock holds the locks of a data directory.
-type dataLock struct {
+// Lock holds the locks of a data directory.
+type Lock struct {
 	dir *os.File
 
 	// file is nil if the disk is not a real one. While the lease is held, only its checks use file.
@@ -66,18 +67,32 @@ type dataLock struct {
 	lease *files.Lease
 }
 
-// lockData locks the data directory of a node, and takes its lease. tryLock is files.TryLock, except in tests.
-func lockData(o *Options, tryLock func(path string, flags int) (*files.Lock, error)) (*dataLock, error) {
+// Options says which directory a node locks.
+type Options struct {
+	DataPath string
+
+	// Disk is nil for the real one, and Lease if the node takes none.
+	Disk  files.System
+	Lease *files.Lease
+
+	Log *slog.Logger
+}
+
+// ForNode locks the data directory of a node, and takes its lease.
+func ForNode(o Options) (*Lock, error) { return lockData(&o, files.TryLock) }
+
+// lockData is ForNode with the function that locks a file, which tests replace.
+func lockData(o *Options, tryLock func(path string, flags int) (*files.Lock, error)) (*Lock, error) {
 	dir, err := lockDir(o.DataPath)
 	if err != nil {
 		return nil, err
 	}
-	l := &dataLock{dir: dir}
+	l := &Lock{dir: dir}
 	if _, simulated := o.Disk.(files.Simulated); simulated {
 		return l, nil
 	}
 	lock := func() (*files.Lock, error) {
-		return tryLock(filepath.Join(o.DataPath, lockFileName), os.O_RDWR|os.O_CREATE)
+		return tryLock(filepath.Join(o.DataPath, FileName), os.O_RDWR|os.O_CREATE)
 	}
 	if l.lockFile(o, lock) != nil {
 		return nil, errors.Join(inUseElsewhere(o.DataPath), l.Close())
@@ -91,15 +106,15 @@ func lockData(o *Options, tryLock func(path string, flags int) (*files.Lock, err
 	return l, nil
 }
 
-// lockFile requests the lock of lockFileName. It returns files.ErrLocked, and only logs other errors.
-func (l *dataLock) lockFile(o *Options, lock func() (*files.Lock, error)) error {
+// lockFile requests the lock of FileName. It returns files.ErrLocked, and only logs other errors.
+func (l *Lock) lockFile(o *Options, lock func() (*files.Lock, error)) error {
 	l.file = requestLock(lock)
 	err := l.file.await()
 	if err == nil || errors.Is(err, files.ErrLocked) {
 		return err
 	}
 	o.Log.Warn("failed to lock a file; on a network volume, a node on another machine could use this data directory too",
-		"file", lockFileName, "err", err)
+		"file", FileName, "err", err)
 	if errors.Is(err, errLockIsOverdue) {
 		go l.file.reportLateRefusal(o.DataPath, o.Log)
 	}
@@ -108,7 +123,7 @@ func (l *dataLock) lockFile(o *Options, lock func() (*files.Lock, error)) error 
 
 // relockFile gives up the lock and requests it again, because nothing else tells whether the share
 // has dropped it. It does nothing if the node has no lock.
-func (l *dataLock) relockFile(o *Options, lock func() (*files.Lock, error)) error {
+func (l *Lock) relockFile(o *Options, lock func() (*files.Lock, error)) error {
 	old := l.file
 	if !old.isAnswered() || old.err != nil {
 		return nil
@@ -124,7 +139,7 @@ func (l *dataLock) relockFile(o *Options, lock func() (*files.Lock, error)) erro
 }
 
 // Close releases the lease and the locks.
-func (l *dataLock) Close() error {
+func (l *Lock) Close() error {
 	if l.lease != nil {
 		l.lease.Release()
 	}

@@ -1,6 +1,11 @@
-package plaintext
+// Package clientname forms the names by which clients are listed, and bounds what a client says of itself.
+package clientname
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/nsqmesh/nsqmesh/internal/safetext"
+)
 
 // maxNamePart limits the client id and the host name in a client's name, which leaves room for its address.
 const maxNamePart = 53
@@ -10,12 +15,12 @@ const maxNamePart = 53
 func ClientName(id, host string) string {
 	switch {
 	case id == "" || id == host || strings.HasPrefix(host, id+"."): // libraries default to the short host name
-		return Brief(host, 2*maxNamePart)
+		return safetext.Brief(host, 2*maxNamePart)
 	case host == "":
-		return Brief(id, 2*maxNamePart)
+		return safetext.Brief(id, 2*maxNamePart)
 	}
-	host = Brief(host, max(2*maxNamePart-len(id), maxNamePart))
-	return Brief(id, 2*maxNamePart-len(host)) + " on " + host
+	host = safetext.Brief(host, max(2*maxNamePart-len(id), maxNamePart))
+	return safetext.Brief(id, 2*maxNamePart-len(host)) + " on " + host
 }
 
 // WithoutPort turns the name of a connection, "NAME (HOST:PORT)", into that of its worker, which may
