@@ -54,7 +54,7 @@ func visibleTopics(v *registry.View, hidden func(string) bool) []string {
 
 // topics serves /topics: the names of all topics that the sender may see.
 func (a *lookupdAPI) topics(req *http.Request, _ *params) (any, error) {
-	v := a.Directory.View()
+	v := a.Directory.Lookups.View()
 	if hidden := a.routes.hiddenTopics(req); hidden != nil {
 		return map[string][]string{"topics": visibleTopics(v, hidden)}, nil
 	}
@@ -64,7 +64,7 @@ func (a *lookupdAPI) topics(req *http.Request, _ *params) (any, error) {
 // nodes lists all producers with the topics that the sender may see. It needs no login: clients find nodes to publish to
 // here.
 func (a *lookupdAPI) nodes(req *http.Request, _ *params) (any, error) {
-	v, hidden := a.Directory.View(), a.routes.hiddenTopics(req)
+	v, hidden := a.Directory.Lookups.View(), a.routes.hiddenTopics(req)
 	if hidden == nil {
 		return json.RawMessage(v.NodesJSON()), nil
 	}

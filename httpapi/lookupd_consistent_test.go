@@ -35,7 +35,7 @@ func TestConsistentReadsWaitForCatalog(t *testing.T) {
 			var l *testLookupd
 			raft := lateRaft{sync: func() error {
 				if c.err == nil {
-					l.Intend(registry.Intent{Kind: registry.Create, Topic: "late"})
+					l.Intents.Intend(registry.Intent{Kind: registry.Create, Topic: "late"})
 				}
 				return c.err
 			}}
@@ -43,7 +43,7 @@ func TestConsistentReadsWaitForCatalog(t *testing.T) {
 			if got := l.ask("GET", "/lookup?topic=late&consistent="+c.value); got.Code != c.code {
 				t.Errorf("%d %s", got.Code, got.Body)
 			}
-			if known := l.View().Topic("late") != nil; known != c.late {
+			if known := l.Lookups.View().Topic("late") != nil; known != c.late {
 				t.Errorf("the topic is known: %v", known)
 			}
 		})

@@ -130,7 +130,7 @@ func (x *watcher) await(ctx context.Context, wait time.Duration) []byte {
 		if report := x.next(); report != nil {
 			return report
 		}
-		if v := x.a.Directory.View(); v.Revision() == x.revision && !sleep.Until(ctx, v.Changed()) {
+		if v := x.a.Directory.Lookups.View(); v.Revision() == x.revision && !sleep.Until(ctx, v.Changed()) {
 			return nil
 		}
 	}
@@ -168,7 +168,7 @@ func (x *watcher) next() []byte {
 	if x.needsSnapshot {
 		return x.snapshot()
 	}
-	c := x.a.Directory.Since(x.revision)
+	c := x.a.Directory.Lookups.Since(x.revision)
 	if c.All {
 		return x.snapshot()
 	}
@@ -203,7 +203,7 @@ func (x *watcher) next() []byte {
 
 // snapshot returns a report with the full state of the watched topics, and makes later changes count from its revision.
 func (x *watcher) snapshot() []byte {
-	v := x.a.Directory.View()
+	v := x.a.Directory.Lookups.View()
 	routes := x.a.routesFor(x.req, x.purpose, v)
 	x.revision, x.routesVersion = v.Revision(), routes.version()
 	x.needsSnapshot, x.stopping = false, routes.LeadsToStoppingNode()

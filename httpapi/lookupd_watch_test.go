@@ -83,9 +83,9 @@ func TestWatchByPolling(t *testing.T) {
 		}
 		go func() {
 			time.Sleep(5 * time.Second)
-			l.Intend(registry.Intent{Kind: registry.Create, Topic: "other"})
+			l.Intents.Intend(registry.Intent{Kind: registry.Create, Topic: "other"})
 			time.Sleep(time.Second)
-			l.Intend(registry.Intent{Kind: registry.Delete, Topic: "t"})
+			l.Intents.Intend(registry.Intent{Kind: registry.Delete, Topic: "t"})
 		}()
 		start = time.Now()
 		want(l.poll(t, "wait=30s&since="+first.Token), "other[]")
@@ -94,7 +94,7 @@ func TestWatchByPolling(t *testing.T) {
 		}
 		third := want(l.poll(t, "wait=30s&topic=t&since="+first.Token), "t[] deleted")
 		want(l.poll(t, "wait=0s&since="+first.Token), "other[] t[] deleted")
-		l.Identify(registry.Producer{BroadcastAddress: "n3", TCPPort: 1})
+		l.Lookups.Identify(registry.Producer{BroadcastAddress: "n3", TCPPort: 1})
 		want(l.poll(t, "wait=30s&topic=t&since="+third.Token), "to: n1 n2 n3")
 		for _, foreign := range []string{"nonsense", "abcdefgh-1", "-", strings.Split(first.Token, "-")[0] + "-99999"} {
 			want(l.poll(t, "wait=30s&since="+foreign), "all: other[] to: n1 n2 n3")
@@ -177,7 +177,7 @@ func TestWatchByEvents(t *testing.T) {
 	}
 	e.stop()
 
-	l.Intend(registry.Intent{Kind: registry.Create, Topic: "meanwhile"})
+	l.Intents.Intend(registry.Intent{Kind: registry.Create, Topic: "meanwhile"})
 	e = watchEvents(t, web.URL+"/watch", last)
 	if kind, _, x = e.next(); kind != "change" || x.String() != "meanwhile[]" {
 		t.Errorf("resumed with %s %s", kind, x)
@@ -186,8 +186,8 @@ func TestWatchByEvents(t *testing.T) {
 	if kind, _, x = e.next(); kind != "change" || x.String() != "t[c] to: n2" {
 		t.Errorf("resumed from the start with %s %s", kind, x)
 	}
-	l.Intend(registry.Intent{Kind: registry.Create, Topic: "not-t"})
-	l.Intend(registry.Intent{Kind: registry.Create, Topic: "t", Channel: "new"})
+	l.Intents.Intend(registry.Intent{Kind: registry.Create, Topic: "not-t"})
+	l.Intents.Intend(registry.Intent{Kind: registry.Create, Topic: "t", Channel: "new"})
 	if kind, _, x = e.next(); kind != "change" || x.String() != "t[c,new]" {
 		t.Errorf("then %s %s", kind, x)
 	}
@@ -200,7 +200,7 @@ func TestWatchBatchesBursts(t *testing.T) {
 	e := watchEvents(t, web.URL+"/watch", "")
 	e.next()
 	for _, name := range strings.Fields("a b c d e f g h i j k l m n o p q r s t") {
-		l.Intend(registry.Intent{Kind: registry.Create, Topic: name})
+		l.Intents.Intend(registry.Intent{Kind: registry.Create, Topic: name})
 	}
 	count := 0
 	for topics := 0; topics < 20; count++ {

@@ -79,8 +79,8 @@ func (n *Node) Lookup() Lookup { return n.intents.Lookup() }
 // for it as a stand-in: a permanent node that lacks the topic, but relays its messages from
 // sidecars.
 func (n *Node) NeedsStandIn(topic, channel string) bool {
-	routes := registry.Routes{View: n.registry.View(), Relayed: func(topic string) bool { return !n.policies.For(topic).NoRelay }}
-	return routes.MayStandIn(topic) && n.registry.Known(topic, channel)
+	routes := registry.Routes{View: n.registry.Lookups.View(), Relayed: func(topic string) bool { return !n.policies.For(topic).NoRelay }}
+	return routes.MayStandIn(topic) && n.registry.Lookups.Known(topic, channel)
 }
 
 // Alone returns a context for a change on this node only, as on a stock nsqd.

@@ -181,7 +181,7 @@ func TestLastDeleteOfAQuietChannelCannotHitItsNextConsumer(t *testing.T) {
 		first, last := pairWithChannels(t, policy.Policy{"relay": "true"}, "c")
 		first.deleteAlone(t, "c")
 		last.deleteAlone(t, "c")
-		if _, deleted := last.registry.Deleted("t", "c"); deleted {
+		if _, deleted := last.registry.Intents.Deleted("t", "c"); deleted {
 			t.Error("local deletes have become one for the whole mesh")
 		}
 	})

@@ -41,7 +41,7 @@ func TestEphemeralChannelOfARelayIsNotAnnouncedButObeys(t *testing.T) {
 	a.neighbour.set(b)
 	a.channel(t, "t", name)
 	a.follow()
-	a.registry.Intend(registry.Intent{Kind: registry.Pause, Topic: "t", Channel: name, Paused: true})
+	a.registry.Intents.Intend(registry.Intent{Kind: registry.Pause, Topic: "t", Channel: name, Paused: true})
 	b.channel(t, "t", "other")
 	b.follow()
 	syncRegistries(t, a, b)

@@ -232,7 +232,7 @@ func TestADrainingNodeIsMarkedAndRefusesPublishes(t *testing.T) {
 	must(t, d.Drain(quickDrain))
 	waitForState(t, d, Drained)
 	syncRegistries(t, a, b)
-	if !d.Draining() || !slices.ContainsFunc(b.registry.View().Nodes(), draining) {
+	if !d.Draining() || !slices.ContainsFunc(b.registry.Lookups.View().Nodes(), draining) {
 		t.Error("the node is not marked as draining")
 	}
 	topic, err := a.Topic("t")
@@ -242,7 +242,7 @@ func TestADrainingNodeIsMarkedAndRefusesPublishes(t *testing.T) {
 	}
 	must(t, d.Cancel())
 	syncRegistries(t, a, b)
-	if d.Draining() || slices.ContainsFunc(b.registry.View().Nodes(), draining) {
+	if d.Draining() || slices.ContainsFunc(b.registry.Lookups.View().Nodes(), draining) {
 		t.Error("it still counts as draining")
 	}
 	a.put(t, "t", "x")

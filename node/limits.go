@@ -55,7 +55,7 @@ func (n *Node) mayDeliver(topic string) (ids []string) {
 		for _, m := range n.meshForLimits().Live {
 			ids = append(ids, m.ID)
 		}
-	} else if t := n.registry.View().Topic(topic); t != nil {
+	} else if t := n.registry.Lookups.View().Topic(topic); t != nil {
 		ids = t.Deliverers()
 	}
 	return ids

@@ -66,9 +66,9 @@ func TestOnlyARealChangeAsksAllOfALargeMesh(t *testing.T) {
 	check("its repetition", n.Lookup().CreateChannel(ctx, "t", "c"), linked)
 	for _, paused := range []bool{true, false} {
 		check("a pause or resume", n.PauseChannel(ctx, "t", "c", paused), all)
-		before := n.registry.IntentsOf("t")
+		before := n.registry.Intents.IntentsOf("t")
 		check("its repetition", n.PauseChannel(ctx, "t", "c", paused), linked)
-		if slices.ContainsFunc(n.registry.IntentsOf("t"), func(i registry.Intent) bool { return !slices.Contains(before, i) }) {
+		if slices.ContainsFunc(n.registry.Intents.IntentsOf("t"), func(i registry.Intent) bool { return !slices.Contains(before, i) }) {
 			t.Error("the repetition has written an intent, which all nodes must merge")
 		}
 	}
@@ -92,7 +92,7 @@ func TestTombstoneFailsIfItsNodeDoesNotConfirm(t *testing.T) {
 	a.neighbour.set(b)
 	a.silent.set(errors.New("a third node hangs"))
 	b.put(t, "t", "x")
-	if err := a.Lookup().Tombstone("t", "127.0.0.1:1002"); err != nil || !b.registry.Tombstoned("t") {
+	if err := a.Lookup().Tombstone("t", "127.0.0.1:1002"); err != nil || !b.registry.Lookups.Tombstoned("t") {
 		t.Errorf("got %v, want the node to know of its tombstone", err)
 	}
 	b.mesh.handlers["tell"] = func(context.Context, string, []byte) ([]byte, error) { return nil, gossip.ErrUnreachable }
@@ -119,7 +119,7 @@ func TestNodeCatchesUpWithATopicThatAnotherHasJustCreated(t *testing.T) {
 		all := meshOf(t, nil, holder{}, holder{})
 		all[0].neighbour.set(all[1])
 		all[1].put(t, "t", "x")
-		if all[0].CatchUpWith(all[1].registry.ID(), "t"); !all[0].registry.Known("t", "") {
+		if all[0].CatchUpWith(all[1].registry.ID(), "t"); !all[0].registry.Lookups.Known("t", "") {
 			t.Error("the topic is unknown")
 		}
 	})

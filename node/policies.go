@@ -75,8 +75,8 @@ const newTopicWait = 500 * time.Millisecond
 func (n *Node) awaitTopic(topic string) bool {
 	timeout := time.After(newTopicWait)
 	for {
-		changed := n.registry.View().Changed()
-		if n.registry.Known(topic, "") {
+		changed := n.registry.Lookups.View().Changed()
+		if n.registry.Lookups.Known(topic, "") {
 			return true
 		}
 		select {

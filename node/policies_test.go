@@ -21,7 +21,7 @@ func TestNoAutoCreateWaitsForNewTopic(t *testing.T) {
 		if _, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Replace, Pattern: "*", Set: policy.Policy{"auto-create": "false"}}); err != nil {
 			t.Fatal(err)
 		}
-		time.AfterFunc(newTopicWait-time.Millisecond, func() { n.registry.Intend(registry.Intent{Kind: registry.Create, Topic: "new"}) })
+		time.AfterFunc(newTopicWait-time.Millisecond, func() { n.registry.Intents.Intend(registry.Intent{Kind: registry.Create, Topic: "new"}) })
 		if _, err := n.Topic("new"); err != nil {
 			t.Errorf("topic created during the wait: %v", err)
 		}
@@ -105,7 +105,7 @@ func TestIdleChannelIsAnnouncedAndWaitsForAStockNsqd(t *testing.T) {
 		if err := errors.Join(n.CreateChannel(t.Context(), "t", "c"), topic.Put([]message.Message{{Body: "a"}, {Body: "b"}})); err != nil {
 			t.Fatal(err)
 		}
-		stock := n.registry.Identify(registry.Producer{BroadcastAddress: "127.0.0.1", TCPPort: 9})
+		stock := n.registry.Lookups.Identify(registry.Producer{BroadcastAddress: "127.0.0.1", TCPPort: 9})
 		stock.Register("t", "c")
 		report, err := n.ChangePolicy(t.Context(), policy.Change{Verb: policy.Merge, Pattern: "t:c", Set: policy.Policy{"channel-idle-delete": "1s"}})
 		if err != nil || len(report.Losses) != 1 || report.Losses[0].Messages != 2 {

@@ -65,7 +65,7 @@ func (n *Node) RunRelay(ctx context.Context) error {
 // signalChanges wakes the relay after each change of the registry or the policies, until ctx is done.
 func (rl *relaying) signalChanges(ctx context.Context) {
 	for {
-		view := rl.registry.View()
+		view := rl.registry.Lookups.View()
 		sleep.Signal(rl.changed) // after taking the view, so that no change between the two is missed
 		select {
 		case <-ctx.Done():
@@ -78,7 +78,7 @@ func (rl *relaying) signalChanges(ctx context.Context) {
 
 // changes tells the relay which topics, policies and nodes have changed since the last call.
 func (rl *relaying) changes() relay.Changes {
-	c := rl.registry.Since(rl.revision)
+	c := rl.registry.Lookups.Since(rl.revision)
 	rl.revision = c.View.Revision()
 	return relay.Changes{Topics: c.Topics, Policies: rl.policies.Take(), Peers: c.Nodes, All: c.All}
 }
@@ -86,7 +86,7 @@ func (rl *relaying) changes() relay.Changes {
 // otherNodesWith returns the ids of the other live nodes that have a topic and are not tombstoned
 // for it.
 func (rl *relaying) otherNodesWith(topic string) []string {
-	t := rl.registry.View().Topic(topic)
+	t := rl.registry.Lookups.View().Topic(topic)
 	if t == nil {
 		return nil
 	}

@@ -30,7 +30,7 @@ func BenchmarkGroup(b *testing.B) {
 		b.Run(fmt.Sprint("catalog, servers ", servers), func(b *testing.B) {
 			round := newID()
 			runClients(b, func(n int64) error {
-				_, err := leader.Apply(b.Context(), catalog.Proposal(registry.Intent{Kind: registry.Create, Topic: fmt.Sprint(round[:8], n)}))
+				_, err := leader.Apply(b.Context(), catalog.Intents.Proposal(registry.Intent{Kind: registry.Create, Topic: fmt.Sprint(round[:8], n)}))
 				return err
 			})
 		})
@@ -121,7 +121,7 @@ func catalogGroup(b *testing.B, servers int) (*Store, *registry.Registry) {
 		catalogs = append(catalogs, registry.New(registry.Options{ID: newID(), Generation: 1}, nil))
 		var err error
 		n.store, err = New(Options{
-			Expect: servers, Dir: b.TempDir(), Grace: time.Minute, Timeout: time.Second, Machine: catalogs[i].Catalog(), Network: n, Peers: n,
+			Expect: servers, Dir: b.TempDir(), Grace: time.Minute, Timeout: time.Second, Machine: catalogs[i].Intents.Catalog(), Network: n, Peers: n,
 		})
 		if err != nil {
 			b.Fatal(err)

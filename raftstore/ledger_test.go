@@ -52,7 +52,7 @@ func newLedger(t *truth) *ledger {
 // command returns an encoded command for the group.
 func (l *ledger) command(id int, op, name string) []byte {
 	kind := map[string]registry.IntentKind{"create": registry.Create, "delete": registry.Delete, "pause": registry.Pause, "resume": registry.Pause}[op]
-	cmd, _ := json.Marshal(ledgerCommand{id, op, name, l.catalog.Proposal(registry.Intent{Kind: kind, Topic: name, Paused: op == "pause"})})
+	cmd, _ := json.Marshal(ledgerCommand{id, op, name, l.catalog.Intents.Proposal(registry.Intent{Kind: kind, Topic: name, Paused: op == "pause"})})
 	return cmd
 }
 
@@ -65,7 +65,7 @@ func (l *ledger) Apply(cmds ...[]byte) (answers [][]byte) {
 		answer, proposal := l.apply(cmd)
 		answers, proposals = append(answers, answer), append(proposals, proposal)
 	}
-	l.catalog.Catalog().Apply(proposals...)
+	l.catalog.Intents.Catalog().Apply(proposals...)
 	return answers
 }
 
@@ -104,8 +104,8 @@ func (l *ledger) lookup(name string) nameState {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	h := l.state.Names[name]
-	is, paused := l.catalog.View().Topic(name) != nil, false
-	for _, i := range l.catalog.IntentsOf(name) {
+	is, paused := l.catalog.Lookups.View().Topic(name) != nil, false
+	for _, i := range l.catalog.Intents.IntentsOf(name) {
 		paused = paused || (i.Kind == registry.Pause && i.Paused)
 	}
 	if is != (h.Created > 0) || paused != h.Paused {
@@ -120,7 +120,7 @@ func (l *ledger) dump() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	var b bytes.Buffer
-	_ = l.catalog.Catalog().Snapshot()(&b) // into memory
+	_ = l.catalog.Intents.Catalog().Snapshot()(&b) // into memory
 	s := l.state
 	s.Catalog = b.Bytes()
 	text, _ := json.Marshal(s)
@@ -145,7 +145,7 @@ func (l *ledger) Restore(r io.Reader) error {
 	if s.At < l.state.At {
 		l.truth.t.Errorf("a node that runs went back from %d to %d", l.state.At, s.At)
 	}
-	if err := l.catalog.Catalog().Restore(bytes.NewReader(s.Catalog)); err != nil {
+	if err := l.catalog.Intents.Catalog().Restore(bytes.NewReader(s.Catalog)); err != nil {
 		return err
 	}
 	if s.Names == nil { // as a fuzzer may have it

@@ -267,7 +267,7 @@ func TestSimulationFindsInjectedBugs(t *testing.T) {
 			s.breaks = func(*simNode) func(*ledger, *ledgerCommand) {
 				return func(l *ledger, c *ledgerCommand) {
 					if c.Op == "resume" {
-						c.Proposal = l.catalog.Proposal(registry.Intent{Kind: registry.Pause, Topic: c.Name, Paused: true})
+						c.Proposal = l.catalog.Intents.Proposal(registry.Intent{Kind: registry.Pause, Topic: c.Name, Paused: true})
 					}
 				}
 			}

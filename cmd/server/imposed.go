@@ -32,7 +32,7 @@ func (s *Server) checkImposed() error {
 // storedRules returns the policies that this node would bring into a mesh.
 func (s *Server) storedRules() policy.Rules {
 	var all []policy.Rule
-	for pattern, text := range s.registry.Policies() {
+	for pattern, text := range s.registry.Policies.All() {
 		p, _ := policy.Decode(text) // one that cannot be read has no effect
 		all = append(all, policy.Rule{Pattern: pattern, Policy: p, Source: policy.Mesh})
 	}
@@ -70,7 +70,7 @@ func (s *Server) policyDigest() uint64 {
 	}
 	digest := s.storedDigest()
 	// A deleted policy would override that of a joining node, which in turn would override a config file.
-	if digest == digestOf(nil) && (len(s.registry.PolicyCounters()) > 0 || s.node.PoliciesKeepMessages()) {
+	if digest == digestOf(nil) && (len(s.registry.Policies.Counters()) > 0 || s.node.PoliciesKeepMessages()) {
 		return 0
 	}
 	return digest
@@ -82,10 +82,10 @@ type versionedDigest struct{ version, digest uint64 }
 // storedDigest returns a hash of the policies in the registry. It is cached until they change,
 // because the handshake of each link needs it, and there may be thousands of policies.
 func (s *Server) storedDigest() uint64 {
-	version := s.registry.PolicyVersion()
+	version := s.registry.Policies.Version()
 	last := s.lastDigest.Load()
 	if last == nil || last.version != version {
-		last = &versionedDigest{version, digestOf(s.registry.Policies())}
+		last = &versionedDigest{version, digestOf(s.registry.Policies.All())}
 		s.lastDigest.Store(last)
 	}
 	return last.digest

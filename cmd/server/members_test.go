@@ -139,7 +139,7 @@ func TestStartingNodeHearsFromTheMeshBeforeItAnswersForIt(t *testing.T) {
 		n.wantAnswer("/channel/delete?topic=shrunk&channel=c&scope=mesh", http.StatusOK, "")
 		restart("hidden")
 		wantServed(t, n.lookupdAPI, "POST", "/topic/tombstone?topic=hidden&node=192.0.2.1:4151", http.StatusOK, "")
-		if !other.registry.Tombstoned("hidden") {
+		if !other.registry.Lookups.Tombstoned("hidden") {
 			t.Error("the tombstone has not reached its node")
 		}
 		restart("searched")

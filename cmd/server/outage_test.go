@@ -108,7 +108,7 @@ func TestChannelThatWasDeletedDuringAnOutageStaysDeleted(t *testing.T) {
 		n.wantDepths(map[string]int64{"audit": 1, "billing": 1})
 		author := m.start(1)
 		n.wantDepths(map[string]int64{"audit": 1, "billing": noChannel})
-		if author.registry.Known("orders", "billing") {
+		if author.registry.Lookups.Known("orders", "billing") {
 			t.Error("lookups list the channel")
 		}
 	})
@@ -194,7 +194,7 @@ func TestAdoptedChannelIsListedAtOnce(t *testing.T) {
 		time.Sleep(time.Second)
 		_, err := n.broker.FindTopic("orders").Channel("billing") // as a send-back does, without a consumer
 		noError(t, err)
-		if time.Sleep(time.Second); !n.registry.Known("orders", "billing") {
+		if time.Sleep(time.Second); !n.registry.Lookups.Known("orders", "billing") {
 			t.Error("lookups do not list the channel")
 		}
 	})
@@ -225,7 +225,7 @@ func TestDeletedChannelDoesNotSpreadAmongNodesThatHaveMissedItsDelete(t *testing
 				for _, n := range []virtualNode{author, second, third} {
 					n.wantDepths(map[string]int64{"billing": noChannel})
 				}
-				if author.registry.Known("orders", "billing") {
+				if author.registry.Lookups.Known("orders", "billing") {
 					t.Errorf("with %s, lookups list the channel", policy)
 				}
 			})
@@ -297,11 +297,11 @@ func TestCachedChannelsAreSettledOnceNoneIsBeingCreated(t *testing.T) {
 				n.mustPost("/topic/create?topic=orders", "")
 				endGrowth = n.broker.FindTopic("orders").AwaitFirstChannels()
 			}
-			if m.start(1); n.registry.HasUnconfirmedChannels("orders") != hasTopic {
+			if m.start(1); n.registry.Intents.HasUnconfirmedChannels("orders") != hasTopic {
 				t.Errorf("the topic is getting channels: %t; the cached ones are unconfirmed: %t", hasTopic, !hasTopic)
 			}
 			endGrowth()
-			if time.Sleep(5 * time.Second); n.registry.HasUnconfirmedChannels("orders") {
+			if time.Sleep(5 * time.Second); n.registry.Intents.HasUnconfirmedChannels("orders") {
 				t.Error("the channels stay unconfirmed")
 			}
 		})
@@ -332,7 +332,7 @@ func TestProvisionalChannelIsDeletedInAJournalThatWasTakenOver(t *testing.T) {
 		others[leader].stop()
 		time.Sleep(time.Minute)
 		author = m.start(1)
-		if m.start(leader + 2); author.registry.Known("orders", "billing") {
+		if m.start(leader + 2); author.registry.Lookups.Known("orders", "billing") {
 			t.Error("lookups list the channel")
 		}
 	})
@@ -365,7 +365,7 @@ func TestChannelThatANeighbourNamesBringsTheOtherCachedOnes(t *testing.T) {
 		n := afterOutage(t, m, `{"durability":"memory"}`, func(virtualNode) {})
 		n.mustPost("/pub?topic=orders", "x")
 		noError(t, n.broker.FindTopic("orders").AddChannels([]string{"audit"})) // before gossip has brought the name
-		n.registry.AdoptChannel("orders", "audit")
+		n.registry.Intents.AdoptChannel("orders", "audit")
 		n.broker.FindTopic("orders").NoteOrdinary("audit")
 		n.wantDepths(map[string]int64{"audit": 1, "billing": 1})
 	})

@@ -29,7 +29,7 @@ func asCandidate(o *Options) { o.RaftExpect = 1 }
 // createInCatalog commits the channel t/c without gossiping it, as earlier releases did.
 func (n virtualNode) createInCatalog() {
 	n.t.Helper()
-	_, err := n.raft.Apply(n.t.Context(), n.registry.Proposal(registry.Intent{Kind: registry.Create, Topic: "t", Channel: "c"}))
+	_, err := n.raft.Apply(n.t.Context(), n.registry.Intents.Proposal(registry.Intent{Kind: registry.Create, Topic: "t", Channel: "c"}))
 	noError(n.t, err)
 	time.Sleep(time.Second)
 }
@@ -39,19 +39,19 @@ func TestDeleteThatTheCatalogLacksEndsOnlyOnceTheCatalogIsCurrent(t *testing.T) 
 		voter, n := m.start(1, asCandidate), m.start(2)
 		voter.createInCatalog()
 		stray := registry.Intent{Kind: registry.Delete, Topic: "t", Channel: "c"}
-		voter.registry.Catalog().Apply(voter.registry.Proposal(stray)) // the log lacks it, as after a restore of the disk
-		voter.registry.Echo(stray)
+		voter.registry.Intents.Catalog().Apply(voter.registry.Intents.Proposal(stray)) // the log lacks it, as after a restore of the disk
+		voter.registry.Intents.Echo(stray)
 		time.Sleep(time.Second)
-		voter.registry.EchoOfDelete("t", "c")()
+		voter.registry.Intents.EchoOfDelete("t", "c")()
 		time.Sleep(time.Second)
 
 		m.net.Split([]*simnet.Host{voter.host}, []*simnet.Host{n.host})
 		time.Sleep(30 * time.Second)
-		if n.registry.Known("t", "c") {
+		if n.registry.Lookups.Known("t", "c") {
 			t.Fatal("the channel is back while the catalog may still get its delete")
 		}
 		m.net.Heal()
-		if !testkit.Poll(5*time.Minute, time.Second, func() bool { return n.registry.Known("t", "c") }) {
+		if !testkit.Poll(5*time.Minute, time.Second, func() bool { return n.registry.Lookups.Known("t", "c") }) {
 			t.Error("the delete stays in force")
 		}
 	})
@@ -63,7 +63,7 @@ func TestChannelsOfTheCatalogOutliveItsGroup(t *testing.T) {
 		voter.createInCatalog()
 		noError(t, catalogGroup{Store: n.raft, registry: n.registry}.Release(t.Context(), true))
 		voter.stop()
-		if !m.start(3).registry.Known("t", "c") {
+		if !m.start(3).registry.Lookups.Known("t", "c") {
 			t.Error("a new node lacks the channel")
 		}
 	})

@@ -63,7 +63,7 @@ func TestForecastsAgreeWithPublishes(t *testing.T) {
 		},
 		"a home that has stopped": func(t *testing.T, a, b testNode, _ func(path, body string)) {
 			b.foresees(t, "keyed", "")
-			testkit.Wait(t, "the topic to be known", func() bool { return a.registry.Known("keyed", "") })
+			testkit.Wait(t, "the topic to be known", func() bool { return a.registry.Lookups.Known("keyed", "") })
 			b.stop()
 			a.foresees(t, "keyed", api.RefusedNoHome)
 		},

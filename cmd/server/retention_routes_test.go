@@ -268,7 +268,7 @@ func (c *prober) exampleValues(t *testing.T, r probedRoute) map[string]any {
 	if !isAbout("drain", "create-topic", "/topic/create", "pub", "policy", "/receive") {
 		mustPost(t, c.token, at+"/mpub?topic="+name, `{"id":"a"}`+"\n"+`{"id":"b"}`)
 		job = receiveOne(t, c.token, at+"/receive?channel=c&topic="+name)
-		testkit.Wait(t, "lookups to know the topic", func() bool { return r.port == "nsqd" || c.node.registry.View().Topic(name) != nil })
+		testkit.Wait(t, "lookups to know the topic", func() bool { return r.port == "nsqd" || c.node.registry.Lookups.View().Topic(name) != nil })
 	}
 	if isAbout("delete-policy", "/policy/delete") {
 		mustPost(t, c.token, at+"/policy/set?pattern="+name, `{"max-depth":"9"}`)

@@ -116,7 +116,7 @@ func startWith(t testing.TB, changeA, changeB func(*Options)) (a, b testNode) {
 		changeB(o)
 	})
 	testkit.Wait(t, "the nodes to list each other", func() bool {
-		return len(a.registry.View().Nodes()) == 2 && len(b.registry.View().Nodes()) == 2
+		return len(a.registry.Lookups.View().Nodes()) == 2 && len(b.registry.Lookups.View().Nodes()) == 2
 	})
 	return a, b
 }
@@ -187,7 +187,7 @@ func TestAScriptActsOnEachNodeOfASidecarsLookup(t *testing.T) {
 			topic := fmt.Sprint("logs", i)
 			sidecar.post(t, "/topic/create?topic="+topic)
 			sidecar.post(t, "/channel/create?channel=c&topic="+topic)
-			testkit.Wait(t, "the channel in the lookup", func() bool { return permanent.registry.Known(topic, "c") })
+			testkit.Wait(t, "the channel in the lookup", func() bool { return permanent.registry.Lookups.Known(topic, "c") })
 			if status, _ := call(t, "", "POST", permanent.Addresses().HTTP+"/channel/empty?channel=misspelt&topic="+topic, ""); status != 404 {
 				t.Errorf("a misspelt channel gets %d", status)
 			}
@@ -211,7 +211,7 @@ func TestANodeOfTheMeshIsNoRegisteredNsqd(t *testing.T) {
 	b.registrar.SetPeers([]string{a.Addresses().LookupTCP, b.Addresses().LookupTCP})
 	testkit.Wait(t, "both registrations", func() bool { return strings.Count(b.log.String(), "registered with nsqlookupd") == 2 })
 	for _, n := range []testNode{a, b} {
-		if got := n.registry.Registrations()["client::"]; len(got) != 2 {
+		if got := n.registry.Lookups.Registrations()["client::"]; len(got) != 2 {
 			t.Errorf("got the producers %v, want the two nodes", got)
 		}
 	}

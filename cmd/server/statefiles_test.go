@@ -109,9 +109,9 @@ func TestStartWithADamagedSmallFile(t *testing.T) {
 				}
 				n := testNode{Server: s}
 				memory, durable := n.depth("memory", "c"), n.depth("durable", "c")
-				if s.id != id || len(s.registry.Policies()) != 2 || memory != 1 || durable != 1 {
+				if s.id != id || len(s.registry.Policies.All()) != 2 || memory != 1 || durable != 1 {
 					t.Errorf("got the id %s for %s, the policies %v and the depths %d and %d\n%s",
-						s.id, id, s.registry.Policies(), memory, durable, log)
+						s.id, id, s.registry.Policies.All(), memory, durable, log)
 				}
 			})
 		}

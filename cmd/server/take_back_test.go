@@ -47,7 +47,7 @@ func TestActionTakesAJobBackWithoutTheNodeThatStoresIt(t *testing.T) {
 	job := receiveOne(t, "", poll)
 	for i, ids := range []string{`["` + job.ID + `"]`, "[]"} {
 		action := `{"kind":"requeue","topic":"jobs","channel":"c","nodes":["a","b"],"ids":` + ids + "}"
-		testkit.Wait(t, "all nodes to be known", func() bool { return len(b.registry.View().Topic("jobs").Nodes()) == 3 })
+		testkit.Wait(t, "all nodes to be known", func() bool { return len(b.registry.Lookups.View().Topic("jobs").Nodes()) == 3 })
 		if _, result := call(t, "", "POST", b.Addresses().AdminHTTP+"/api/v1/actions", action); !strings.Contains(result, " 1 message") {
 			t.Fatalf("%s answers %s", action, result)
 		}

@@ -281,9 +281,9 @@ func TestRegistrarRegistersWithServer(t *testing.T) {
 		q.set("t"+strconv.Itoa(i), "c")
 	}
 	runRegistrar(t, q, addr)
-	testkit.Wait(t, "all topics", func() bool { return len(r.View().Topics()) == 300 })
+	testkit.Wait(t, "all topics", func() bool { return len(r.Lookups.View().Topics()) == 300 })
 	q.remove("t7")
-	testkit.Wait(t, "no producer", func() bool { return len(r.View().Topic("t7").Producers()) == 0 })
+	testkit.Wait(t, "no producer", func() bool { return len(r.Lookups.View().Topic("t7").Producers()) == 0 })
 	q.set("t7")
-	testkit.Wait(t, "the producer", func() bool { return len(r.View().Topic("t7").Producers()) == 1 })
+	testkit.Wait(t, "the producer", func() bool { return len(r.Lookups.View().Topic("t7").Producers()) == 1 })
 }

@@ -243,7 +243,7 @@ func (s *session) identify() ([]byte, error) {
 	}
 	clientname.CutNames(&p.Hostname, &p.BroadcastAddress, &p.Version, &p.TopologyZone, &p.TopologyRegion, &p.Member)
 	p.RemoteAddress = s.conn.RemoteAddr().String()
-	s.nsqd = s.registry.IdentifyMember(p.Producer, p.Member)
+	s.nsqd = s.registry.Lookups.IdentifyMember(p.Producer, p.Member)
 	s.o.Log.Info("nsqd connected", "remote", p.RemoteAddress, "broadcast", p.BroadcastAddress,
 		"tcp", p.TCPPort, "http", p.HTTPPort, "version", p.Version)
 	answer, _ := json.Marshal(s.o.Daemon) // strings and numbers cannot fail

@@ -158,18 +158,18 @@ func TestRegistrationsAreSeenAtOnce(t *testing.T) {
 	readAnswers(t, conn, 2)
 	want := fmt.Sprintf(`{"channels":["c"],"producers":[{"remote_address":%q,"hostname":"h1","broadcast_address":"n1",`+
 		`"tcp_port":4150,"http_port":4151,"version":"1.3.0","topology_zone":"","topology_region":""}]}`, conn.LocalAddr())
-	if got := string(r.View().Topic("t").LookupJSON()); got != want {
+	if got := string(r.Lookups.View().Topic("t").LookupJSON()); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-	changed := r.View().Changed()
+	changed := r.Lookups.View().Changed()
 	_ = conn.Close()
 	select {
 	case <-changed:
 	case <-time.After(time.Minute):
 		t.Fatal("the end of the connection is not seen")
 	}
-	testkit.Wait(t, "the end of the registration", func() bool { return len(r.View().Nodes()) == 0 && len(r.View().Topic("t").Producers()) == 0 })
-	if got := r.View().Topic("t").Channels(); len(got) != 1 {
+	testkit.Wait(t, "the end of the registration", func() bool { return len(r.Lookups.View().Nodes()) == 0 && len(r.Lookups.View().Topic("t").Producers()) == 0 })
+	if got := r.Lookups.View().Topic("t").Channels(); len(got) != 1 {
 		t.Errorf("got channels %v, want one", got)
 	}
 }
@@ -187,7 +187,7 @@ func TestStopDoesNotWaitForSilentClients(t *testing.T) {
 	if took := time.Since(start); took > 30*time.Second {
 		t.Errorf("closing took %v", took)
 	}
-	if n := len(r.View().Nodes()); n != 0 {
+	if n := len(r.Lookups.View().Nodes()); n != 0 {
 		t.Errorf("%d nsqds are still registered, want 0", n)
 	}
 	l, err := net.Listen("tcp", "127.0.0.1:0")

@@ -77,7 +77,7 @@ func TestWatchersGetAFleetInBatchesAndLookupsAtOnce(t *testing.T) {
 		var seen atomic.Pointer[View]
 		go func() {
 			for t.Context().Err() == nil {
-				seen.Store(r.View())
+				seen.Store(r.Lookups.View())
 				select {
 				case <-seen.Load().Changed():
 				case <-t.Context().Done():
@@ -88,15 +88,15 @@ func TestWatchersGetAFleetInBatchesAndLookupsAtOnce(t *testing.T) {
 			time.Sleep(time.Millisecond)
 			registerFleet(r, i, 1)
 		}
-		if got := len(r.View().Topic("t4").Producers()); got != size {
+		if got := len(r.Lookups.View().Topic("t4").Producers()); got != size {
 			t.Errorf("a lookup after the last registration lists %d", got)
 		}
-		if views := r.View().Revision(); views > size {
+		if views := r.Lookups.View().Revision(); views > size {
 			t.Errorf("%d changes made %d views", 16*size, views)
 		}
 		time.Sleep(maxWakeDelay)
 		synctest.Wait()
-		if seen.Load() != r.View() {
+		if seen.Load() != r.Lookups.View() {
 			t.Error("the watcher was not woken for the last changes")
 		}
 	})

@@ -32,7 +32,7 @@ func fullCatalog(tb testing.TB) *Registry {
 	if err := c.write(&image); err != nil {
 		tb.Fatal(err)
 	}
-	if err := r.Catalog().Restore(&image); err != nil {
+	if err := r.Intents.Catalog().Restore(&image); err != nil {
 		tb.Fatal(err)
 	}
 	return r
@@ -51,7 +51,7 @@ func BenchmarkCatalogOf100000Topics(b *testing.B) {
 		begin := cpuTime()
 		for b.Loop() {
 			image.Reset()
-			if err := r.Catalog().Snapshot()(&image); err != nil {
+			if err := r.Intents.Catalog().Snapshot()(&image); err != nil {
 				b.Fatal(err)
 			}
 		}
@@ -63,7 +63,7 @@ func BenchmarkCatalogOf100000Topics(b *testing.B) {
 		begin := cpuTime()
 		for b.Loop() {
 			fresh := New(Options{ID: fmt.Sprintf("%032x", 2), Generation: 1}, nil)
-			if err := fresh.Catalog().Restore(bytes.NewReader(image.Bytes())); err != nil {
+			if err := fresh.Intents.Catalog().Restore(bytes.NewReader(image.Bytes())); err != nil {
 				b.Fatal(err)
 			}
 		}

@@ -18,8 +18,8 @@ func allocated(f func()) uint64 {
 
 func TestDeletedChannelsDoNotSlowTheirTopic(t *testing.T) {
 	for way, intend := range map[string]func(*Registry, Intent){
-		"gossip":  func(r *Registry, i Intent) { r.Intend(i) },
-		"catalog": func(r *Registry, i Intent) { r.Catalog().Apply(r.Proposal(i)) },
+		"gossip":  func(r *Registry, i Intent) { r.Intents.Intend(i) },
+		"catalog": func(r *Registry, i Intent) { r.Intents.Catalog().Apply(r.Intents.Proposal(i)) },
 	} {
 		r, last := newTest(0), 0
 		cost := func(channels int) uint64 {
@@ -29,9 +29,9 @@ func TestDeletedChannelsDoNotSlowTheirTopic(t *testing.T) {
 					name := fmt.Sprint("worker", last)
 					intend(r, Intent{Kind: Create, Topic: "t", Channel: name})
 					intend(r, Intent{Kind: Delete, Topic: "t", Channel: name})
-					r.View()
-					r.DeletedSince("t", name, 0)
-					r.Inherit("t")()
+					r.Lookups.View()
+					r.Intents.DeletedSince("t", name, 0)
+					r.Intents.Inherit("t")()
 				}
 			})
 		}
@@ -46,11 +46,11 @@ func TestDeletedChannelsDoNotSlowTheirTopic(t *testing.T) {
 func TestCopyDoesNotSurviveADeleteThatArrivesMeanwhile(t *testing.T) {
 	r := newTest(0)
 	r.SetTopic("t", Topic{})
-	defer r.Inherit("t")()
+	defer r.Intents.Inherit("t")()
 	createChannel(r, "t", "c")
 	deleteChannel(r, "t", "c")
 	r.SetTopic("t", with("c"))
-	if r.Known("t", "c") {
+	if r.Lookups.Known("t", "c") {
 		t.Error("the copy has brought the channel back")
 	}
 }
@@ -66,7 +66,7 @@ func TestCopyOfADocumentDoesNotGrowWithNamesThatComeAndGo(t *testing.T) {
 		t.Errorf("the copy has %d entries for one channel", kept)
 	}
 	pull(t, late, other)
-	if !late.Known("t", "299#ephemeral") {
+	if !late.Lookups.Known("t", "299#ephemeral") {
 		t.Error("a node that is far behind has not caught up from the copy")
 	}
 }

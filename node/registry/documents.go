@@ -245,7 +245,7 @@ func (ds *documents) applySnapshot(q *request, d *document, rec record) {
 func (ds *documents) replace(d *document, s *staging) {
 	old, sameGeneration := d.entries, d.generation == s.generation
 	if !sameGeneration {
-		ds.registry.inheritLostIntents(d, s.entries)
+		ds.registry.Intents.inheritLostIntents(d, s.entries)
 	}
 	d.entries, d.generation, d.version = s.entries, s.generation, s.version
 	d.floor, d.recent, d.staged = s.version, nil, nil

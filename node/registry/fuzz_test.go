@@ -36,7 +36,7 @@ func FuzzMerge(f *testing.F) {
 				t.Errorf("the forwarded document of %s differs", owner)
 			}
 		}
-		if v := r.View(); bytes.Contains(v.NodesJSON(), []byte("\n")) {
+		if v := r.Lookups.View(); bytes.Contains(v.NodesJSON(), []byte("\n")) {
 			t.Error("an unchecked name is in the JSON")
 		}
 	})

@@ -9,7 +9,7 @@ import (
 )
 
 // index arranges the entries of all documents by topic and name. A write touches only its own entry and marks its name as stale; the
-// View is built from the stale names when somebody needs it (rebuild.go).
+// View is built from the stale names when somebody needs it (lookups_rebuild.go).
 type index struct {
 	views views
 

@@ -72,14 +72,14 @@ func TestLookupsEqualWhatTheDocumentsSay(t *testing.T) {
 				func() { r.RemoveTopic(topic) },
 				func() { createChannel(r, topic, channel) },
 				func() { deleteChannel(r, topic, channel) },
-				func() { r.TombstoneProducer(topic, other.own.node.BroadcastAddress+":4151") },
-				func() { other.TombstoneProducer(topic, nsqd.producer.BroadcastAddress+":2") },
+				func() { r.Lookups.TombstoneProducer(topic, other.own.node.BroadcastAddress+":4151") },
+				func() { other.Lookups.TombstoneProducer(topic, nsqd.producer.BroadcastAddress+":2") },
 				func() { nsqd.Register(topic, channel) },
 				func() { nsqd.Unregister(topic, channel) },
 				nsqd.Ping,
 				func() {
 					nsqd.Disconnect()
-					nsqds[i] = r.Identify(nsqd.producer)
+					nsqds[i] = r.Lookups.Identify(nsqd.producer)
 				},
 				func() {
 					r.members.(*fakeMembership).setDead(other.ID(), rng.IntN(3) == 0)

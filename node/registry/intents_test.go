@@ -17,10 +17,10 @@ func TestDeleteHidesOlderTopics(t *testing.T) {
 	pull(t, a, b)
 	wantLookup(t, a, "t", "unknown")
 	created, _ := a.Created("t", "")
-	if i := a.IntentsOf("t"); len(i) != 1 || i[0].Kind != Delete || !i[0].Covers(created) {
+	if i := a.Intents.IntentsOf("t"); len(i) != 1 || i[0].Kind != Delete || !i[0].Covers(created) {
 		t.Fatalf("intents are %+v", i)
 	}
-	if nodes := a.View().Nodes(); len(nodes[0].Topics) != 0 {
+	if nodes := a.Lookups.View().Nodes(); len(nodes[0].Topics) != 0 {
 		t.Errorf("a deleted topic is listed: %v", nodes[0].Topics)
 	}
 	a.RemoveTopic("t") // as the node does
@@ -29,7 +29,7 @@ func TestDeleteHidesOlderTopics(t *testing.T) {
 	for _, r := range []*Registry{a, b} {
 		wantLookup(t, r, "t", "d | 10.0.0.1")
 	}
-	if created, _ := a.Created("t", ""); a.IntentsOf("t")[0].Covers(created) {
+	if created, _ := a.Created("t", ""); a.Intents.IntentsOf("t")[0].Covers(created) {
 		t.Error("a delete covers a topic created after it")
 	}
 }
@@ -58,13 +58,13 @@ func TestRenewedChannelsAreThoseThatFollowTheirOwnDelete(t *testing.T) {
 		}
 		r.SetTopic("t", with("kept"))
 		r.SetTopic("t", with("again", "kept"))
-		if got := r.Renewed("t"); !slices.Equal(got, []string{"again"}) {
+		if got := r.Intents.Renewed("t"); !slices.Equal(got, []string{"again"}) {
 			t.Errorf("after %d deletes: got %q", len(deleted), got)
 		}
 		deleteTopic(r, "t")
 		r.RemoveTopic("t")
 		r.SetTopic("t", with("again", "kept"))
-		if got := r.Renewed("t"); len(got) > 0 {
+		if got := r.Intents.Renewed("t"); len(got) > 0 {
 			t.Errorf("after the delete of the topic: got %q", got)
 		}
 	}
@@ -83,7 +83,7 @@ func TestReturningNodeDoesNotRestoreDeletedTopic(t *testing.T) {
 	back.SetTopic("t", with("c"))
 	wantLookup(t, back, "t", "unknown")
 	created, _ := back.Created("t", "c")
-	if !back.IntentsOf("t")[0].Covers(created) {
+	if !back.Intents.IntentsOf("t")[0].Covers(created) {
 		t.Error("the stamp did not outlive the restart")
 	}
 }
@@ -132,7 +132,7 @@ func TestLatestPauseWins(t *testing.T) {
 	pull(t, c, a)
 	pull(t, c, b)
 	want := []Intent{{Kind: Pause, Topic: "t", Paused: false}, {Kind: Pause, Topic: "t", Channel: "ch", Paused: true}}
-	got := c.IntentsOf("t")
+	got := c.Intents.IntentsOf("t")
 	for i := range got {
 		got[i].Stamp = Stamp{}
 	}
@@ -145,7 +145,7 @@ func TestLatestPauseWins(t *testing.T) {
 		t.Error("C did not signal")
 	}
 	deleteTopic(c, "t")
-	if got := c.IntentsOf("t"); len(got) != 1 || got[0].Kind != Delete {
+	if got := c.Intents.IntentsOf("t"); len(got) != 1 || got[0].Kind != Delete {
 		t.Errorf("a delete leaves %+v", got)
 	}
 }
@@ -156,7 +156,7 @@ func TestConcurrentIntentsAgree(t *testing.T) {
 	pauseTopic(b, "t", false)
 	pull(t, a, b)
 	pull(t, b, a)
-	if x, y := a.IntentsOf("t"), b.IntentsOf("t"); !slices.Equal(x, y) || x[0].Paused {
+	if x, y := a.Intents.IntentsOf("t"), b.Intents.IntentsOf("t"); !slices.Equal(x, y) || x[0].Paused {
 		t.Errorf("%+v and %+v", x, y) // equal counters: the higher id wins
 	}
 }
@@ -167,19 +167,19 @@ func TestDeleteIsRememberedFor45Seconds(t *testing.T) {
 		for _, r := range []*Registry{a, b, late} {
 			runUntilCleanup(t, r)
 		}
-		if a.StillDeleted("t") {
+		if a.Intents.StillDeleted("t") {
 			t.Error("an unknown topic counts as recently deleted")
 		}
 		a.SetTopic("t", with())
 		deleteTopic(a, "t")
 		pull(t, b, a)
 		time.Sleep(44 * time.Second)
-		if !a.StillDeleted("t") || !b.StillDeleted("t") {
+		if !a.Intents.StillDeleted("t") || !b.Intents.StillDeleted("t") {
 			t.Error("not recently deleted after 44 s")
 		}
 		time.Sleep(2 * time.Second)
 		pull(t, late, b)
-		if a.StillDeleted("t") || b.StillDeleted("t") || late.StillDeleted("t") {
+		if a.Intents.StillDeleted("t") || b.Intents.StillDeleted("t") || late.Intents.StillDeleted("t") {
 			t.Error("still recently deleted after 46 s on some node")
 		}
 		a.RemoveTopic("t")
@@ -187,7 +187,7 @@ func TestDeleteIsRememberedFor45Seconds(t *testing.T) {
 		deleteTopic(b, "t")
 		b.RemoveTopic("t")
 		b.SetTopic("t", with())
-		if b.StillDeleted("t") {
+		if b.Intents.StillDeleted("t") {
 			t.Error("a topic that exists again counts as recently deleted")
 		}
 	})
@@ -196,19 +196,19 @@ func TestDeleteIsRememberedFor45Seconds(t *testing.T) {
 func TestATopicDeletedThroughAnNsqdIsStillKnownToLookups(t *testing.T) {
 	byNsqd := Intent{Kind: Delete, Topic: "t", ByNsqd: true}
 	for name, remove := range map[string]func(*Registry, Intent){
-		"by gossip":      func(r *Registry, i Intent) { r.Intend(i) },
-		"by the catalog": func(r *Registry, i Intent) { r.Catalog().Apply(r.Proposal(i)) },
+		"by gossip":      func(r *Registry, i Intent) { r.Intents.Intend(i) },
+		"by the catalog": func(r *Registry, i Intent) { r.Intents.Catalog().Apply(r.Intents.Proposal(i)) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newTest(1)
 			r.SetTopic("t", with("c"))
 			remove(r, byNsqd)
 			r.RemoveTopic("t")
-			if got := string(r.LookupJSON("t")); got != `{"channels":[],"producers":[]}` || r.Known("t", "") {
+			if got := string(r.Lookups.LookupJSON("t")); got != `{"channels":[],"producers":[]}` || r.Lookups.Known("t", "") {
 				t.Errorf("the lookup answers %q", got)
 			}
 			remove(r, Intent{Kind: Delete, Topic: "t"})
-			if got := r.LookupJSON("t"); got != nil {
+			if got := r.Lookups.LookupJSON("t"); got != nil {
 				t.Errorf("after a delete through a lookup as well: %s", got)
 			}
 		})
@@ -229,12 +229,12 @@ func TestDeletedReportsOnlyDeletedNames(t *testing.T) {
 		"its topic":              {"t", "", false},
 		"a topic that never did": {"u", "", false},
 	} {
-		if _, got := r.Deleted(c.topic, c.channel); got != c.want {
+		if _, got := r.Intents.Deleted(c.topic, c.channel); got != c.want {
 			t.Errorf("%s: got %v, want %v", name, got, c.want)
 		}
 	}
 	deleteTopic(r, "t")
-	if _, ok := r.Deleted("t", "d"); !ok {
+	if _, ok := r.Intents.Deleted("t", "d"); !ok {
 		t.Error("a channel of a deleted topic is not deleted")
 	}
 }
@@ -244,7 +244,7 @@ func TestADeleteCoversACopyButNotWhatIsCreatedAfterIt(t *testing.T) {
 	a.SetTopic("t", with("c"))
 	pull(t, b, a)
 	pauseTopic(b, "ahead", true) // its next stamp is newer than the delete
-	defer b.Inherit("t")()
+	defer b.Intents.Inherit("t")()
 	deleteTopic(a, "t")
 	b.SetTopic("t", with("c"))
 	pull(t, b, a)

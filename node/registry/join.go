@@ -50,12 +50,12 @@ func (r *Registry) JoinMesh(counter uint64, founder bool) error {
 			r.docs.withdraw(d)
 		}
 	}
-	for _, left := range r.orphans {
+	for _, left := range r.Intents.orphans {
 		r.docs.withdraw(left.document)
 	}
-	r.dropAllAhead(r.ahead.entries)
-	clear(r.copying)
-	r.cache.isOfOtherMesh = true
+	r.Intents.dropAllAhead(r.Intents.ahead.entries)
+	clear(r.Intents.copying)
+	r.Intents.cache.isOfOtherMesh = true
 	for _, k := range r.own.liveKeys() {
 		r.rewriteForJoin(k, joined, founder)
 	}
@@ -85,11 +85,11 @@ func (r *Registry) rewriteForJoin(k string, joined Stamp, founder bool) {
 	case s.kind == kindDelete, s.kind == kindPause, s.kind == kindEdit:
 		r.remove(k)
 	case s.kind == kindPolicy && v.text == "": // the removal of a policy
-		r.dropPolicy(s.pattern)
+		r.Policies.drop(s.pattern)
 		r.remove(k)
 	case s.kind == kindPolicy:
-		r.dropPolicy(s.pattern)
-		r.adoptPolicy(s.pattern, stamped{stamp: Stamp{Node: r.own.owner}, text: v.text})
+		r.Policies.drop(s.pattern)
+		r.Policies.adopt(s.pattern, stamped{stamp: Stamp{Node: r.own.owner}, text: v.text})
 	case s.hasStamp():
 		v.stamp = joined
 		r.putStamped(k, v, noExpiry)
@@ -128,8 +128,8 @@ func (r *Registry) JoinedAt() uint64 {
 func (r *Registry) keepCatalogPauses() {
 	for _, list := range r.index.catalog.intents.all() {
 		for _, i := range list.current {
-			if inForce, _ := r.findIntent(Pause, i.Topic, i.Channel); i.Paused && i == inForce {
-				r.putIntent(Intent{Kind: Pause, Paused: true, Topic: i.Topic, Channel: i.Channel})
+			if inForce, _ := r.Intents.findIntent(Pause, i.Topic, i.Channel); i.Paused && i == inForce {
+				r.Intents.putIntent(Intent{Kind: Pause, Paused: true, Topic: i.Topic, Channel: i.Channel})
 			}
 		}
 	}

@@ -25,21 +25,21 @@ func TestJoinOutranksAMeshThatIsAheadOfTheClockAndSurvivesACrash(t *testing.T) {
 
 	r = reopened(t, dir)
 	created, _ := r.Created("mine", "c")
-	if created.Less(deleted) || r.JoinedAt() != created.Counter || len(r.IntentsOf("theirs")) > 0 {
-		t.Errorf("its channel has the stamp %v, it joined at %d, and it brings %v", created, r.JoinedAt(), r.IntentsOf("theirs"))
+	if created.Less(deleted) || r.JoinedAt() != created.Counter || len(r.Intents.IntentsOf("theirs")) > 0 {
+		t.Errorf("its channel has the stamp %v, it joined at %d, and it brings %v", created, r.JoinedAt(), r.Intents.IntentsOf("theirs"))
 	}
 }
 
 func TestPausesAndPoliciesOfTheFounderWin(t *testing.T) {
 	founder, newcomer := newTest(0), newTest(1)
-	founder.SetPolicy("both", "founder")
-	founder.SetPolicy("removed", "founder")
+	founder.Policies.Set("both", "founder")
+	founder.Policies.Set("removed", "founder")
 	pauseTopic(founder, "first", true)
-	founder.Catalog().Apply(propose(founder, Pause, "agreed", "", true))
+	founder.Intents.Catalog().Apply(propose(founder, Pause, "agreed", "", true))
 	newcomer.counter = 100
-	newcomer.SetPolicy("both", "newcomer")
-	newcomer.SetPolicy("own", "newcomer")
-	newcomer.SetPolicy("removed", "")
+	newcomer.Policies.Set("both", "newcomer")
+	newcomer.Policies.Set("own", "newcomer")
+	newcomer.Policies.Set("removed", "")
 	pauseTopic(newcomer, "first", false)
 	pauseTopic(newcomer, "second", true)
 	join(t, founder, newcomer.Counter(), true)
@@ -47,8 +47,8 @@ func TestPausesAndPoliciesOfTheFounderWin(t *testing.T) {
 	exchange(t, founder, newcomer)
 	for _, r := range []*Registry{founder, newcomer} {
 		wantPolicies(t, r, map[string]string{"both": "founder", "removed": "founder", "own": "newcomer"})
-		if !r.Paused("first", "") || !r.Paused("agreed", "") || r.Paused("second", "") {
-			t.Errorf("got %v and %v", r.IntentsOf("first"), r.IntentsOf("second"))
+		if !r.Intents.Paused("first", "") || !r.Intents.Paused("agreed", "") || r.Intents.Paused("second", "") {
+			t.Errorf("got %v and %v", r.Intents.IntentsOf("first"), r.Intents.IntentsOf("second"))
 		}
 	}
 }
@@ -60,7 +60,7 @@ func TestJoiningNodePassesOnNoDeleteOfItsFormerMesh(t *testing.T) {
 	exchange(t, joining, behind)
 	join(t, joining, mesh.Counter(), false)
 	exchange(t, mesh, joining)
-	if got := append(mesh.IntentsOf("orders"), joining.IntentsOf("orders")...); len(got) > 0 || mesh.Hash() != joining.Hash() {
+	if got := append(mesh.Intents.IntentsOf("orders"), joining.Intents.IntentsOf("orders")...); len(got) > 0 || mesh.Hash() != joining.Hash() {
 		t.Errorf("got the intents %v, and the hashes %x and %x", got, mesh.Hash(), joining.Hash())
 	}
 	join(t, behind, joining.Counter(), false)
@@ -72,12 +72,12 @@ func TestJoiningNodePassesOnNoDeleteOfItsFormerMesh(t *testing.T) {
 
 func TestOnlyDeletesThatNameNoMeshPreventAJoin(t *testing.T) {
 	r := newTest(0)
-	r.Catalog().Apply(propose(r, Create, "orders", "", false), propose(r, Delete, "orders", "", false))
+	r.Intents.Catalog().Apply(propose(r, Create, "orders", "", false), propose(r, Delete, "orders", "", false))
 	if err := r.CheckJoin(); err != nil {
 		t.Fatal(err)
 	}
 	old := Intent{Kind: Delete, Topic: "orders", Stamp: Stamp{9, r.ID()}}
-	r.Catalog().Apply(appendCatalogEntry([]byte{catalogVersion}, old.key(), old.value()))
+	r.Intents.Catalog().Apply(appendCatalogEntry([]byte{catalogVersion}, old.key(), old.value()))
 	if r.CheckJoin() == nil {
 		t.Error("it may bring a delete that counts in every mesh")
 	}
@@ -92,7 +92,7 @@ func TestDeleteOutlivesTheRestoreOfItsNode(t *testing.T) {
 	createChannel(restored, "orders", "retired")
 	pull(t, other, restored)
 	pull(t, restored, other)
-	if other.Known("orders", "retired") || restored.Known("orders", "retired") {
+	if other.Lookups.Known("orders", "retired") || restored.Lookups.Known("orders", "retired") {
 		t.Error("the channel is back")
 	}
 }

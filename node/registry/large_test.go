@@ -34,8 +34,8 @@ func TestADocumentOfManyMegabytesArrives(t *testing.T) {
 			time.Sleep(time.Minute) // memberlist does not wait for its goroutines
 		}()
 		time.Sleep(5 * time.Second)
-		if a.Hash() != b.Hash() || len(b.View().Topics()) != len(many) {
-			t.Errorf("%d of %d topics arrived", len(b.View().Topics()), len(many))
+		if a.Hash() != b.Hash() || len(b.Lookups.View().Topics()) != len(many) {
+			t.Errorf("%d of %d topics arrived", len(b.Lookups.View().Topics()), len(many))
 		}
 	})
 }

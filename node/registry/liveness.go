@@ -20,7 +20,7 @@ func (ds *documents) setAlive(d *document, alive bool) {
 	d.alive = alive
 	ds.registry.documentChanged(d)
 	if alive {
-		ds.registry.ignoreRegistrationsOf(d.owner)
+		ds.registry.Lookups.ignoreRegistrationsOf(d.owner)
 	}
 }
 
@@ -45,7 +45,7 @@ func (r *Registry) MembersChanged() {
 // markMembersStale wakes Run to ask gossip again which nodes are alive. r.mu is held.
 func (r *Registry) markMembersStale() {
 	r.membersStale = true
-	r.recheckUnconfirmed()
+	r.Intents.recheckUnconfirmed()
 	r.clock.schedule(r.clock.now())
 }
 
@@ -70,7 +70,7 @@ func (r *Registry) updateLiveness() {
 		switch {
 		case d == r.own:
 		case !alive && r.members.Forgotten(owner):
-			r.forget(d)
+			r.Intents.forget(d)
 		default:
 			r.docs.setAlive(d, alive)
 			if !alive {
@@ -80,7 +80,7 @@ func (r *Registry) updateLiveness() {
 		}
 	}
 	for _, d := range due { // which node takes over a stopped node's entries depends on who is alive, so do it last
-		r.inheritEarly(d)
+		r.Intents.inheritEarly(d)
 	}
 }
 
@@ -90,48 +90,4 @@ func (r *Registry) missing() map[string]time.Time {
 		return nil
 	}
 	return r.members.Missing()
-}
-
-// ownDelete is a delete in the own document. It may be forgotten appliedLife after since, if no node was away.
-type ownDelete struct {
-	key string
-
-	// version is that of the entry when it was written. If the entry has another by now, this item
-	// is outdated.
-	version uint64
-
-	// since is when the delete was written, or last found to be still needed.
-	since instant
-}
-
-// forgetDeletes removes the delete entries that every node has had time to apply. Otherwise they would cost memory
-// until they expire after intentLife, which adds up with a topic for each job. A node that returns needs the deletes
-// that it has missed, so they are kept while a member is away, and while a forgotten node may still return.
-func (r *Registry) forgetDeletes(now instant) {
-	away := len(r.missing()) > 0
-	if away || r.away { // a node is away, or was at the last call
-		r.away, r.lastAway = away, now
-	}
-	for len(r.ownDeletes) > 0 {
-		d := r.ownDeletes[0]
-		e := r.own.entries[d.key]
-		current := e.version == d.version && !e.deleted
-		if current && len(r.ownDeletes) <= maxDeletes { // beyond the limit, the oldest goes even if it is needed
-			if away {
-				return // MembersChanged wakes Run when that changes
-			}
-			if due := max(d.since+appliedLife, r.lastAway+appliedLife, r.departedUntil); now < due {
-				r.clock.schedule(due + appliedLife/60) // a little late, so that many are removed at once
-				return
-			}
-			if r.index.needsDelete(d.key, e) { // a node still has the deleted queue
-				r.ownDeletes = append(r.ownDeletes[1:], ownDelete{d.key, d.version, now})
-				continue
-			}
-		}
-		r.ownDeletes = r.ownDeletes[1:]
-		if e.version == d.version {
-			r.remove(d.key)
-		}
-	}
 }

@@ -7,7 +7,7 @@ const latestChanges = 32
 // versions that it needs. latest, which may be nil, has this node's last few changes, and usually saves it from asking.
 func (r *Registry) News(topic, channel string) (digest, latest []byte) {
 	owners := map[string]bool{r.ID(): true}
-	for _, i := range r.IntentsFor(topic, "", channel) {
+	for _, i := range r.Intents.IntentsFor(topic, "", channel) {
 		owners[i.Stamp.Node] = true
 	}
 	r.mu.Lock()

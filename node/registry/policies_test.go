@@ -18,7 +18,7 @@ import (
 
 func wantPolicies(t *testing.T, r *Registry, want map[string]string) {
 	t.Helper()
-	if got := r.Policies(); !maps.Equal(got, want) {
+	if got := r.Policies.All(); !maps.Equal(got, want) {
 		t.Errorf("policies are %v, want %v", got, want)
 	}
 }
@@ -30,7 +30,7 @@ func TestPolicy(t *testing.T) {
 		want    map[string]string
 	}{
 		"reaches a node through a third one": {func(t *testing.T, a, b, c *Registry) {
-			a.SetPolicy("orders.*", "first")
+			a.Policies.Set("orders.*", "first")
 			pull(t, b, a)
 			b.mu.Lock()
 			b.docs.remove(b.docs.all[a.ID()])
@@ -38,42 +38,42 @@ func TestPolicy(t *testing.T) {
 			pull(t, c, b)
 		}, first},
 		"that is later wins, in any order of arrival": {func(t *testing.T, a, b, c *Registry) {
-			a.SetPolicy("orders.*", "old")
+			a.Policies.Set("orders.*", "old")
 			pull(t, b, a)
-			b.SetPolicy("orders.*", "first")
+			b.Policies.Set("orders.*", "first")
 			pull(t, c, b)
 			pull(t, c, a)
 		}, first},
 		"that was removed does not come back from a node that missed the removal": {func(t *testing.T, a, b, c *Registry) {
-			a.SetPolicy("orders.*", "first")
+			a.Policies.Set("orders.*", "first")
 			pull(t, b, a)
 			pull(t, c, a)
-			b.SetPolicy("orders.*", "")
+			b.Policies.Set("orders.*", "")
 			pull(t, c, b)
 			pull(t, c, a)
 		}, map[string]string{}},
 		"in the catalog reaches nodes without the catalog": {func(t *testing.T, a, b, c *Registry) {
-			a.SetPolicy("orders.*", "old")
-			a.Catalog().Apply(a.PolicyProposal("orders.*", "first"))
+			a.Policies.Set("orders.*", "old")
+			a.Intents.Catalog().Apply(a.Intents.PolicyProposal("orders.*", "first"))
 			pull(t, c, a)
 		}, first},
 		"in the catalog is in the snapshot": {func(t *testing.T, a, b, c *Registry) {
-			a.Catalog().Apply(a.PolicyProposal("orders.*", "first"))
+			a.Intents.Catalog().Apply(a.Intents.PolicyProposal("orders.*", "first"))
 			var image bytes.Buffer
-			if err := a.Catalog().Snapshot()(&image); err != nil {
+			if err := a.Intents.Catalog().Snapshot()(&image); err != nil {
 				t.Fatal(err)
 			}
-			if err := c.Catalog().Restore(&image); err != nil {
+			if err := c.Intents.Catalog().Restore(&image); err != nil {
 				t.Fatal(err)
 			}
 		}, first},
 		"with an invalid pattern is refused": {func(t *testing.T, a, b, c *Registry) {
 			for _, pattern := range []string{"", "a/b", "a b", string(make([]byte, 65))} {
-				if c.SetPolicy(pattern, "x") || c.PolicyProposal(pattern, "x") != nil {
+				if c.Policies.Set(pattern, "x") || c.Intents.PolicyProposal(pattern, "x") != nil {
 					t.Errorf("took %q", pattern)
 				}
 			}
-			if c.SetPolicy("t", string(make([]byte, MaxPolicy+1))) {
+			if c.Policies.Set("t", string(make([]byte, MaxPolicy+1))) {
 				t.Error("took a policy that is too long")
 			}
 		}, map[string]string{}},
@@ -93,15 +93,15 @@ func TestPolicyVersionRisesOnlyWithAChange(t *testing.T) {
 		do    func()
 		rises bool
 	}{
-		{"set", func() { a.SetPolicy("orders", "first") }, true},
-		{"set elsewhere", func() { b.SetPolicy("other", "second") }, false},
+		{"set", func() { a.Policies.Set("orders", "first") }, true},
+		{"set elsewhere", func() { b.Policies.Set("other", "second") }, false},
 		{"received", func() { pull(t, a, b) }, true},
 		{"received again", func() { pull(t, b, a); pull(t, a, b) }, false},
-		{"removed", func() { a.SetPolicy("orders", "") }, true},
+		{"removed", func() { a.Policies.Set("orders", "") }, true},
 	} {
-		before := a.PolicyVersion()
+		before := a.Policies.Version()
 		step.do()
-		if rose := a.PolicyVersion() > before; rose != step.rises {
+		if rose := a.Policies.Version() > before; rose != step.rises {
 			t.Errorf("%s: the version rose is %t", step.name, rose)
 		}
 	}
@@ -110,9 +110,9 @@ func TestPolicyVersionRisesOnlyWithAChange(t *testing.T) {
 func TestPolicyOutlivesARestart(t *testing.T) {
 	o := Options{ID: id(1), Generation: 1, DataPath: t.TempDir(), Disk: new(testdisk.Disk)}
 	r := New(o, nil)
-	r.SetPolicy("*", "kept")
-	r.SetPolicy("gone", "for now")
-	r.SetPolicy("gone", "")
+	r.Policies.Set("*", "kept")
+	r.Policies.Set("gone", "for now")
+	r.Policies.Set("gone", "")
 	if err := r.save(math.MaxInt64); err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestPolicyOutlivesARestart(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantPolicies(t, r, map[string]string{"*": "kept"})
-	if v, known := r.policies["gone"]; !known || v.text != "" {
+	if v, known := r.Policies.latest["gone"]; !known || v.text != "" {
 		t.Errorf("forgot that there is no policy any more: %v", v)
 	}
 }
@@ -130,16 +130,16 @@ func TestPolicyOutlivesARestart(t *testing.T) {
 func TestNoPolicyIsIgnoredAmongManyRemovedOnes(t *testing.T) {
 	a, b := newTest(1), newTest(2)
 	for i := range 10_000 {
-		b.SetPolicy(fmt.Sprint("gone", i), "")
+		b.Policies.Set(fmt.Sprint("gone", i), "")
 	}
-	b.ChangedPolicies()
-	a.SetPolicy("gossiped", "x")
+	b.Policies.Changed()
+	a.Policies.Set("gossiped", "x")
 	pull(t, b, a)
-	b.Catalog().Apply(b.PolicyProposal("agreed", "x"))
-	b.SetPolicy("own", "x")
+	b.Intents.Catalog().Apply(b.Intents.PolicyProposal("agreed", "x"))
+	b.Policies.Set("own", "x")
 	want := map[string]string{"gossiped": "x", "agreed": "x", "own": "x"}
 	wantPolicies(t, b, want)
-	if changed, _ := b.ChangedPolicies(); !maps.Equal(changed, want) {
+	if changed, _ := b.Policies.Changed(); !maps.Equal(changed, want) {
 		t.Errorf("%d policies have changed", len(changed))
 	}
 }
@@ -154,7 +154,7 @@ func TestChangesAmongManyPoliciesShareAWriteOfTheirCopy(t *testing.T) {
 		add := func(n int) {
 			for range n {
 				total++
-				r.SetPolicy(fmt.Sprint("p", total), "x")
+				r.Policies.Set(fmt.Sprint("p", total), "x")
 			}
 			if err := r.Persist(); err != nil {
 				t.Fatal(err)
@@ -186,14 +186,14 @@ func TestLatestPolicySurvivesACrashWithADamagedStateFile(t *testing.T) {
 	dir := t.TempDir()
 	r := reopened(t, dir)
 	for i := range 2 * copyShare {
-		r.SetPolicy(fmt.Sprint("t", i), "old")
+		r.Policies.Set(fmt.Sprint("t", i), "old")
 	}
 	first := r.Persist()
-	r.SetPolicy("t0", "new") // too little to write the copy again
+	r.Policies.Set("t0", "new") // too little to write the copy again
 	if err := errors.Join(first, r.Persist(), os.WriteFile(filepath.Join(dir, stateFile), []byte("junk"), 0o600)); err != nil {
 		t.Fatal(err)
 	}
-	if got := reopened(t, dir).Policies(); got["t0"] != "new" || len(got) != 2*copyShare {
+	if got := reopened(t, dir).Policies.All(); got["t0"] != "new" || len(got) != 2*copyShare {
 		t.Errorf("got %d policies, and %q for the changed one", len(got), got["t0"])
 	}
 }

@@ -113,7 +113,7 @@ func pull(t *testing.T, to, from *Registry) {
 }
 
 func lookup(r *Registry, topic string) string {
-	t := r.View().Topic(topic)
+	t := r.Lookups.View().Topic(topic)
 	if t == nil {
 		return "unknown"
 	}
@@ -145,7 +145,7 @@ func TestOwnTopics(t *testing.T) {
 	wantLookup(t, r, "orders", "archive,billing | 10.0.0.1")
 	r.SetTopic("orders", with("billing", "tail#ephemeral"))
 	wantLookup(t, r, "orders", "billing,tail#ephemeral | 10.0.0.1")
-	if got := r.Channels("orders"); !slices.Equal(got, []string{"billing"}) {
+	if got := r.Lookups.Channels("orders"); !slices.Equal(got, []string{"billing"}) {
 		t.Errorf("channels for a new topic are %v", got)
 	}
 	before := r.own.version
@@ -182,10 +182,10 @@ func TestOthersSeeTopics(t *testing.T) {
 func TestNodeWithoutNsqdIsNoProducer(t *testing.T) {
 	r := New(Options{ID: id(1)}, nil)
 	r.SetNode(Node{Name: "n", BroadcastAddress: "a"})
-	if got := string(r.View().NodesJSON()); got != `{"producers":[]}` {
+	if got := string(r.Lookups.View().NodesJSON()); got != `{"producers":[]}` {
 		t.Errorf("nodes are %s", got)
 	}
-	if got := string(r.View().TopicsJSON()); got != `{"topics":[]}` {
+	if got := string(r.Lookups.View().TopicsJSON()); got != `{"topics":[]}` {
 		t.Errorf("topics are %s", got)
 	}
 }
@@ -208,7 +208,7 @@ func TestBadOwnNamesAreLeftOut(t *testing.T) {
 	r.SetTopic("a/b", with())
 	r.SetTopic("ok", with("fine", "not/fine"))
 	wantLookup(t, r, "ok", "fine | 10.0.0.1")
-	if got := r.View().Topics(); !slices.Equal(got, []string{"ok"}) {
+	if got := r.Lookups.View().Topics(); !slices.Equal(got, []string{"ok"}) {
 		t.Errorf("topics are %v", got)
 	}
 }
@@ -216,21 +216,21 @@ func TestBadOwnNamesAreLeftOut(t *testing.T) {
 func createTopic(r *Registry, topic string) Stamp { return createChannel(r, topic, "") }
 
 func createChannel(r *Registry, topic, channel string) Stamp {
-	return r.Intend(Intent{Kind: Create, Topic: topic, Channel: channel})
+	return r.Intents.Intend(Intent{Kind: Create, Topic: topic, Channel: channel})
 }
 
 func deleteTopic(r *Registry, topic string) Stamp { return deleteChannel(r, topic, "") }
 
 func deleteChannel(r *Registry, topic, channel string) Stamp {
-	return r.Intend(Intent{Kind: Delete, Topic: topic, Channel: channel})
+	return r.Intents.Intend(Intent{Kind: Delete, Topic: topic, Channel: channel})
 }
 
 func pauseTopic(r *Registry, topic string, paused bool) { pauseChannel(r, topic, "", paused) }
 
 func pauseChannel(r *Registry, topic, channel string, paused bool) {
-	r.Intend(Intent{Kind: Pause, Topic: topic, Channel: channel, Paused: paused})
+	r.Intents.Intend(Intent{Kind: Pause, Topic: topic, Channel: channel, Paused: paused})
 }
 
 func propose(r *Registry, kind IntentKind, topic, channel string, paused bool) []byte {
-	return r.Proposal(Intent{Kind: kind, Topic: topic, Channel: channel, Paused: paused})
+	return r.Intents.Proposal(Intent{Kind: kind, Topic: topic, Channel: channel, Paused: paused})
 }

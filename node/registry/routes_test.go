@@ -71,11 +71,11 @@ func TestRoutesLeadToEveryMessage(t *testing.T) {
 			}
 			asked := m.nodes[0]
 			if c.stock {
-				asked.Identify(Producer{RemoteAddress: "x", BroadcastAddress: "stock", TCPPort: 1, HTTPPort: 2}).Register("t", "")
+				asked.Lookups.Identify(Producer{RemoteAddress: "x", BroadcastAddress: "stock", TCPPort: 1, HTTPPort: 2}).Register("t", "")
 			}
-			asked.View() // the tombstone must replace a view that exists
-			asked.TombstoneProducer("t", c.tombstoned+":2")
-			routes := Routes{View: asked.View(), Relayed: func(string) bool { return !c.forbidden }}
+			asked.Lookups.View() // the tombstone must replace a view that exists
+			asked.Lookups.TombstoneProducer("t", c.tombstoned+":2")
+			routes := Routes{View: asked.Lookups.View(), Relayed: func(string) bool { return !c.forbidden }}
 			if c.outside {
 				routes.ExternalHost, routes.ExternalPort = "out", 9
 			}

@@ -4,10 +4,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"time"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
@@ -144,44 +141,6 @@ func (r *Registry) Lacks(owner, topic string, channels []string) (missing []stri
 	return missing
 }
 
-// BehindDeletes compares a node's registrations with the known deletes of a topic, before it gets messages
-// that need the given channels. stale is set if a delete that it has yet to apply would lose them. absent
-// is set if it lacks the topic or one of those channels, and that name has been deleted before.
-func (r *Registry) BehindDeletes(owner, topic string, channels []string) (stale, absent bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s, d := r.index.state(topic), r.docs.all[owner]
-	if s.deletes.ofTopic.IsZero() && s.deleted.len() == 0 && s.committed.deleted.len() == 0 {
-		return false, false
-	}
-	if d == nil {
-		return false, true
-	}
-	isAbsent := func(channel string) bool {
-		return !s.deletes.latest(channel).IsZero() && !d.has(registrationKey(topic, channel))
-	}
-	return s.wouldLoseMessages(d, channels), isAbsent("") || slices.ContainsFunc(channels, isAbsent)
-}
-
-// wouldLoseMessages reports whether a document has a queue from before its delete, in which new messages
-// would be lost. A channel that stays deleted loses none, unless they should wait in the topic instead.
-func (s topicState) wouldLoseMessages(d *document, needed []string) bool {
-	someStale := false
-	for _, n := range s.names {
-		if names.Ephemeral(n.channel) || !s.isStale(d, n.channel) {
-			continue
-		}
-		if n.channel == "" || s.exists(n.channel) || slices.Contains(needed, n.channel) {
-			return true
-		}
-		someStale = true
-	}
-	lives := func(n nameIndex) bool {
-		return n.channel != "" && !names.Ephemeral(n.channel) && !s.lacks(d, n.channel)
-	}
-	return someStale && !slices.ContainsFunc(s.names, lives)
-}
-
 // lacks reports whether a document has not registered a channel since its last delete.
 func (s topicState) lacks(d *document, channel string) bool {
 	return !d.has(key(kindChannel, s.topic, channel)) || s.isStale(d, channel)
@@ -242,50 +201,4 @@ func (d *document) status() DocumentStatus {
 // Rejected returns how many chunks were malformed, and how many records and chunks were of unknown types.
 func (r *Registry) Rejected() (malformed, unknown uint64) {
 	return r.rejected.malformed.Load(), r.rejected.unknown.Load()
-}
-
-// Registrations returns all registrations by "category:topic:channel", including those of producers that are down, as /debug of an
-// nsqlookupd shows them. Times are by this node's clock.
-func (r *Registry) Registrations() map[string][]api.Registration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	all := map[string][]api.Registration{}
-	for from := range r.index.allSources {
-		if from.producer != nil {
-			all["client::"] = append(all["client::"], r.registration(from))
-		}
-	}
-	for topic := range r.index.topics {
-		s := r.index.state(topic)
-		for stmt := range s.holders("") {
-			reg := r.registration(stmt.from)
-			if placed, hidden := s.tombstoneOf(stmt); hidden {
-				reg.Tombstoned = true
-				placedAt := placed.expires - r.opts.TombstoneLifetime
-				reg.TombstonedAt = time.Now().Add(placedAt - r.clock.now()).UnixNano()
-			}
-			all["topic:"+topic+":"] = append(all["topic:"+topic+":"], reg)
-		}
-		for _, channel := range s.channels() {
-			k := "channel:" + topic + ":" + channel
-			for stmt := range s.holders(channel) {
-				all[k] = append(all[k], r.registration(stmt.from))
-			}
-		}
-	}
-	return all
-}
-
-// registration describes a producer for /debug. LastUpdate is the last ping of a stock nsqd that is
-// connected to this node, and otherwise the updatedAt of the document that lists the producer. r.mu
-// is held.
-func (r *Registry) registration(from *source) api.Registration {
-	p, heard := from.producer, from.doc.updatedAt
-	if n := r.nsqds[from.nsqd]; n != nil && from.doc == r.own {
-		heard = n.pinged
-	}
-	return api.Registration{
-		BroadcastAddress: p.BroadcastAddress, Hostname: p.Hostname, HTTPPort: p.HTTPPort, ID: p.RemoteAddress, LastUpdate: heard.UnixNano(),
-		TCPPort: p.TCPPort, TombstonedAt: time.Time{}.UnixNano(), Region: p.TopologyRegion, Zone: p.TopologyZone, Version: p.Version,
-	}
 }

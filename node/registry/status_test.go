@@ -75,7 +75,7 @@ func TestNodeWithoutADocumentMayHoldAnything(t *testing.T) {
 	wantNames(t, r.Lacks(id(2), "t", []string{"c", "d"}), "c", "d")
 	createTopic(r, "t")
 	deleteTopic(r, "t")
-	if _, absent := r.BehindDeletes(id(2), "t", nil); !absent || r.HasDocument(id(2)) || !r.MayBeDeclined("t", "c") {
+	if _, absent := r.Intents.BehindDeletes(id(2), "t", nil); !absent || r.HasDocument(id(2)) || !r.Intents.MayBeDeclined("t", "c") {
 		t.Error("an unknown node counts as known")
 	}
 }
@@ -86,17 +86,17 @@ func TestTargetLacksAChannelUntilItHasAppliedItsDelete(t *testing.T) {
 		t.Helper()
 		pull(t, r, target)
 		wantNames(t, r.Lacks(target.ID(), "t", needed), lacking...)
-		if stale, absent := r.BehindDeletes(target.ID(), "t", needed); stale != wantStale || absent != wantAbsent {
+		if stale, absent := r.Intents.BehindDeletes(target.ID(), "t", needed); stale != wantStale || absent != wantAbsent {
 			t.Errorf("BehindDeletes returns %v and %v", stale, absent)
 		}
 	}
 	want(false, false, "c", "d")
 	target.SetTopic("t", with("c", "d"))
 	want(false, false)
-	r.Catalog().Apply(propose(r, Delete, "t", "d", false))
+	r.Intents.Catalog().Apply(propose(r, Delete, "t", "d", false))
 	want(true, false, "d")
-	succeed(t, target.Catalog().Restore(strings.NewReader(catalogBytes(t, r))))
-	if all := target.IntentsOf("t"); len(all) != 1 || all[0].Kind != Delete || all[0].Channel != "d" {
+	succeed(t, target.Intents.Catalog().Restore(strings.NewReader(catalogBytes(t, r))))
+	if all := target.Intents.IntentsOf("t"); len(all) != 1 || all[0].Kind != Delete || all[0].Channel != "d" {
 		t.Errorf("the target is to apply %+v", all)
 	}
 	target.SetChannels("t", nil, []string{"d"})
@@ -107,12 +107,12 @@ func TestTargetLacksAChannelUntilItHasAppliedItsDelete(t *testing.T) {
 
 func TestNodeThatIsDownHasThePoliciesOfItsTime(t *testing.T) {
 	r, other := newTest(1), newTest(2)
-	other.SetPolicy("t", "old")
-	other.SetPolicy("u", "removed")
-	other.SetPolicy("u", "")
+	other.Policies.Set("t", "old")
+	other.Policies.Set("u", "removed")
+	other.Policies.Set("u", "")
 	pull(t, r, other)
-	r.SetPolicy("t", "new")
-	if got := r.PoliciesOf(other.ID()); !maps.Equal(got, map[string]string{"t": "old"}) || r.PoliciesOf(id(3)) != nil {
+	r.Policies.Set("t", "new")
+	if got := r.Policies.Of(other.ID()); !maps.Equal(got, map[string]string{"t": "old"}) || r.Policies.Of(id(3)) != nil {
 		t.Errorf("got the policies %v", got)
 	}
 }

@@ -191,7 +191,7 @@ func (s *savedState) addLater(entries []savedEntry) {
 // because their queues may be gone. r.mu is held.
 func (r *Registry) restore(s savedState) {
 	r.counter = max(r.counter, min(s.Counter, maxNumber))
-	r.lastDelete = r.counter // most deletes of other nodes are not saved, but none is newer than this
+	r.Intents.lastDelete = r.counter // most deletes of other nodes are not saved, but none is newer than this
 	for k, stamp := range s.Created {
 		if _, ok := parseKey(k); ok {
 			r.unpublished[k] = stamped{stamp: stamp}
@@ -204,7 +204,7 @@ func (r *Registry) restore(s savedState) {
 		case e.Stamp.IsZero(): // records a removal
 			delete(r.unpublished, k)
 		case strings.HasPrefix(k, string(kindCached)):
-			r.cache.restore(e)
+			r.Intents.cache.restore(e)
 		case !persistent(k, entry{value: value}): // it does not belong on disk, so it is ignored
 		case isRegistration(k[0]):
 			r.unpublished[k] = v
@@ -217,10 +217,10 @@ func (r *Registry) restore(s savedState) {
 // entryToSave converts this node's entry with a key to its form on disk. An expiry is saved as the time that is left.
 // Whether one of the node's own queues is paused is left out, because nsqd.dat has that.
 func (r *Registry) entryToSave(k string) savedEntry {
-	if i, kept := r.kept.byKey[k]; kept {
+	if i, kept := r.Intents.kept.byKey[k]; kept {
 		return i.toSave(k, r.clock.now())
 	}
-	if c, cached := r.cache.byKey[k]; cached {
+	if c, cached := r.Intents.cache.byKey[k]; cached {
 		return c.toSave(k)
 	}
 	v, _ := r.registered(k)
@@ -238,10 +238,10 @@ func (r *Registry) stateToSave() savedState {
 	for k := range r.unpublished {
 		s.add(r.entryToSave(k))
 	}
-	for k := range r.kept.byKey {
+	for k := range r.Intents.kept.byKey {
 		s.add(r.entryToSave(k))
 	}
-	for k := range r.cache.byKey {
+	for k := range r.Intents.cache.byKey {
 		s.add(r.entryToSave(k))
 	}
 	for k, e := range r.own.entries {
@@ -262,13 +262,13 @@ func (r *Registry) policiesToSave(logEnds bool) *savedState {
 		return nil
 	}
 	st.copyAt = cmp.Or(st.copyAt, now+copyDelay)
-	if lag*copyShare < uint64(len(r.policies)) && now < st.copyAt && !logEnds {
+	if lag*copyShare < uint64(len(r.Policies.latest)) && now < st.copyAt && !logEnds {
 		r.clock.schedule(st.copyAt)
 		return nil
 	}
 	st.copyAt = 0
 	s := &savedState{Format: stateFormat}
-	for pattern := range r.policies {
+	for pattern := range r.Policies.latest {
 		s.add(r.entryToSave(key(kindPolicy, pattern)))
 	}
 	return s
@@ -344,7 +344,7 @@ func (r *Registry) PersistDeletes(topic, channel string) error {
 	r.mu.Lock()
 	saved := r.store.savedDeletes == r.store.deletes
 	r.mu.Unlock()
-	if saved || !r.DeletedSince(topic, channel, 0) {
+	if saved || !r.Intents.DeletedSince(topic, channel, 0) {
 		return nil
 	}
 	err := r.Persist()
@@ -398,7 +398,7 @@ func (r *Registry) saveLocked(now instant) error {
 		r.mu.Unlock()
 		return nil
 	}
-	r.checkKeptIntents()
+	r.Intents.checkKeptIntents()
 	rewrite := st.log == nil || st.logged > max(st.size, minLogSize)
 	var all savedState
 	logged := loggedChange{Counter: r.counter}
@@ -430,7 +430,7 @@ func (r *Registry) saveLocked(now instant) error {
 		st.closeLog() // the next save writes everything
 		r.mu.Lock()
 		r.saveWithin(retryDelay(len(r.own.entries)))
-		r.announceFailedSave()
+		r.Intents.announceFailedSave()
 		r.commitAndUnlock()
 		return fmt.Errorf("write %s: %w", stateFile, err)
 	}

@@ -97,7 +97,7 @@ func TestFailedSaveIsRetriedSoonUnlessTheStateIsLarge(t *testing.T) {
 			runUntilCleanup(t, r)
 			isSaved := func() bool {
 				synctest.Wait()
-				return reopened(t, dir).Known("t", "c")
+				return reopened(t, dir).Lookups.Known("t", "c")
 			}
 
 			disk.Fail(testdisk.Write, "*")
@@ -132,19 +132,19 @@ func TestStopFailsOnlyIfChangesAreUnsaved(t *testing.T) {
 		if err := r.closeStore(); (err == nil) != saved {
 			t.Errorf("with all saved: %v, the stop returns %v", saved, err)
 		}
-		wantNames(t, reopened(t, r.opts.DataPath).Channels("t"), "c", "d")
+		wantNames(t, reopened(t, r.opts.DataPath).Lookups.Channels("t"), "c", "d")
 	}
 }
 
 func TestSaveDuringAStartKeepsTheAgeOfQueues(t *testing.T) {
 	r, _ := onTestDisk(t)
 	r.SetTopic("t", with("c"))
-	want := r.CreationCounter("t", "c")
+	want := r.Intents.CreationCounter("t", "c")
 	succeed(t, r.Persist())
 	r = reopened(t, r.opts.DataPath)
 	createTopic(r, "other")
 	succeed(t, r.closeStore())
-	if got := reopened(t, r.opts.DataPath).CreationCounter("t", "c"); got != want {
+	if got := reopened(t, r.opts.DataPath).Intents.CreationCounter("t", "c"); got != want {
 		t.Errorf("got the counter %d, want %d", got, want)
 	}
 }
@@ -168,11 +168,11 @@ func TestLatestHomeWinsAndSurvivesAKill(t *testing.T) {
 
 func TestCutCatalogDoesNotReplaceAWholeOne(t *testing.T) {
 	r := newTest(1)
-	r.Catalog().Apply(propose(r, Delete, "t", "c", false))
-	r.Catalog().Apply(propose(r, Create, "t", "c", false))
+	r.Intents.Catalog().Apply(propose(r, Delete, "t", "c", false))
+	r.Intents.Catalog().Apply(propose(r, Create, "t", "c", false))
 	whole := catalogBytes(t, r)
 	for n := range len(whole) {
-		if r.Catalog().Restore(strings.NewReader(whole[:n])) == nil || catalogBytes(t, r) != whole {
+		if r.Intents.Catalog().Restore(strings.NewReader(whole[:n])) == nil || catalogBytes(t, r) != whole {
 			t.Fatalf("%d of %d bytes were accepted", n, len(whole))
 		}
 	}
@@ -186,12 +186,12 @@ func TestCommittedDeleteOfAnUnknownQueueSavesTheCounter(t *testing.T) {
 	succeed(t, author.JoinMesh(1<<40, false)) // far beyond the margin that a start adds
 	author.SetTopic("t", with("c"))
 	command := propose(author, Delete, "t", "", false)
-	r.Catalog().Apply(command)
+	r.Intents.Catalog().Apply(command)
 	succeed(t, r.PersistDeletes("t", ""))
 
 	r = reopened(t, r.opts.DataPath)
 	r.SetTopics(map[string]Topic{"t": with("c")}) // it was created just before the kill
-	r.Catalog().Apply(command)
+	r.Intents.Catalog().Apply(command)
 	wantDeleted(t, r, "t", "c", false)
 }
 
@@ -223,11 +223,11 @@ func TestDeleteInARestoredCatalogSavesTheCounter(t *testing.T) {
 	author := newTest(2)
 	succeed(t, author.JoinMesh(1<<40, false)) // far beyond the margin that a start adds
 	command := commit(author, deleteOfTopic)
-	succeed(t, r.Catalog().Restore(strings.NewReader(catalogBytes(t, author))))
+	succeed(t, r.Intents.Catalog().Restore(strings.NewReader(catalogBytes(t, author))))
 	succeed(t, r.PersistDeletes("t", ""))
 
 	r = reopened(t, r.opts.DataPath)
 	r.SetTopics(map[string]Topic{"t": with("c")}) // it was created just before the kill
-	r.Catalog().Apply(command)
+	r.Intents.Catalog().Apply(command)
 	wantDeleted(t, r, "t", "c", false)
 }

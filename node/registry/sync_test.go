@@ -93,7 +93,7 @@ func TestMergeAppliesOnlyNewerRecords(t *testing.T) {
 			if d.version != c.version || d.generation != c.gen || lacking != c.want {
 				t.Errorf("got %d/%d, lacking %v; want %d/%d, %v", d.generation, d.version, lacking, c.gen, c.version, c.want)
 			}
-			if got := r.View().Topics(); !slices.Equal(got, c.topics) {
+			if got := r.Lookups.View().Topics(); !slices.Equal(got, c.topics) {
 				t.Errorf("topics are %v", got)
 			}
 		})
@@ -111,11 +111,11 @@ func TestSnapshotInParts(t *testing.T) {
 	part(0, "", liveEntry(5, "t/a")) // a second sender is a little behind the first
 	part(0, "t/a", liveEntry(6, "t/b"))
 	part(0, "t/a", liveEntry(6, "t/b"))
-	if got := r.View().Topics(); len(got) != 0 {
+	if got := r.Lookups.View().Topics(); len(got) != 0 {
 		t.Errorf("half a snapshot shows %v", got)
 	}
 	part(1, "t/b", liveEntry(9, "t/c"))
-	if got := r.View().Topics(); !slices.Equal(got, []string{"a", "b", "c"}) {
+	if got := r.Lookups.View().Topics(); !slices.Equal(got, []string{"a", "b", "c"}) {
 		t.Errorf("topics are %v", got)
 	}
 }
@@ -133,16 +133,16 @@ func TestLargeDocumentsComeInChunks(t *testing.T) {
 			t.Fatalf("one of %d chunks has %d bytes", len(chunks), len(chunk))
 		}
 	}
-	pull(t, b, a)     // deltas from 0
-	b.Channels("any") // forces a postponed rebuild of the view
-	if got := len(b.View().Topics()); got != len(many) {
+	pull(t, b, a)             // deltas from 0
+	b.Lookups.Channels("any") // forces a postponed rebuild of the view
+	if got := len(b.Lookups.View().Topics()); got != len(many) {
 		t.Errorf("%d topics came by delta", got)
 	}
 	a.refute(digestEntry{a.ID(), a.own.generation, a.own.version + 1})
 	a.SetTopic("one.more", with())
-	pull(t, b, a)     // a snapshot
-	b.Channels("any") // forces a postponed rebuild of the view
-	if got := len(b.View().Topics()); got != len(many)+1 {
+	pull(t, b, a)             // a snapshot
+	b.Lookups.Channels("any") // forces a postponed rebuild of the view
+	if got := len(b.Lookups.View().Topics()); got != len(many)+1 {
 		t.Errorf("%d topics came by snapshot", got)
 	}
 	pull(t, a, b)
@@ -166,7 +166,7 @@ func TestNodeBehindTheFloorGetsASnapshot(t *testing.T) {
 		t.Fatalf("floor %d, %d changes, %d entries", a.own.floor, len(a.own.recent), len(a.own.entries))
 	}
 	pull(t, b, a)
-	if got := b.View().Topics(); !slices.Equal(got, []string{"stays"}) {
+	if got := b.Lookups.View().Topics(); !slices.Equal(got, []string{"stays"}) {
 		t.Errorf("topics are %v", got)
 	}
 	checkEntryCounts(t, a)
@@ -189,7 +189,7 @@ func TestNewerCopyOfOwnDocumentRaisesGeneration(t *testing.T) {
 	if r.own.generation != 10 {
 		t.Fatalf("generation is %d, want 10", r.own.generation)
 	}
-	if got := r.View().Topics(); !slices.Equal(got, []string{"mine"}) {
+	if got := r.Lookups.View().Topics(); !slices.Equal(got, []string{"mine"}) {
 		t.Errorf("topics are %v", got)
 	}
 	r.Merge(versionChunk(id(1), 10, r.own.version+1)) // a clone with a higher version under the same generation
@@ -261,10 +261,10 @@ func content(r *Registry) map[string]string {
 
 func lookupAnswers(r *Registry) map[string]string {
 	all := map[string]string{}
-	for _, topic := range r.View().Topics() {
-		all[topic] = string(r.View().Topic(topic).LookupJSON())
+	for _, topic := range r.Lookups.View().Topics() {
+		all[topic] = string(r.Lookups.View().Topic(topic).LookupJSON())
 	}
-	all["/nodes"] = string(r.View().NodesJSON())
+	all["/nodes"] = string(r.Lookups.View().NodesJSON())
 	return all
 }
 
@@ -340,7 +340,7 @@ func TestExpiryIsSentAsRemainingTime(t *testing.T) {
 	a, b, c := newTest(1), newTest(2), newTest(3)
 	a.SetTopic("t", with())
 	begin := time.Now()
-	a.TombstoneProducer("t", "10.0.0.1:4151")
+	a.Lookups.TombstoneProducer("t", "10.0.0.1:4151")
 	b.clock.started = b.clock.started.Add(-time.Hour) // clocks that have nothing in common
 	pull(t, b, a)
 	b.clock.started = b.clock.started.Add(-30 * time.Second) // it holds the tombstone that long

@@ -209,7 +209,7 @@ func (l *hollowLink) answer(request wireFields) {
 	case "\x00departures", "register":
 		reply(answerLast)
 	case "channels":
-		reply(answerLast, []byte(strings.Join(shared.Channels(string(request)), "\n"))...)
+		reply(answerLast, []byte(strings.Join(shared.Lookups.Channels(string(request)), "\n"))...)
 	case "clock": // the asker's own time
 		reply(answerLast, request...)
 	case "tell":

@@ -286,7 +286,7 @@ func (s *simulated) silence(victim *simulatedNode) time.Duration {
 
 func (s *simulated) everybodyKnows(topic string) bool {
 	for _, n := range s.nodes {
-		if n.View().Topic(topic) == nil {
+		if n.Lookups.View().Topic(topic) == nil {
 			return false
 		}
 	}

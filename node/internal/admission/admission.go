@@ -59,7 +59,7 @@ func (in *Intake) Refused(topic string, reason api.Reason, err error) {
 	text := protocolTexts[reason]
 	if reason == "" {
 		reason, text = in.reasonOf(topic, err), err.Error()
-	} else if in.o.Broker.FindTopic(topic) == nil && !in.o.Registry.Known(topic, "") { // a stranger may have made the name up
+	} else if in.o.Broker.FindTopic(topic) == nil && !in.o.Registry.Lookups.Known(topic, "") { // a stranger may have made the name up
 		topic = ""
 	}
 	in.tally.add(subject{topic, reason}, text)

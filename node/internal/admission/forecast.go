@@ -50,7 +50,7 @@ func (in *Intake) topics() (all []string) {
 	if len(in.o.Policies()) == 0 { // without policies, a publish simply creates a missing topic
 		return all
 	}
-	view := in.o.Registry.View()
+	view := in.o.Registry.Lookups.View()
 	for _, topic := range view.Topics() {
 		if t := view.Topic(topic); t != nil && in.o.Broker.FindTopic(topic) == nil && len(t.Producers()) == 0 {
 			all = append(all, topic)

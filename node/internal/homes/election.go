@@ -323,7 +323,7 @@ func (h *Homes) announceElected(ctx context.Context, topic string, r record, vot
 
 // Down returns the topics of a pattern whose homes have too few nodes that are up.
 func (h *Homes) Down(pattern string) []string {
-	members, topics := h.o.Peers.Members(), h.homedAmong(h.o.Registry.View(), []string{pattern})
+	members, topics := h.o.Peers.Members(), h.homedAmong(h.o.Registry.Lookups.View(), []string{pattern})
 	if strings.Contains(pattern, "*") {
 		topics = h.homedTopics()
 	}

@@ -353,7 +353,7 @@ func (h *Homes) homedTopics() []string {
 	if !h.o.Homed() {
 		return nil
 	}
-	all := slices.Clone(h.o.Registry.View().Topics())
+	all := slices.Clone(h.o.Registry.Lookups.View().Topics())
 	for _, t := range h.o.Broker.Topics() {
 		all = append(all, t.Name())
 	}

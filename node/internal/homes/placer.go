@@ -92,7 +92,7 @@ func (h *Homes) owners(members peers.Members) map[string]string {
 		return known
 	}
 	byTopic, byLocation := map[string]string{}, map[location]string{}
-	for _, topic := range h.o.Registry.View().Topics() {
+	for _, topic := range h.o.Registry.Lookups.View().Topics() {
 		at := h.recordOf(topic).at
 		if at.isZero() {
 			continue

@@ -50,7 +50,7 @@ func (h *Homes) Run(ctx context.Context, policies *dirty.Topics) {
 	// due is the time of the next review of all topics, or zero if there are none.
 	var due time.Time
 	for reviewAll := true; ; {
-		changes := h.o.Registry.Since(revision)
+		changes := h.o.Registry.Lookups.Since(revision)
 		revision = changes.View.Revision()
 		topics, askedForAll := h.workQueue.take()
 		topics = append(topics, policies.Take()...)

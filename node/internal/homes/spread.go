@@ -84,7 +84,7 @@ func (h *Homes) Spread(ctx context.Context, policies <-chan struct{}) {
 			continue
 		}
 		// Each step counts all topics, so pause longer the more there are.
-		slower := time.Duration(1 + len(h.o.Registry.View().Topics())/censusTopics)
+		slower := time.Duration(1 + len(h.o.Registry.Lookups.View().Topics())/censusTopics)
 		sleep.For(ctx, slower*sp.step(ctx))
 	}
 }
@@ -213,7 +213,7 @@ const ownerless = math.MaxInt
 // no home by this node's policy, or nodes with different config files would pass a home back and forth.
 func (h *Homes) count(members peers.Members) census {
 	topicsAt := map[location][]string{}
-	for _, topic := range h.o.Registry.View().Topics() {
+	for _, topic := range h.o.Registry.Lookups.View().Topics() {
 		if at := h.recordOf(topic).at; !at.isZero() {
 			topicsAt[at] = append(topicsAt[at], topic)
 		}

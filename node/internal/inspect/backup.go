@@ -48,7 +48,7 @@ func (in *Inspector) HoldForBackup(name string) backup.State {
 func (in *Inspector) nonEphemeralTopics() (all []backup.Topic) {
 	for _, name := range slices.DeleteFunc(in.knownTopics(), names.Ephemeral) {
 		one, paused := backup.Topic{Name: name}, map[string]bool{}
-		for _, i := range in.o.Registry.IntentsOf(name) {
+		for _, i := range in.o.Registry.Intents.IntentsOf(name) {
 			if i.Kind == registry.Pause {
 				paused[i.Channel] = i.Paused
 			}

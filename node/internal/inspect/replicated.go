@@ -173,7 +173,7 @@ type absentNode struct {
 // that document it tries the present ones.
 func (in *Inspector) lastKnown(m peers.Absence) absentNode {
 	all := slices.DeleteFunc(slices.Clone(in.o.Policies()), func(r policy.Rule) bool { return r.Source == policy.Mesh && !m.Remembered })
-	for pattern, text := range in.o.Registry.PoliciesOf(m.ID) {
+	for pattern, text := range in.o.Registry.Policies.Of(m.ID) {
 		if settings, err := policy.Decode(text); err == nil {
 			all = append(all, policy.Rule{Pattern: pattern, Policy: settings, Source: policy.Mesh})
 		}

@@ -9,7 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
-// committedCall takes a proposal, and is answered with Registry.Committed. It follows a commit that has
+// committedCall takes a proposal, and is answered with Intents.Committed. It follows a commit that has
 // timed out, and must end within the 5 s in which a change is answered.
 var committedCall = peers.Call[string, string]{
 	Name: "committed", Question: peers.Text, Answer: peers.Text,
@@ -17,7 +17,7 @@ var committedCall = peers.Call[string, string]{
 }
 
 func (in *Intents) answerCommitted(_ context.Context, proposal string) (string, error) {
-	return string(in.registry.Committed([]byte(proposal))), nil
+	return string(in.registry.Intents.Committed([]byte(proposal))), nil
 }
 
 // commit commits a create, delete or pause through Raft, gossips its echo, and applies it on this node.
@@ -25,11 +25,11 @@ func (in *Intents) commit(ctx context.Context, i registry.Intent) error {
 	cmd := in.Local.proposal(i)
 	_, err := in.o.Catalog.Apply(ctx, cmd)
 	isCreated := err == nil && i.Kind == registry.Create && in.isInForce(i) // a repeat leaves no trace in a catalog
-	isKnown := isCreated || in.registry.Committed(cmd) != nil || in.learnOfCommit(cmd)
+	isKnown := isCreated || in.registry.Intents.Committed(cmd) != nil || in.learnOfCommit(cmd)
 	if err != nil && !isKnown {
 		return err
 	}
-	in.registry.Echo(i)
+	in.registry.Intents.Echo(i)
 	in.Local.applyIntentsOf(i.Topic)
 	return nil
 }
@@ -39,14 +39,14 @@ func (in *Intents) commit(ctx context.Context, i registry.Intent) error {
 func (in *Intents) learnOfCommit(proposal []byte) bool {
 	answers, _ := committedCall.AskAll(context.Background(), in.peers, in.peers.Near(), string(proposal))
 	return slices.ContainsFunc(answers, func(a peers.Answer[string]) bool {
-		return in.registry.EchoCommitted([]byte(a.Value))
+		return in.registry.Intents.EchoCommitted([]byte(a.Value))
 	})
 }
 
 // notifyOfDelete announces a delete. A node answers only when its catalog is up to date, so the echo is
 // of no further use if all members do.
 func (in *Intents) notifyOfDelete(audience peers.Members, i registry.Intent) {
-	withdrawEcho := in.registry.EchoOfDelete(i.Topic, i.Channel)
+	withdrawEcho := in.registry.Intents.EchoOfDelete(i.Topic, i.Channel)
 	unreached := in.neighbours.notify(audience, changedQueue{topic: i.Topic})
 	if others := len(in.peers.Members()) - 1; unreached == nil && len(audience) == others {
 		withdrawEcho()
@@ -56,10 +56,10 @@ func (in *Intents) notifyOfDelete(audience peers.Members, i registry.Intent) {
 // echoAgain passes a committed delete on to the nodes that have yet to apply it. Its first request may
 // have ended before the commit, or its echo may have expired.
 func (in *Intents) echoAgain(earlier registry.Intent) {
-	if !in.inCatalog(earlier.Topic, earlier.Channel) || !in.registry.IsDeletePending(earlier) {
+	if !in.inCatalog(earlier.Topic, earlier.Channel) || !in.registry.Intents.IsDeletePending(earlier) {
 		return
 	}
-	if in.registry.Echo(earlier) {
+	if in.registry.Intents.Echo(earlier) {
 		in.notifyOfDelete(in.peers.Others(), earlier)
 	}
 }

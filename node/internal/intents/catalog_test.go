@@ -119,7 +119,7 @@ func TestRepeatedChangeIsJudgedByItsOwnCommit(t *testing.T) {
 		n.Before(testmesh.Silent)
 		m.Check(other.Pause(t.Context(), "t", "", false))
 		m.Check(n.Pause(t.Context(), "t", "", true))
-		if got, want := n.Registry.IntentsOf("t")[0], other.Registry.IntentsOf("t")[0]; got.Stamp != want.Stamp {
+		if got, want := n.Registry.Intents.IntentsOf("t")[0], other.Registry.Intents.IntentsOf("t")[0]; got.Stamp != want.Stamp {
 			t.Errorf("the node has %v, which the resume would undo; want %v", got, want)
 		}
 	})
@@ -143,7 +143,7 @@ func TestPauseNeedsTheNodesDiskOnlyWithoutACatalog(t *testing.T) {
 
 // isEchoed reports whether a node without a catalog would learn of deleteOfC.
 func isEchoed(m *testmesh.Mesh) bool {
-	return slices.ContainsFunc(addNode(m).Registry.IntentsFor("t", "c"), func(i registry.Intent) bool { return i.Kind == registry.Delete })
+	return slices.ContainsFunc(addNode(m).Registry.Intents.IntentsFor("t", "c"), func(i registry.Intent) bool { return i.Kind == registry.Delete })
 }
 
 func TestEchoOfADeleteEndsOnlyIfAllCatalogsHaveIt(t *testing.T) {
@@ -188,7 +188,7 @@ func TestRepeatedDeleteReachesANodeThatHasMissedIt(t *testing.T) {
 		inGroup(t, name, func(t *testing.T, m *testmesh.Mesh, n, other testNode) {
 			ctx, ofTopic := t.Context(), registry.Intent{Kind: registry.Delete, Topic: "t"}
 			other.Catalog.Stuck = !c.applied
-			_, err := n.Catalog.Apply(ctx, n.Registry.Proposal(ofTopic)) // as by a request that has ended before the commit
+			_, err := n.Catalog.Apply(ctx, n.Registry.Intents.Proposal(ofTopic)) // as by a request that has ended before the commit
 			m.Check(err)
 			n.Local.ApplyChanged()
 			other.Local.ApplyChanged()
@@ -199,7 +199,7 @@ func TestRepeatedDeleteReachesANodeThatHasMissedIt(t *testing.T) {
 			if err := n.Delete(ctx, ofTopic); !errors.Is(err, queue.ErrTopicNotFound) {
 				t.Errorf("got %v", err)
 			}
-			echoes, remains := len(addNode(m).Registry.IntentsOf("t")) > 0, other.Local.has("t", "")
+			echoes, remains := len(addNode(m).Registry.Intents.IntentsOf("t")) > 0, other.Local.has("t", "")
 			if echoes != c.echoes || remains == (c.echoes || c.applied) {
 				t.Errorf("there is an echo: %t, and the other node has the topic: %t", echoes, remains)
 			}
@@ -220,7 +220,7 @@ func TestEarlierDeleteConfirmsNoOtherWhileTheCatalogLags(t *testing.T) {
 func TestPulledDocumentHasATopicThatWasJustCreated(t *testing.T) {
 	inGroup(t, "before it is listed", func(t *testing.T, _ *testmesh.Mesh, n, other testNode) {
 		other.Topic("new")
-		if n.PullDocument(other.ID, "new"); !n.Registry.Known("new", "") {
+		if n.PullDocument(other.ID, "new"); !n.Registry.Lookups.Known("new", "") {
 			t.Error("the topic is unknown")
 		}
 	})

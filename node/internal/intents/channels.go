@@ -82,8 +82,8 @@ func (k *ChannelKeeper) Run(ctx context.Context, policyChanges *dirty.Topics) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-k.registry.Growth():
-			due = k.registry.Grown()
+		case <-k.registry.Intents.Growth():
+			due = k.registry.Intents.Grown()
 		case <-local.C():
 			due = withNonEphemeralChanges(local.Take())
 		case <-policyChanges.C():
@@ -142,7 +142,7 @@ func awaitsFirstChannel(t *queue.Topic) bool {
 // applyCreate creates a topic's missing channels after an explicit create of one of them. Such a create also undoes an
 // earlier delete of that channel on this node alone.
 func (k *ChannelKeeper) applyCreate(topic, channel string) {
-	k.registry.SetDeclined(topic, channel, false)
+	k.registry.Intents.SetDeclined(topic, channel, false)
 	k.match(topic)
 }
 
@@ -152,7 +152,7 @@ func (k *ChannelKeeper) match(topic string) (matched bool) {
 	switch {
 	case t == nil:
 		k.createdOffline.Delete(topic)
-		k.registry.SettleCachedChannels(topic)
+		k.registry.Intents.SettleCachedChannels(topic)
 		return true
 	case t.Joining() && !k.joined.Load(): // it must first get the policies and deletes that it missed
 		k.retryLater(&k.failed, topic)
@@ -204,7 +204,7 @@ func (k *ChannelKeeper) waiveDeleted(t *queue.Topic) {
 }
 
 func (k *ChannelKeeper) isDeleted(topic, channel string) bool {
-	_, deleted := k.registry.Deleted(topic, channel)
+	_, deleted := k.registry.Intents.Deleted(topic, channel)
 	return deleted
 }
 
@@ -236,7 +236,7 @@ func (k *ChannelKeeper) missing(t *queue.Topic) (wanted, deleted []string) {
 		}
 	}
 	slices.Sort(have)
-	others := k.registry.ChannelsBeyond(t.Name(), have)
+	others := k.registry.Intents.ChannelsBeyond(t.Name(), have)
 	if len(others) == 0 {
 		return wanted, nil
 	}
@@ -282,8 +282,8 @@ func (k *ChannelKeeper) Need(t *queue.Topic, channel string) error {
 
 // wouldRevive reports whether a channel was deleted, alone or just now with its topic, and has not been created again.
 func (k *ChannelKeeper) wouldRevive(topic, channel string) bool {
-	wasDeleted := k.isDeleted(topic, channel) || k.registry.RecentlyDeleted(topic)
-	return wasDeleted && !k.registry.Known(topic, channel)
+	wasDeleted := k.isDeleted(topic, channel) || k.registry.Intents.RecentlyDeleted(topic)
+	return wasDeleted && !k.registry.Lookups.Known(topic, channel)
 }
 
 // copyQueues returns a topic that other nodes have, after creating it and some of its channels where
@@ -345,7 +345,7 @@ func (k *ChannelKeeper) beginCopy(topic string) (end func()) {
 	lock := k.copyLock(topic)
 	lock.Lock()
 	k.local.Refresh(topic) // a queue that a client has just created is no copy, and its log has a new time already
-	endInherit := k.registry.Inherit(topic)
+	endInherit := k.registry.Intents.Inherit(topic)
 	return func() {
 		k.local.Register(topic)
 		endInherit()
@@ -360,15 +360,15 @@ func (k *ChannelKeeper) copyLock(topic string) *sleep.Mutex {
 // OfNewTopic returns all channels that the mesh knows for a topic. The registry may lag, so it also asks the linked nodes, unless the topic
 // was just deleted and they may still have it.
 func (k *ChannelKeeper) OfNewTopic(topic string) []string {
-	if k.registry.RecentlyDeleted(topic) {
-		return k.registry.Channels(topic)
+	if k.registry.Intents.RecentlyDeleted(topic) {
+		return k.registry.Lookups.Channels(topic)
 	}
 	theirs, answered := k.neighbours.channels(topic)
 	// A node that expects or knows others may have missed their channels, so it asks again later.
 	if len(answered) == 0 && (k.joined.Load() || len(k.neighbours.peers.Members()) > 1) {
 		k.retryLater(&k.createdOffline, topic)
 	}
-	return append(k.withoutDeleted(topic, theirs, answered), k.registry.Channels(topic)...)
+	return append(k.withoutDeleted(topic, theirs, answered), k.registry.Lookups.Channels(topic)...)
 }
 
 // withoutDeleted removes the deleted channels from those that some nodes have named. Such a node

@@ -54,9 +54,9 @@
 // These keep a late delete from removing messages that were published after it:
 //
 //	A delete is on disk before a new queue of that name opens.      registry: PersistDeletes
-//	Each node saves the deletes that another may have missed.       registry/kept.go
+//	Each node saves the deletes that another may have missed.       registry/intents_kept.go
 //	That includes a drained permanent node, for 72 hours.           registry: isPermanentNodeAway
-//	A committed delete is gossiped too, for catalogs that lag.      registry/echo.go
+//	A committed delete is gossiped too, for catalogs that lag.      registry/intents_echo.go
 //	A starting node takes no message before it has looked for them. server: firstSync
 //	That includes its own, if it had not saved them.                Intents.Advertise
 //	New messages wait for a delete that their node is told of.      DoomedQueues

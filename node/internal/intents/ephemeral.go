@@ -14,7 +14,7 @@ import (
 // until the name is used again, that pause has no effect.
 func (in *Intents) EndOldPause(topic, channel string) {
 	isEphemeral := names.Ephemeral(topic) || names.Ephemeral(channel)
-	if !isEphemeral || !in.registry.Paused(topic, channel) || in.Local.has(topic, channel) {
+	if !isEphemeral || !in.registry.Intents.Paused(topic, channel) || in.Local.has(topic, channel) {
 		return
 	}
 	ctx, resume := context.Background(), registry.Intent{Kind: registry.Pause, Topic: topic, Channel: channel}
@@ -22,6 +22,6 @@ func (in *Intents) EndOldPause(topic, channel string) {
 	if in.registry.OnOtherLiveNode(topic, channel) || in.Local.has(topic, channel) {
 		return
 	}
-	in.registry.Intend(resume)
+	in.registry.Intents.Intend(resume)
 	in.neighbours.notify(in.peers.Others(), changedQueue{topic: topic})
 }

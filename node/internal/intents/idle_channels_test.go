@@ -38,8 +38,8 @@ func TestJournalWithoutAQuorumKeepsOnlyReplicatedQueuesFromAnIdleDelete(t *testi
 		n := addNode(m, func(o *queue.Options) {
 			o.UncountedJournals = func() api.UncountedStores { return api.UncountedStores{{Cause: api.StoreNoQuorum, Journal: "j"}} }
 		})
-		n.Registry.SetPolicy("*", `{"idle-delete":"1h"}`)
-		n.Registry.SetPolicy("replicated", `{"replicas":"3"}`)
+		n.Registry.Policies.Set("*", `{"idle-delete":"1h"}`)
+		n.Registry.Policies.Set("replicated", `{"replicas":"3"}`)
 		n.policies.Apply()
 		for topic, stays := range map[string]bool{"replicated": true, "plain": false} {
 			n.Topic(topic)

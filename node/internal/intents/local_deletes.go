@@ -171,7 +171,7 @@ func (in *Intents) removeRemains(ctx context.Context, i registry.Intent) error {
 		return in.Delete(ctx, i)
 	case in.isOnAbsentNode(i):
 		return nil // that node has stopped empty, but its consumers may be waiting for it
-	case in.registry.Paused(i.Topic, i.Channel):
+	case in.registry.Intents.Paused(i.Topic, i.Channel):
 		return in.change(ctx, registry.Intent{Kind: registry.Pause, Topic: i.Topic, Channel: i.Channel})
 	}
 	return nil

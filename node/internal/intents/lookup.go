@@ -55,7 +55,7 @@ func (l Lookup) Tombstone(topic, address string) error {
 	in := l.intents
 	in.AwaitMembers(context.Background())
 	in.neighbours.catchUp(in.peers.Others(), topic) // a tombstone is for one registration, which may be on its way
-	in.registry.TombstoneProducer(topic, address)
+	in.registry.Lookups.TombstoneProducer(topic, address)
 	silent := in.neighbours.notify(in.peers.Others(), changedQueue{}) // empty: they need only update their registries
 	for _, m := range silent {
 		if address == m.HTTPAddress() || address == fmt.Sprintf("%s:%d", m.BroadcastAddress, m.HTTPPort) { // IPv6 comes in both forms
@@ -67,5 +67,5 @@ func (l Lookup) Tombstone(topic, address string) error {
 
 // UntombstoneProducer removes a producer's tombstone for a topic.
 func (l Lookup) UntombstoneProducer(topic, node string) {
-	l.intents.registry.UntombstoneProducer(topic, node)
+	l.intents.registry.Lookups.UntombstoneProducer(topic, node)
 }

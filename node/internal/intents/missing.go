@@ -137,19 +137,19 @@ func (m *MissingQueues) copyForReplicas() (done bool) {
 // that was deleted on this node alone to the ChannelKeeper, which knows when that must come back.
 func (m *MissingQueues) Copy(topic, channel string) bool {
 	_, err := m.channels.copyQueues(topic, []string{channel}, func(string) bool {
-		return m.isWanted(topic, channel) && !m.registry.RecentlyDeleted(topic)
+		return m.isWanted(topic, channel) && !m.registry.Intents.RecentlyDeleted(topic)
 	})
 	return err == nil && m.local.has(topic, channel)
 }
 
 // isWanted reports whether the registry lists a queue, and it was not deleted on this node alone.
 func (m *MissingQueues) isWanted(topic, channel string) bool {
-	return m.registry.Known(topic, channel) && !m.isDeclined(topic, channel)
+	return m.registry.Lookups.Known(topic, channel) && !m.isDeclined(topic, channel)
 }
 
 // isDeclined reports whether a channel was deleted on this node alone.
 func (m *MissingQueues) isDeclined(topic, channel string) bool {
-	return slices.ContainsFunc(m.registry.ChannelsBeyond(topic, nil), func(c registry.MeshChannel) bool {
+	return slices.ContainsFunc(m.registry.Intents.ChannelsBeyond(topic, nil), func(c registry.MeshChannel) bool {
 		return c.Name == channel && c.Declined
 	})
 }
@@ -157,7 +157,7 @@ func (m *MissingQueues) isDeclined(topic, channel string) bool {
 // followRegistry brings m.elsewhere up to date with the current view, which it returns with the
 // topics that have changed.
 func (m *MissingQueues) followRegistry() (*registry.View, []string) {
-	changes := m.registry.Since(m.revision)
+	changes := m.registry.Lookups.Since(m.revision)
 	view, topics := changes.View, changes.Topics
 	if changes.All {
 		clear(m.elsewhere)

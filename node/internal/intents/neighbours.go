@@ -69,7 +69,7 @@ func decodeNotification(b []byte) (notification, error) {
 func (in *Intents) answerNeighbours() {
 	channelsCall.Handle(in.peers, func(_ context.Context, topic string) (string, error) {
 		mustNotSpread := func(channel string) bool {
-			return in.registry.IsProvisional(topic, channel) && !in.registry.Known(topic, channel)
+			return in.registry.Intents.IsProvisional(topic, channel) && !in.registry.Lookups.Known(topic, channel)
 		}
 		return strings.Join(slices.DeleteFunc(in.o.KnownChannels(topic), mustNotSpread), "\n"), nil
 	})

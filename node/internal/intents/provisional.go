@@ -7,12 +7,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
-// A node that starts before the creator of a channel makes that channel from its cache (registry/cache.go). No other
+// A node that starts before the creator of a channel makes that channel from its cache (registry/intents_cache.go). No other
 // node learns of such a provisional channel, so this node alone removes it if it turns out to have been deleted.
 
 // UseCached returns the provisional channels that a topic needs beside its first other one.
 func (k *ChannelKeeper) UseCached(topic string) []string {
-	channels := k.registry.UseCachedChannels(topic)
+	channels := k.registry.Intents.UseCachedChannels(topic)
 	if len(channels) > 0 {
 		k.log.Info("adding channels from before the restart, until the nodes that created them are back",
 			"topic", topic, "count", len(channels))
@@ -23,7 +23,7 @@ func (k *ChannelKeeper) UseCached(topic string) []string {
 // settleProvisional registers or deletes the provisional channels of a topic whose fate is known by now. If they were
 // its only ones, the topic keeps its messages until end is called, so that the caller can add the channels that it lacks.
 func (k *ChannelKeeper) settleProvisional(t *queue.Topic) (end func()) {
-	if !k.registry.HasUnconfirmedChannels(t.Name()) {
+	if !k.registry.Intents.HasUnconfirmedChannels(t.Name()) {
 		return func() {}
 	}
 	if t.Growing() { // some may not exist yet, and could not be deleted
@@ -49,7 +49,7 @@ func isOrdinary(c *queue.Channel) bool { return !c.IsProvisional() }
 func (a *Applier) settleProvisional(t *queue.Topic) {
 	a.Applying.Lock()
 	defer a.Applying.Unlock()
-	for _, channel := range a.registry.SettleCachedChannels(t.Name()) {
+	for _, channel := range a.registry.Intents.SettleCachedChannels(t.Name()) {
 		t.Waive(channel)
 		switch err := t.DeleteChannel(channel); {
 		case err == nil:

@@ -22,13 +22,13 @@ func (in *Intents) Share(topic, channel string, isFirst bool) {
 		return
 	}
 	var audience peers.Members
-	if isFirst && !in.registry.IsSharedElsewhere(topic, channel) && in.registry.IsYoungerThan(topic, channel, gossipTime) {
+	if isFirst && !in.registry.Intents.IsSharedElsewhere(topic, channel) && in.registry.Intents.IsYoungerThan(topic, channel, gossipTime) {
 		audience = in.peers.Others()
 	} else {
 		audience = in.peers.Holders(topic)
 	}
 	audience = audience.Where(func(m peers.Member) bool {
-		return m.Alive && !m.Self && m.Relays && in.registry.WouldCopy(m.ID, topic, channel)
+		return m.Alive && !m.Self && m.Relays && in.registry.Intents.WouldCopy(m.ID, topic, channel)
 	})
 	if len(audience) > 0 {
 		in.Local.RegisterChanged(topic, dirty.Channels{channel: {}})

@@ -13,7 +13,7 @@ import (
 // It then fetches the creates, deletes and pauses that this node announced in its last run and did not save. Gossip
 // would bring them only after the first publishes, which would miss a channel or go into a deleted one.
 func (in *Intents) Advertise() {
-	successors, linked := in.registry.Successors(), in.peers.NearIDs()
+	successors, linked := in.registry.Intents.Successors(), in.peers.NearIDs()
 	in.registry.Advertise()
 	audience := in.peers.Others().Where(func(m peers.Member) bool {
 		return slices.Contains(linked, m.ID) || slices.Contains(successors, m.ID)

@@ -32,9 +32,9 @@ func TestStartGetsBackTheChangesThatItHadNotSaved(t *testing.T) {
 			for _, other := range others {
 				other.Unlinked = !linked
 			}
-			want := others[0].Registry.IntentsOf("t")
+			want := others[0].Registry.Intents.IntentsOf("t")
 			n.Advertise()
-			if got := n.Registry.IntentsOf("t"); len(got) < len(changes) || !slices.Equal(got, want) {
+			if got := n.Registry.Intents.IntentsOf("t"); len(got) < len(changes) || !slices.Equal(got, want) {
 				t.Errorf("the node knows %+v, want %+v", got, want)
 			}
 		})
@@ -44,13 +44,13 @@ func TestStartGetsBackTheChangesThatItHadNotSaved(t *testing.T) {
 func TestStartTellsAllLinkedNodesAndWaitsOnceForAHungOne(t *testing.T) {
 	testmesh.Run(t, "a successor hangs", func(t *testing.T, m *testmesh.Mesh) {
 		n, others := restartAfterChanges(t, m)
-		first := n.Registry.Successors()[0]
+		first := n.Registry.Intents.Successors()[0]
 		hung := slices.IndexFunc(others, func(other testNode) bool { return other.ID == first })
 		others[hung].Before(testmesh.Silent)
 		began := time.Now()
 		n.Advertise()
-		if took := time.Since(began); took != peers.ChangeOptions.Timeout || !n.Registry.Paused("t", "") {
-			t.Errorf("after %v, the node knows %+v", took, n.Registry.IntentsOf("t"))
+		if took := time.Since(began); took != peers.ChangeOptions.Timeout || !n.Registry.Intents.Paused("t", "") {
+			t.Errorf("after %v, the node knows %+v", took, n.Registry.Intents.IntentsOf("t"))
 		}
 		for _, other := range slices.Delete(others, hung, hung+1) {
 			if !slices.ContainsFunc(other.Peers.Others(), func(m peers.Member) bool { return m.ID == n.ID && m.Generation == 2 }) {

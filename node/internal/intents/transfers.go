@@ -17,7 +17,7 @@ var errDeletePending = errors.New("it has yet to apply a delete")
 
 // MayLackDelete reports whether ShareDeletes has work to do. It does not block.
 func (in *Intents) MayLackDelete(node, topic string, channels []string) bool {
-	stale, absent := in.registry.BehindDeletes(node, topic, channels)
+	stale, absent := in.registry.Intents.BehindDeletes(node, topic, channels)
 	return stale || absent
 }
 
@@ -31,7 +31,7 @@ func (in *Intents) ShareDeletes(ctx context.Context, node, topic string, channel
 	}
 	invariants.Sometimes("a delete is sent ahead of messages")
 	isStale := func() bool {
-		stale, _ := in.registry.BehindDeletes(node, topic, channels)
+		stale, _ := in.registry.Intents.BehindDeletes(node, topic, channels)
 		return stale
 	}
 	in.Local.Refresh(topic)
@@ -65,7 +65,7 @@ func (k *ChannelKeeper) OpenForMove(topic string, channels ...string) (*queue.To
 	}
 	return k.copyQueues(topic, channels, func(channel string) bool {
 		if channel == "" {
-			return !k.registry.StillDeleted(topic)
+			return !k.registry.Intents.StillDeleted(topic)
 		}
 		return !k.wouldRevive(topic, channel)
 	})

@@ -70,7 +70,7 @@ func (d Definitions) catchUp(ctx context.Context) (rules policy.Rules, gaps []st
 
 // topics returns the sorted channels of each topic, without ephemeral names and the topic that every mesh makes by itself.
 func (d Definitions) topics() map[string][]string {
-	all, view := map[string][]string{}, d.o.Registry.View()
+	all, view := map[string][]string{}, d.o.Registry.Lookups.View()
 	for _, name := range view.Topics() {
 		all[name] = append([]string{}, view.Topic(name).Channels()...)
 	}
@@ -203,14 +203,14 @@ func channelsBeyond(topic string, channels, others []string) (all []api.QueueNam
 // checkLimits returns a problem for the first new queue that would exceed a limit on topics or channels. Queues that
 // are to be deleted still count, because deletes come last.
 func (d Definitions) checkLimits(create []api.QueueName, rules *policy.Index) []api.Problem {
-	topics, added := slices.Clone(d.o.Registry.View().Topics()), map[string]int{}
+	topics, added := slices.Clone(d.o.Registry.Lookups.View().Topics()), map[string]int{}
 	for _, q := range create {
 		var err error
 		if q.Channel == "" {
 			err = cmp.Or(d.o.checkTopicCount(len(topics)), checkPatternLimit(rules.RulesOf(q.Topic), q.Topic, topics))
 			topics = append(topics, q.Topic)
 		} else {
-			_, channels := d.o.Registry.Count(q.Topic)
+			_, channels := d.o.Registry.Lookups.Count(q.Topic)
 			err = d.o.checkChannelCount(channels + added[q.Topic])
 			added[q.Topic]++
 		}

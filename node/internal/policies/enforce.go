@@ -59,7 +59,7 @@ func (p *Store) SetFile(rules []policy.Rule) {
 // enforce puts the policies that have changed in the registry into force. With newFile it also
 // applies p.file, and treats all topics as affected. The caller holds p.mu.
 func (p *Store) enforce(newFile bool) {
-	texts, counters := p.o.Registry.ChangedPolicies()
+	texts, counters := p.o.Registry.Policies.Changed()
 	if len(texts) == 0 && !newFile {
 		return
 	}
@@ -168,7 +168,7 @@ func (p *Store) concerned(before, after *policy.Index, patterns []string) (topic
 
 // knownTopics returns the names of the topics of all nodes, some of them twice.
 func (p *Store) knownTopics() []string {
-	all := slices.Clone(p.o.Registry.View().Topics())
+	all := slices.Clone(p.o.Registry.Lookups.View().Topics())
 	for _, t := range p.o.Broker.Topics() { // the registry follows them a moment later
 		all = append(all, t.Name())
 	}

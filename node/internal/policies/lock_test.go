@@ -122,7 +122,7 @@ func TestSlowChangeUndoesNoOther(t *testing.T) {
 			other, slow := addNode(m, permanent), addNode(m, permanent)
 			other.Before(testmesh.Slow(LossCall.Name, lockPatience))
 			if isOvertaken { // as if the keepers had freed the lock
-				time.AfterFunc(time.Second, func() { other.Registry.SetPolicy("t", adding("max-attempts").Set.Encode()) })
+				time.AfterFunc(time.Second, func() { other.Registry.Policies.Set("t", adding("max-attempts").Set.Encode()) })
 			}
 			if _, err := slow.Change(t.Context(), adding("max-depth")); errors.Is(err, peers.ErrNoQuorum) != isOvertaken {
 				t.Errorf("got %v", err)

@@ -142,7 +142,7 @@ func (pc *Changer) scheduleNotes(c policy.Change, after policy.Rules) (notes []s
 	if slices.ContainsFunc(after, inFile) {
 		notes = append(notes, fmt.Sprintf("this hides the schedule in the config file and its later edits, until `nsqmesh policy unset %s schedule`", c.Pattern))
 	}
-	if after.For(c.Pattern).NoAutoCreate && !pc.o.Registry.Known(c.Pattern, "") {
+	if after.For(c.Pattern).NoAutoCreate && !pc.o.Registry.Lookups.Known(c.Pattern, "") {
 		notes = append(notes, fmt.Sprintf("auto-create is false, so ticks come only once the topic %s is created", c.Pattern))
 	}
 	return notes

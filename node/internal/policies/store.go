@@ -127,18 +127,18 @@ func (p *Store) Homed() bool { return p.now.Load().homed > 0 }
 
 // store commits the encoded policy of a pattern by Raft, or gossips it if there is no catalog group.
 // An empty text removes the policy. The caller must then apply the change, and persist the registry.
-// describe is that of Registry.EditPolicy.
+// describe is that of registry.Policies.Edit.
 func (p *Store) store(ctx context.Context, pattern, text string, describe func(now uint64) string) error {
 	tooLong := fmt.Errorf("%w: %s is too long", policy.ErrInvalid, pattern)
 	if c := p.o.Catalog; c != nil && c.Active() {
-		cmd := p.o.Registry.PolicyProposal(pattern, text)
+		cmd := p.o.Registry.Intents.PolicyProposal(pattern, text)
 		if cmd == nil {
 			return tooLong
 		}
 		if _, err := c.Apply(ctx, cmd); err != nil {
 			return err
 		}
-	} else if !p.o.Registry.EditPolicy(pattern, text, describe) {
+	} else if !p.o.Registry.Policies.Edit(pattern, text, describe) {
 		return tooLong
 	}
 	return nil
@@ -172,7 +172,7 @@ func (p *Store) CheckOpen(topic string) error {
 func (p *Store) CheckTopicLimit(topic string) error {
 	rules := p.RulesOf(topic)
 	_, limit := rules.TopicLimit(topic)
-	if limit == 0 || p.o.Registry.Known(topic, "") || p.For(topic).Restoring {
+	if limit == 0 || p.o.Registry.Lookups.Known(topic, "") || p.For(topic).Restoring {
 		return nil
 	}
 	return checkPatternLimit(rules, topic, p.knownTopics())
@@ -233,11 +233,11 @@ func (p *Store) CheckNewName(topic, channel string) error {
 		return err
 	}
 	o, r := p.o, p.o.Registry
-	topics, channels := r.Count(topic)
-	if err := o.checkTopicCount(topics); err != nil && !r.Known(topic, "") {
+	topics, channels := r.Lookups.Count(topic)
+	if err := o.checkTopicCount(topics); err != nil && !r.Lookups.Known(topic, "") {
 		return err
 	}
-	if err := o.checkChannelCount(channels); err != nil && !r.Known(topic, channel) {
+	if err := o.checkChannelCount(channels); err != nil && !r.Lookups.Known(topic, channel) {
 		return err
 	}
 	return p.CheckTopicLimit(topic)

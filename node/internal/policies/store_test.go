@@ -17,7 +17,7 @@ func newTestStore(t *testing.T, topics ...string) *Store {
 	log := slog.New(slog.DiscardHandler)
 	r := registry.New(registry.Options{ID: strings.Repeat("1", 32)}, nil)
 	for _, topic := range topics {
-		r.Intend(registry.Intent{Kind: registry.Create, Topic: topic})
+		r.Intents.Intend(registry.Intent{Kind: registry.Create, Topic: topic})
 	}
 	p := NewStore(Options{Broker: queue.New(queue.Options{DataPath: t.TempDir(), Log: log}), Registry: r, Log: log}, nil)
 	p.Apply()
@@ -25,7 +25,7 @@ func newTestStore(t *testing.T, topics ...string) *Store {
 }
 
 func (p *Store) set(pattern, text string) {
-	p.o.Registry.SetPolicy(pattern, text)
+	p.o.Registry.Policies.Set(pattern, text)
 	p.Apply()
 }
 
@@ -86,7 +86,7 @@ func TestVersionSumsAllMatchingPatterns(t *testing.T) {
 	}
 	for _, topic := range strings.Fields("a ab aba abc ac b z") {
 		var want uint64
-		for pattern, counter := range p.o.Registry.PolicyCounters() {
+		for pattern, counter := range p.o.Registry.Policies.Counters() {
 			if policy.Matches(pattern, topic) {
 				want += counter
 			}
@@ -101,7 +101,7 @@ func TestOnlyPoliciesInForceCountTowardsTheLimit(t *testing.T) {
 	p := newTestStore(t)
 	var many []string
 	for i := range maxPolicies {
-		p.o.Registry.SetPolicy(fmt.Sprint("gone", i), "")
+		p.o.Registry.Policies.Set(fmt.Sprint("gone", i), "")
 		many = append(many, fmt.Sprint("new", i))
 	}
 	p.set("gone0", `{"max-depth":"1"}`)

@@ -71,7 +71,7 @@ func (h history) encodeWith(c policy.Change, report api.PolicyChange, now uint64
 // undone returns a change with those of this node's settings that the latest version of a policy has undone without knowing
 // of them. If there are none, it drops this node's edit, unless that may still be needed. pc.mu is held.
 func (pc *Changer) undone(pattern string) (c policy.Change, found bool) {
-	own, latest := pc.o.Registry.Edits(pattern)
+	own, latest := pc.o.Registry.Policies.Edits(pattern)
 	if own.Text != "" && own.Stamp == latest.Stamp {
 		pc.dropEditOfRemoval(pattern)
 	}
@@ -91,7 +91,7 @@ func (pc *Changer) undone(pattern string) (c policy.Change, found bool) {
 		}
 	}
 	if found = len(c.Set)+len(c.Unset) > 0; !found {
-		pc.o.Registry.DropEdit(pattern)
+		pc.o.Registry.Policies.DropEdit(pattern)
 	}
 	return c, found
 }
@@ -102,8 +102,8 @@ func (pc *Changer) dropEditOfRemoval(pattern string) {
 	for _, m := range pc.peers.Members() {
 		members = append(members, m.ID)
 	}
-	if pc.o.Registry.IsRemovedOn(pattern, members) {
-		pc.o.Registry.DropEdit(pattern)
+	if pc.o.Registry.Policies.IsRemovedOn(pattern, members) {
+		pc.o.Registry.Policies.DropEdit(pattern)
 	}
 }
 
@@ -114,14 +114,14 @@ func (pc *Changer) storeUndone(ctx context.Context, pattern string) error {
 	if !found {
 		return nil
 	}
-	_, base := pc.o.Registry.Edits(pattern)
+	_, base := pc.o.Registry.Policies.Edits(pattern)
 	report, err := pc.judge(ctx, c, repeating)
 	if err == nil {
 		err = pc.store(ctx, c, base, report)
 	}
 	if errors.Is(err, policy.ErrInvalid) {
 		pc.o.Log.Warn("policy change was undone by a conflicting one from across a split", "pattern", pattern, "change", string(c.Body()), "err", err)
-		pc.o.Registry.DropEdit(pattern)
+		pc.o.Registry.Policies.DropEdit(pattern)
 		return nil
 	}
 	return err
@@ -134,12 +134,12 @@ func (pc *Changer) Run(ctx context.Context) {
 	}
 	var failed []string
 	for {
-		patterns := append(failed, pc.o.Registry.OvertakenEdits()...)
+		patterns := append(failed, pc.o.Registry.Policies.OvertakenEdits()...)
 		failed = slices.DeleteFunc(patterns, func(pattern string) bool { return pc.repeat(ctx, pattern) == nil })
 		if len(failed) > 0 && sleep.For(ctx, repeatPause) {
 			continue
 		}
-		if !sleep.Until(ctx, pc.o.Registry.Overtakes()) {
+		if !sleep.Until(ctx, pc.o.Registry.Policies.Overtakes()) {
 			return
 		}
 	}

@@ -61,7 +61,7 @@ func (v *visit) run() error {
 	if v.o.Sidecar || (!v.due && !v.first) { // a topic that is deleted returns only with its next tick
 		return nil
 	}
-	if v.queue == nil && (!v.o.Registry.Known(v.topic, "") || v.o.Homes.Leads(v.topic)) {
+	if v.queue == nil && (!v.o.Registry.Lookups.Known(v.topic, "") || v.o.Homes.Leads(v.topic)) {
 		return cmp.Or(v.create(), errNoTopic) // the next visit goes on
 	}
 	switch {

@@ -53,6 +53,6 @@ func (c *Catalog) ReadBarrier(context.Context) error {
 }
 
 func (c *Catalog) catchUp() {
-	c.of.Registry.Catalog().Apply(c.of.mesh.commands[c.applied:]...)
+	c.of.Registry.Intents.Catalog().Apply(c.of.mesh.commands[c.applied:]...)
 	c.applied = len(c.of.mesh.commands)
 }

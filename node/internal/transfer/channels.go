@@ -45,7 +45,7 @@ func (s *Sender) lackedChannels(node, topic string) []string {
 	lacked := s.o.Registry.Lacks(node, topic, s.neededChannels(Batch{Topic: topic}))
 	return slices.DeleteFunc(lacked, func(channel string) bool {
 		created, registered := s.o.Registry.Created(topic, channel)
-		del, deleted := s.o.Registry.Deleted(topic, channel)
+		del, deleted := s.o.Registry.Intents.Deleted(topic, channel)
 		return registered && deleted && del.Covers(created)
 	})
 }

@@ -55,8 +55,8 @@ func TestWhichPublishesMayChangeTheirNode(t *testing.T) {
 		"paused everywhere": {leaves: true, arrives: true, prepare: func(n *testNode) {
 			pause(n)
 			pauseChannel(n)
-			n.Registry.Intend(registry.Intent{Kind: registry.Pause, Topic: "t", Paused: true})
-			n.Registry.Intend(registry.Intent{Kind: registry.Pause, Topic: "t", Channel: "a", Paused: true})
+			n.Registry.Intents.Intend(registry.Intent{Kind: registry.Pause, Topic: "t", Paused: true})
+			n.Registry.Intents.Intend(registry.Intent{Kind: registry.Pause, Topic: "t", Channel: "a", Paused: true})
 		}},
 		"at max-depth":                {limits: policy.Limits{MaxDepth: 1}, prepare: func(n *testNode) { n.put(1, "x") }, arrives: true},
 		"relay=false":                 {limits: policy.Limits{NoRelay: true}},

@@ -54,7 +54,7 @@ type rescue struct {
 // Rescue moves unsaved messages to other nodes until ctx is done, and returns how many each has taken, by
 // its name. The error is one of the reasons for which some are left.
 func (s *Sender) Rescue(ctx context.Context, unsaved *queue.Rescue, askDisk AskDisk) (map[string]int, error) {
-	hasDurableTopics := slices.ContainsFunc(s.o.Registry.View().Topics(), func(topic string) bool { return s.safetyOf(topic) > 0 })
+	hasDurableTopics := slices.ContainsFunc(s.o.Registry.Lookups.View().Topics(), func(topic string) bool { return s.safetyOf(topic) > 0 })
 	r := &rescue{
 		Sender: s, askDisk: askDisk, room: diskspace.NewRemoteRoom(hasDurableTopics),
 		answering: map[string]bool{}, movedTo: map[string]int{},
@@ -154,7 +154,7 @@ func (r *rescue) sendTo(ctx context.Context, sh *shipment, to peers.Member) erro
 
 // copiesOf returns into how many queues another node may put a batch.
 func (r *rescue) copiesOf(b Batch) int {
-	if t := r.o.Registry.View().Topic(b.Topic); t != nil && b.Channel == "" {
+	if t := r.o.Registry.Lookups.View().Topic(b.Topic); t != nil && b.Channel == "" {
 		return max(len(t.Channels()), 1)
 	}
 	return 1

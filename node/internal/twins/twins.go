@@ -131,7 +131,7 @@ func (g *Guard) reserve(wanted name) (release func(), err error) {
 // check returns an error if a queue is new and has a twin. A twin on another node counts, because
 // it comes here with its next client. The caller holds g.mu.
 func (g *Guard) check(n name) error {
-	exists := g.isHere(n) || g.registry.Known(n.topic, n.channel) || g.policyOf(n.topic).Restoring
+	exists := g.isHere(n) || g.registry.Lookups.Known(n.topic, n.channel) || g.policyOf(n.topic).Restoring
 	if exists || !n.hasFiles() {
 		return nil
 	}
@@ -176,7 +176,7 @@ func (g *Guard) twinsHere(n name) (twins []name) {
 }
 
 func (g *Guard) twinsInMesh(n name) (twins []name) {
-	view := g.registry.View()
+	view := g.registry.Lookups.View()
 	for _, topic := range view.Topics() {
 		if strings.EqualFold(topic, n.topic) {
 			twins = append(twins, twinsAmong(n, topic, view.Topic(topic).Channels())...)

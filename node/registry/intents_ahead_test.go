@@ -22,8 +22,8 @@ func newLag(t *testing.T) lag {
 	l := lag{t, newBare(t, 1), newBare(t, 2)}
 	for _, channel := range []string{"c", "d"} {
 		create := propose(l.author, Create, "t", channel, false)
-		l.author.Catalog().Apply(create)
-		l.lagging.Catalog().Apply(create)
+		l.author.Intents.Catalog().Apply(create)
+		l.lagging.Intents.Catalog().Apply(create)
 	}
 	return l
 }
@@ -31,17 +31,17 @@ func newLag(t *testing.T) lag {
 // deleteBriefly commits a delete, lets the lagging node see its echo come and go, and returns the command.
 func (l lag) deleteBriefly(channel string) []byte {
 	cmd := propose(l.author, Delete, "t", channel, false)
-	l.author.Catalog().Apply(cmd)
-	l.author.Echo(Intent{Kind: Delete, Topic: "t", Channel: channel})
+	l.author.Intents.Catalog().Apply(cmd)
+	l.author.Intents.Echo(Intent{Kind: Delete, Topic: "t", Channel: channel})
 	pull(l.t, l.lagging, l.author)
-	l.author.EchoOfDelete("t", channel)()
+	l.author.Intents.EchoOfDelete("t", channel)()
 	pull(l.t, l.lagging, l.author)
 	return cmd
 }
 
 func (l lag) wantKnown(channel string, want bool) {
 	l.t.Helper()
-	if got := l.lagging.Known("t", channel); got != want {
+	if got := l.lagging.Lookups.Known("t", channel); got != want {
 		l.t.Errorf("the lagging node knows channel %s: %v, want %v", channel, got, want)
 	}
 }
@@ -50,17 +50,17 @@ func TestDeleteStaysInForceUntilTheCatalogHasIt(t *testing.T) {
 	for _, deleted := range []string{"c", ""} {
 		l := newLag(t)
 		earlier, again := l.deleteBriefly(deleted), propose(l.author, Create, "t", "c", false)
-		l.author.Catalog().Apply(again)
+		l.author.Intents.Catalog().Apply(again)
 		cmd := l.deleteBriefly(deleted)
-		l.lagging.Catalog().Apply(earlier, again)
+		l.lagging.Intents.Catalog().Apply(earlier, again)
 		l.wantKnown("c", false)
 		newcomer := newBare(t, 3)
-		if pull(t, newcomer, l.lagging); len(newcomer.IntentsOf("t")) > 0 {
-			t.Errorf("the lagging node gossips %v", newcomer.IntentsOf("t"))
+		if pull(t, newcomer, l.lagging); len(newcomer.Intents.IntentsOf("t")) > 0 {
+			t.Errorf("the lagging node gossips %v", newcomer.Intents.IntentsOf("t"))
 		}
-		l.lagging.Catalog().Apply(cmd)
+		l.lagging.Intents.Catalog().Apply(cmd)
 		l.wantKnown("c", false)
-		if n := len(l.lagging.ahead.entries) + len(l.author.ahead.entries); n > 0 {
+		if n := len(l.lagging.Intents.ahead.entries) + len(l.author.Intents.ahead.entries); n > 0 {
 			t.Errorf("%d deletes are kept beside catalogs that have them", n)
 		}
 	}
@@ -69,7 +69,7 @@ func TestDeleteStaysInForceUntilTheCatalogHasIt(t *testing.T) {
 func TestKeptDeleteCanBeEchoedAgain(t *testing.T) {
 	l := newLag(t)
 	l.deleteBriefly("c")
-	if !l.lagging.Echo(Intent{Kind: Delete, Topic: "t", Channel: "c"}) {
+	if !l.lagging.Intents.Echo(Intent{Kind: Delete, Topic: "t", Channel: "c"}) {
 		t.Error("a delete that no other node can see counts as gossiped")
 	}
 }
@@ -79,7 +79,7 @@ func TestKeptDeleteEndsWithItsHistory(t *testing.T) {
 		"another mesh": func(r *Registry) error { return r.JoinMesh(0, false) },
 		"a recovered catalog": func(r *Registry) error {
 			var older bytes.Buffer
-			return errors.Join(r.Catalog().Snapshot()(&older), r.Catalog().Restore(&older))
+			return errors.Join(r.Intents.Catalog().Snapshot()(&older), r.Intents.Catalog().Restore(&older))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestKeptDeleteEndsIfACurrentCatalogLacksIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLag(t)
 		var isCurrent atomic.Bool
-		go l.lagging.Catalog().DropStrayDeletes(t.Context(), func(context.Context) bool {
+		go l.lagging.Intents.Catalog().DropStrayDeletes(t.Context(), func(context.Context) bool {
 			if !isCurrent.Swap(false) {
 				return true
 			}
@@ -116,18 +116,18 @@ func TestKeptDeleteEndsIfACurrentCatalogLacksIt(t *testing.T) {
 
 func TestLaterKeptDeleteOutlastsAnEarlierOneOfItsQueue(t *testing.T) {
 	l := newLag(t)
-	earlier := l.author.Committed(l.deleteBriefly("c"))
-	reviewed := maps.Clone(l.lagging.ahead.entries)
+	earlier := l.author.Intents.Committed(l.deleteBriefly("c"))
+	reviewed := maps.Clone(l.lagging.Intents.ahead.entries)
 	l.deleteBriefly("c")
-	want, _ := l.author.Deleted("t", "c")
+	want, _ := l.author.Intents.Deleted("t", "c")
 
 	straggler := newBare(t, 3)
-	straggler.EchoCommitted(earlier)
+	straggler.Intents.EchoCommitted(earlier)
 	pull(t, l.lagging, straggler)
 	l.lagging.mu.Lock()
-	l.lagging.dropAllAhead(reviewed)
+	l.lagging.Intents.dropAllAhead(reviewed)
 	l.lagging.commitAndUnlock()
-	if got, _ := l.lagging.Deleted("t", "c"); got.Stamp != want.Stamp {
+	if got, _ := l.lagging.Intents.Deleted("t", "c"); got.Stamp != want.Stamp {
 		t.Errorf("the lagging node has %v, want %v", got, want)
 	}
 }
@@ -135,21 +135,21 @@ func TestLaterKeptDeleteOutlastsAnEarlierOneOfItsQueue(t *testing.T) {
 func TestNodeKeepsNoMoreDeletesThanACatalog(t *testing.T) {
 	l := newLag(t)
 	for i := range maxCatalogDeletes {
-		l.lagging.ahead.entries[strconv.Itoa(i)] = entry{}
+		l.lagging.Intents.ahead.entries[strconv.Itoa(i)] = entry{}
 	}
-	if l.deleteBriefly("c"); len(l.lagging.ahead.entries) > maxCatalogDeletes {
-		t.Errorf("it keeps %d", len(l.lagging.ahead.entries))
+	if l.deleteBriefly("c"); len(l.lagging.Intents.ahead.entries) > maxCatalogDeletes {
+		t.Errorf("it keeps %d", len(l.lagging.Intents.ahead.entries))
 	}
 }
 
 func TestCatalogThatHasCaughtUpIsNotReviewed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLag(t)
-		go l.lagging.Catalog().DropStrayDeletes(t.Context(), func(context.Context) bool {
+		go l.lagging.Intents.Catalog().DropStrayDeletes(t.Context(), func(context.Context) bool {
 			t.Error("the leader is asked")
 			return false
 		})
-		l.lagging.Catalog().Apply(l.deleteBriefly("c"))
+		l.lagging.Intents.Catalog().Apply(l.deleteBriefly("c"))
 		time.Sleep(2 * aheadReview)
 	})
 }

@@ -7,15 +7,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
-// Channels returns the names of all known channels of a topic, without the ephemeral ones and
-// those that are left only on departed nodes after a delete.
-func (r *Registry) Channels(topic string) []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s := r.index.state(topic)
-	return slices.DeleteFunc(s.channels(), func(name string) bool { return names.Ephemeral(name) || s.isLeftOver(name) })
-}
-
 // MeshChannel is a non-ephemeral channel that the mesh knows, with the facts that decide whether this node needs it.
 type MeshChannel struct {
 	Name string
@@ -37,10 +28,10 @@ type MeshChannel struct {
 
 // ChannelsBeyond returns a topic's non-ephemeral channels in the mesh that are not in the sorted list have, each with
 // the facts that decide whether this node should create it too.
-func (r *Registry) ChannelsBeyond(topic string, have []string) (list []MeshChannel) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s := r.index.state(topic)
+func (in *Intents) ChannelsBeyond(topic string, have []string) (list []MeshChannel) {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	s := in.r.index.state(topic)
 	isLacking := func(name string) bool {
 		if names.Ephemeral(name) {
 			return false
@@ -50,11 +41,11 @@ func (r *Registry) ChannelsBeyond(topic string, have []string) (list []MeshChann
 	}
 	for _, name := range s.where(isLacking) {
 		create, created := s.intent(Create, name)
-		decline, declined := r.ownValue(key(kindDeclined, topic, name))
+		decline, declined := in.r.ownValue(key(kindDeclined, topic, name))
 		declined = declined && !decline.stamp.Less(create.Stamp) // a later create for the mesh overrules it
 		list = append(list, MeshChannel{
-			Name: name, Created: created, Shared: r.own.node.Relays && s.shared(name) && !s.isLeftOver(name),
-			Declined: declined, LivesOn: declined && r.own.node.Relays && s.isOnOtherNode(name, r.own),
+			Name: name, Created: created, Shared: in.r.own.node.Relays && s.shared(name) && !s.isLeftOver(name),
+			Declined: declined, LivesOn: declined && in.r.own.node.Relays && s.isOnOtherNode(name, in.r.own),
 		})
 	}
 	return list
@@ -85,12 +76,12 @@ func (s topicState) isLeftOver(channel string) bool {
 }
 
 // IsSharedElsewhere reports whether a channel has had a consumer on another node that takes the messages of all nodes.
-func (r *Registry) IsSharedElsewhere(topic, channel string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s := r.index.state(topic)
+func (in *Intents) IsSharedElsewhere(topic, channel string) bool {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	s := in.r.index.state(topic)
 	for stmt := range s.listing(s.name(channel)) {
-		if stmt.shared && stmt.from.doc != r.own {
+		if stmt.shared && stmt.from.doc != in.r.own {
 			return true
 		}
 	}
@@ -99,11 +90,11 @@ func (r *Registry) IsSharedElsewhere(topic, channel string) bool {
 
 // WouldCopy reports whether a node lacks a channel, and has not deleted it for itself. One that has done so gets it back
 // with its next message.
-func (r *Registry) WouldCopy(owner, topic, channel string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	d := r.docs.all[owner]
-	return d == nil || (r.index.state(topic).lacks(d, channel) && !d.has(key(kindDeclined, topic, channel)))
+func (in *Intents) WouldCopy(owner, topic, channel string) bool {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	d := in.r.docs.all[owner]
+	return d == nil || (in.r.index.state(topic).lacks(d, channel) && !d.has(key(kindDeclined, topic, channel)))
 }
 
 // shared reports whether a channel has had a consumer, on any node, that takes the messages of all nodes.
@@ -119,43 +110,43 @@ func (s topicState) shared(channel string) bool {
 // SetDeclined records whether a channel was deleted on this node alone, and so must not be created again at once just
 // because others have it. The mark also ends when the node registers the channel or loses the topic, and with a later create or
 // delete for the mesh.
-func (r *Registry) SetDeclined(topic, channel string, declined bool) {
-	r.mu.Lock()
-	defer r.commitAndUnlock()
+func (in *Intents) SetDeclined(topic, channel string, declined bool) {
+	in.r.mu.Lock()
+	defer in.r.commitAndUnlock()
 	if k := key(kindDeclined, topic, channel); declined {
 		// The stamp is no newer than it must be, so that the next create wins even on a node that has not seen this entry.
-		s := r.index.state(topic)
+		s := in.r.index.state(topic)
 		create, _ := s.intent(Create, channel)
-		oldestValid := Stamp{Node: r.own.owner}
+		oldestValid := Stamp{Node: in.r.own.owner}
 		stamp := later(later(create.Stamp, s.deletes.latest(channel)), oldestValid)
-		r.putStamped(k, stamped{stamp: stamp}, noExpiry)
+		in.r.putStamped(k, stamped{stamp: stamp}, noExpiry)
 	} else {
-		r.remove(k)
-		r.index.nameAppeared(topic, channel) // this node may have to create the channel now
+		in.r.remove(k)
+		in.r.index.nameAppeared(topic, channel) // this node may have to create the channel now
 	}
 }
 
 // MayBeDeclined reports whether some node has deleted a channel for itself alone (see SetDeclined). It is also true if
 // that cannot be known: a node with the topic is down, or a member's document has not arrived.
-func (r *Registry) MayBeDeclined(topic, channel string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s := r.index.state(topic)
+func (in *Intents) MayBeDeclined(topic, channel string) bool {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	s := in.r.index.state(topic)
 	create, _ := s.intent(Create, channel)
 	inForce := func(stmt statement) bool { return !stmt.stamp.Less(create.Stamp) }
 	away := func(stmt statement) bool { return !stmt.from.doc.alive && !stmt.from.doc.leftEmpty() }
 	if slices.ContainsFunc(s.name(channel).of(kindDeclined), inForce) || slices.ContainsFunc(s.name("").of(kindTopic), away) {
 		return true
 	}
-	return r.lacksDocuments()
+	return in.r.lacksDocuments()
 }
 
 // RenewCreate gives a channel's create a newer timestamp, which repeating the create does not, so that nodes that
 // deleted the channel locally create it again. It is barely newer, so as not to override a concurrent delete.
-func (r *Registry) RenewCreate(topic, channel string) {
-	r.mu.Lock()
-	defer r.commitAndUnlock()
-	s := r.index.state(topic)
+func (in *Intents) RenewCreate(topic, channel string) {
+	in.r.mu.Lock()
+	defer in.r.commitAndUnlock()
+	s := in.r.index.state(topic)
 	create, found := s.intent(Create, channel)
 	if !found {
 		return
@@ -163,25 +154,25 @@ func (r *Registry) RenewCreate(topic, channel string) {
 	for _, stmt := range s.name(channel).of(kindDeclined) {
 		create.Stamp = later(create.Stamp, stmt.stamp)
 	}
-	create.Stamp = Stamp{create.Stamp.Counter + 1, r.own.owner}
-	create.At = r.dateChannel(topic, channel)
-	r.observeStamp(create.Stamp)
-	r.putStamped(create.key(), create.value(), noExpiry)
+	create.Stamp = Stamp{create.Stamp.Counter + 1, in.r.own.owner}
+	create.At = in.dateChannel(topic, channel)
+	in.r.observeStamp(create.Stamp)
+	in.r.putStamped(create.key(), create.value(), noExpiry)
 }
 
 // Growth signals that topics may have gained channels, and Grown says which. Signals may coalesce.
-func (r *Registry) Growth() <-chan struct{} { return r.growth }
+func (in *Intents) Growth() <-chan struct{} { return in.growth }
 
 // Grown returns the topics that may have gained channels in the mesh since the last call, or whose cached
 // channels can be settled.
-func (r *Registry) Grown() []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if r.cache.mustCheckAll {
-		for topic := range r.cache.unconfirmed {
-			r.index.grown.Add(topic, "")
+func (in *Intents) Grown() []string {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	if in.cache.mustCheckAll {
+		for topic := range in.cache.unconfirmed {
+			in.r.index.grown.Add(topic, "")
 		}
-		r.cache.mustCheckAll = false
+		in.cache.mustCheckAll = false
 	}
-	return slices.Collect(maps.Keys(r.index.grown.Take()))
+	return slices.Collect(maps.Keys(in.r.index.grown.Take()))
 }

@@ -37,26 +37,26 @@ type RegisteredNsqd struct {
 
 // Identify adds a stock nsqd that has sent IDENTIFY to this node's lookup port, and returns the
 // handle for its further commands.
-func (r *Registry) Identify(p Producer) *RegisteredNsqd { return r.IdentifyMember(p, "") }
+func (lk *Lookups) Identify(p Producer) *RegisteredNsqd { return lk.IdentifyMember(p, "") }
 
 // IdentifyMember is like Identify for an nsqd that is a node with the owner id member, unless that is empty. Once that
 // node has been seen alive in this mesh, its registrations are ignored: they would keep it listed after its death.
-func (r *Registry) IdentifyMember(p Producer, member string) *RegisteredNsqd {
-	r.mu.Lock()
-	defer r.commitAndUnlock()
-	if d := r.docs.all[member]; d != nil && d.alive {
-		return &RegisteredNsqd{r: r, gone: true}
+func (lk *Lookups) IdentifyMember(p Producer, member string) *RegisteredNsqd {
+	lk.r.mu.Lock()
+	defer lk.r.commitAndUnlock()
+	if d := lk.r.docs.all[member]; d != nil && d.alive {
+		return &RegisteredNsqd{r: lk.r, gone: true}
 	}
-	r.lastNsqd++
-	n := &RegisteredNsqd{r: r, id: strconv.FormatUint(r.lastNsqd, 10), member: member, producer: p}
-	r.nsqds[n.id] = n
+	lk.lastNsqd++
+	n := &RegisteredNsqd{r: lk.r, id: strconv.FormatUint(lk.lastNsqd, 10), member: member, producer: p}
+	lk.nsqds[n.id] = n
 	n.recordPing()
 	return n
 }
 
 // ignoreRegistrationsOf removes the nsqds under which a node has registered before it was seen alive. r.mu is held.
-func (r *Registry) ignoreRegistrationsOf(member string) {
-	for _, n := range r.nsqds {
+func (lk *Lookups) ignoreRegistrationsOf(member string) {
+	for _, n := range lk.nsqds {
 		if n.member == member {
 			n.remove()
 		}
@@ -77,10 +77,10 @@ func (n *RegisteredNsqd) recordPing() {
 	n.lastPing, n.pinged = n.r.clock.now(), time.Now()
 	n.r.clock.schedule(n.silentAt())
 	if n.pingElement != nil {
-		n.r.pinging.MoveToBack(n.pingElement)
+		n.r.Lookups.pinging.MoveToBack(n.pingElement)
 		return
 	}
-	n.pingElement = n.r.pinging.PushBack(n)
+	n.pingElement = n.r.Lookups.pinging.PushBack(n)
 	n.publish()
 }
 
@@ -94,14 +94,14 @@ func (n *RegisteredNsqd) Ping() {
 }
 
 // hideSilent hides the registered nsqds that did not ping for longer than the timeout.
-func (r *Registry) hideSilent(now instant) {
-	for r.pinging.Len() > 0 {
-		n := r.pinging.Front().Value.(*RegisteredNsqd)
+func (lk *Lookups) hideSilent(now instant) {
+	for lk.pinging.Len() > 0 {
+		n := lk.pinging.Front().Value.(*RegisteredNsqd)
 		if now < n.silentAt() {
-			r.clock.schedule(n.silentAt())
+			lk.r.clock.schedule(n.silentAt())
 			return
 		}
-		r.pinging.Remove(n.pingElement)
+		lk.pinging.Remove(n.pingElement)
 		n.pingElement = nil
 		n.publish()
 	}
@@ -123,19 +123,19 @@ func (n *RegisteredNsqd) Register(topic, channel string) {
 
 // register adds a registration, and an entry that keeps its name listed after the nsqd has gone. Registry.mu is held.
 func (n *RegisteredNsqd) register(kind byte, topic, channel string) {
-	isNew := n.r.putNew(key(kind, n.id, topic, channel))
+	isNew := n.r.Lookups.putNew(key(kind, n.id, topic, channel))
 	if isNew {
-		n.r.putNew(key(kindName, topic, channel))
+		n.r.Lookups.putNew(key(kindName, topic, channel))
 	}
 }
 
 // putNew adds the key k to this node's document with a new stamp, unless the document has it
 // already. It reports whether it has added the key.
-func (r *Registry) putNew(k string) bool {
-	if r.own.has(k) {
+func (lk *Lookups) putNew(k string) bool {
+	if lk.r.own.has(k) {
 		return false
 	}
-	r.putStamped(k, stamped{stamp: r.nextStamp()}, noExpiry)
+	lk.r.putStamped(k, stamped{stamp: lk.r.nextStamp()}, noExpiry)
 	return true
 }
 
@@ -155,23 +155,23 @@ func (n *RegisteredNsqd) Unregister(topic, channel string) {
 		n.unregisterChannel(topic, channel)
 	}
 	n.r.remove(key(kindNsqdTopic, n.id, topic))
-	if names.Ephemeral(topic) && !n.r.nsqdHas(topic, "") {
+	if names.Ephemeral(topic) && !n.r.Lookups.nsqdHas(topic, "") {
 		n.r.removeTopicEntries(topic, kindName, nil) // with its channels, which would stay listed forever
 	}
 }
 
 func (n *RegisteredNsqd) unregisterChannel(topic, channel string) {
 	n.r.remove(key(kindNsqdChannel, n.id, topic, channel))
-	if names.Ephemeral(channel) && !n.r.nsqdHas(topic, channel) {
+	if names.Ephemeral(channel) && !n.r.Lookups.nsqdHas(topic, channel) {
 		n.r.remove(key(kindName, topic, channel))
 	}
 }
 
 // nsqdHas reports whether any nsqd that registered here has a topic, or a channel of it.
-func (r *Registry) nsqdHas(topic, channel string) bool {
-	t := r.index.topics[topic]
+func (lk *Lookups) nsqdHas(topic, channel string) bool {
+	t := lk.r.index.topics[topic]
 	return t != nil && slices.ContainsFunc(t.name(channel).statements, func(stmt statement) bool {
-		return stmt.from.doc == r.own && stmt.from.nsqd != nodeItself
+		return stmt.from.doc == lk.r.own && stmt.from.nsqd != nodeItself
 	})
 }
 
@@ -187,9 +187,9 @@ func (n *RegisteredNsqd) Disconnect() {
 // remove withdraws the nsqd, and makes it ignore further commands. Registry.mu is held.
 func (n *RegisteredNsqd) remove() {
 	n.gone = true
-	delete(n.r.nsqds, n.id)
+	delete(n.r.Lookups.nsqds, n.id)
 	if n.pingElement != nil {
-		n.r.pinging.Remove(n.pingElement)
+		n.r.Lookups.pinging.Remove(n.pingElement)
 	}
 	for t := range n.r.index.source(n.r.own, n.id).topics {
 		for _, channel := range n.r.index.ownChannels(n.id, kindNsqdChannel, t.topic) {

@@ -49,7 +49,7 @@ func TestMissedIntentsOutliveARestartWithoutTheirAuthor(t *testing.T) {
 		if err := restarted.closeStore(); err != nil {
 			t.Fatal(err)
 		}
-		if got := reopened(t, dir).IntentsOf("t"); len(got) != 2 {
+		if got := reopened(t, dir).Intents.IntentsOf("t"); len(got) != 2 {
 			t.Errorf("a second restart leaves %v", got)
 		}
 	})
@@ -64,7 +64,7 @@ func TestIntentsOfOthersLeaveTheDiskOnceAllHaveAppliedThem(t *testing.T) {
 		holder.SetTopic("t", with("c"))
 		pull(t, r, holder)
 		time.Sleep(2 * saveDelay)
-		if got := reopened(t, dir).IntentsOf("t"); len(got) > 0 {
+		if got := reopened(t, dir).Intents.IntentsOf("t"); len(got) > 0 {
 			t.Errorf("the disk still has %v", got)
 		}
 	})
@@ -78,8 +78,8 @@ func TestKeptDeleteIsNotRecentAfterACrash(t *testing.T) {
 		pull(t, r, author)
 		time.Sleep(time.Hour)
 		restarted := reopened(t, dir)
-		if _, deleted := restarted.Deleted("t", ""); !deleted || restarted.RecentlyDeleted("t") {
-			t.Errorf("deleted: %t; recently: %t", deleted, restarted.RecentlyDeleted("t"))
+		if _, deleted := restarted.Intents.Deleted("t", ""); !deleted || restarted.Intents.RecentlyDeleted("t") {
+			t.Errorf("deleted: %t; recently: %t", deleted, restarted.Intents.RecentlyDeleted("t"))
 		}
 	})
 }
@@ -88,12 +88,12 @@ func TestJournalOfACopyGetsTheStampOfTheOriginal(t *testing.T) {
 	r, other := newTest(1), newTest(2)
 	other.SetTopic("t", with("c"))
 	pull(t, r, other)
-	end := r.Inherit("t")
-	created := r.CreationCounter("t", "c")
+	end := r.Intents.Inherit("t")
+	created := r.Intents.CreationCounter("t", "c")
 	end()
 	deleteChannel(other, "t", "c")
 	pull(t, r, other)
-	if !r.DeletedSince("t", "c", created) {
+	if !r.Intents.DeletedSince("t", "c", created) {
 		t.Error("the copy survives the delete of its original")
 	}
 }
@@ -112,7 +112,7 @@ func TestDeleteIsKeptForAnAbsentNodeThatNeverHadTheQueue(t *testing.T) {
 		if err := r.closeStore(); err != nil {
 			t.Fatal(err)
 		}
-		if _, kept := reopened(t, dir).Deleted("t", ""); kept == sidecar {
+		if _, kept := reopened(t, dir).Intents.Deleted("t", ""); kept == sidecar {
 			t.Errorf("the absent node is a sidecar: %t; the delete is kept: %t", sidecar, kept)
 		}
 	}
@@ -135,7 +135,7 @@ func TestMissedDeleteHoldsUpOnlyTheMessagesThatItWouldLose(t *testing.T) {
 		if c.recreated {
 			createChannel(r, "t", "c")
 		}
-		if stale, _ := r.BehindDeletes(holder.ID(), "t", nil); stale != c.stale {
+		if stale, _ := r.Intents.BehindDeletes(holder.ID(), "t", nil); stale != c.stale {
 			t.Errorf("%s: stale is %t", name, stale)
 		}
 	}
@@ -156,7 +156,7 @@ func TestDeletesAreKeptForAForgottenNodeUnlessItIsASidecar(t *testing.T) {
 				author.RemoveTopic(topic)
 				pull(t, r, author)
 				time.Sleep(2 * saveDelay)
-				_, kept := reopened(t, dir).Deleted(topic, "")
+				_, kept := reopened(t, dir).Intents.Deleted(topic, "")
 				return kept
 			}
 			if kept := isKept("soon"); kept == sidecar {
@@ -175,7 +175,7 @@ func TestGuessedStampIsNewerThanADeleteFromBeforeTheRestart(t *testing.T) {
 	r, author := New(Options{ID: id(1), Generation: 1, DataPath: dir, Disk: new(testdisk.Disk)}, &fakeMembership{}), newTest(2)
 	r.SetTopic("t", with("c"))
 	pull(t, author, r)
-	author.Intend(Intent{Kind: Delete, Topic: "t", Channel: "c"})
+	author.Intents.Intend(Intent{Kind: Delete, Topic: "t", Channel: "c"})
 	pull(t, r, author)
 	r.SetTopic("t", with())
 	if err := r.closeStore(); err != nil {
@@ -184,11 +184,11 @@ func TestGuessedStampIsNewerThanADeleteFromBeforeTheRestart(t *testing.T) {
 
 	r = reopened(t, dir)
 	r.SetTopic("t", with())
-	end := r.Inherit("t")
-	inJournal := r.CreationCounter("t", "c")
+	end := r.Intents.Inherit("t")
+	inJournal := r.Intents.CreationCounter("t", "c")
 	r.SetTopic("t", with("c"))
 	end()
-	del, _ := author.Deleted("t", "c")
+	del, _ := author.Intents.Deleted("t", "c")
 	if created, _ := r.Created("t", "c"); del.Covers(created) || inJournal != created.Counter {
 		t.Errorf("the copy has the stamp %v, and %d in its journal; want one stamp, after the delete's %v", created, inJournal, del.Stamp)
 	}
@@ -198,7 +198,7 @@ func TestLogOfAnUnregisteredQueueIsNoNewerThanTheNextDelete(t *testing.T) {
 	r, author := newTest(1), newTest(2)
 	author.SetTopic("t", with("a", "b"))
 	pull(t, r, author)
-	newest := max(r.CreationCounter("t", ""), r.CreationCounter("t", "a"), r.CreationCounter("t", "b"))
+	newest := max(r.Intents.CreationCounter("t", ""), r.Intents.CreationCounter("t", "a"), r.Intents.CreationCounter("t", "b"))
 	pull(t, author, r)
 	if deleted := deleteTopic(author, "t"); newest > deleted.Counter {
 		t.Errorf("a log has the stamp %d, which the later delete %v would spare", newest, deleted)

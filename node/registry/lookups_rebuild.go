@@ -58,13 +58,13 @@ type views struct {
 
 // View returns the combined view of all documents, with every change that was made before the call. Only the first call after a change
 // takes the lock.
-func (r *Registry) View() *View {
-	if r.index.views.stale.Load() {
-		r.mu.Lock()
-		r.index.rebuildView()
-		r.mu.Unlock()
+func (lk *Lookups) View() *View {
+	if lk.r.index.views.stale.Load() {
+		lk.r.mu.Lock()
+		lk.r.index.rebuildView()
+		lk.r.mu.Unlock()
 	}
-	return r.index.views.current.Load()
+	return lk.r.index.views.current.Load()
 }
 
 // notifyWatchers makes the next reader see the changes so far, and wakes the watchers. Each waking rebuilds the view, so
@@ -206,9 +206,9 @@ type Changes struct {
 
 // Since returns the current view, and what has changed since the view whose Revision was number. It
 // does not wait for changes; View.Changed signals those.
-func (r *Registry) Since(number uint64) Changes {
-	c := Changes{View: r.View()}
-	vs := &r.index.views
+func (lk *Lookups) Since(number uint64) Changes {
+	c := Changes{View: lk.View()}
+	vs := &lk.r.index.views
 	vs.mu.Lock()
 	defer vs.mu.Unlock()
 	switch {

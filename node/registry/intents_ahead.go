@@ -21,31 +21,31 @@ import (
 const aheadReview = 5 * time.Second
 
 // keepIfAhead keeps an echoed delete in force if the catalog lacks it. r.mu is held.
-func (r *Registry) keepIfAhead(from *document, k string, s subject, e entry) {
+func (in *Intents) keepIfAhead(from *document, k string, s subject, e entry) {
 	v := decodeStamped(e.value, from.owner)
-	isAhead := v.isEcho() && later(r.index.catalog.latest, stampOfKept(r.ahead.entries[k])).Less(v.stamp)
-	if !isAhead || len(r.ahead.entries) >= maxCatalogDeletes {
+	isAhead := v.isEcho() && later(in.r.index.catalog.latest, stampOfKept(in.ahead.entries[k])).Less(v.stamp)
+	if !isAhead || len(in.ahead.entries) >= maxCatalogDeletes {
 		return
 	}
 	e.value = v.encode(catalogOwner)
-	r.ahead.entries[k] = e
-	r.index.set(r.ahead, s, e)
-	sleep.Signal(r.fellBehind)
+	in.ahead.entries[k] = e
+	in.r.index.set(in.ahead, s, e)
+	sleep.Signal(in.fellBehind)
 }
 
 // dropAhead ends the kept delete with a key, unless it is later than a stamp. r.mu is held.
-func (r *Registry) dropAhead(k string, upTo Stamp) {
-	if e, isKept := r.ahead.entries[k]; isKept && !upTo.Less(stampOfKept(e)) {
+func (in *Intents) dropAhead(k string, upTo Stamp) {
+	if e, isKept := in.ahead.entries[k]; isKept && !upTo.Less(stampOfKept(e)) {
 		s, _ := parseKey(k)
-		delete(r.ahead.entries, k)
-		r.index.set(r.ahead, s, entry{deleted: true})
+		delete(in.ahead.entries, k)
+		in.r.index.set(in.ahead, s, entry{deleted: true})
 	}
 }
 
 // dropAllAhead ends some entries of r.ahead, but not the later deletes that have replaced them. r.mu is held.
-func (r *Registry) dropAllAhead(entries map[string]entry) {
+func (in *Intents) dropAllAhead(entries map[string]entry) {
 	for k, e := range entries {
-		r.dropAhead(k, stampOfKept(e))
+		in.dropAhead(k, stampOfKept(e))
 	}
 }
 
@@ -55,16 +55,16 @@ func stampOfKept(e entry) Stamp { return decodeStamped(e.value, catalogOwner).st
 // is done. mayLag reports whether the catalog may still lack a change that was committed before the call.
 func (c Catalog) DropStrayDeletes(ctx context.Context, mayLag func(context.Context) bool) error {
 	r := c.r
-	for sleep.Until(ctx, r.fellBehind) && sleep.For(ctx, aheadReview) {
+	for sleep.Until(ctx, r.Intents.fellBehind) && sleep.For(ctx, aheadReview) {
 		r.mu.Lock()
-		before := maps.Clone(r.ahead.entries)
+		before := maps.Clone(r.Intents.ahead.entries)
 		r.mu.Unlock()
 		if len(before) > 0 && mayLag(ctx) {
-			sleep.Signal(r.fellBehind)
+			sleep.Signal(r.Intents.fellBehind)
 			continue
 		}
 		r.mu.Lock()
-		r.dropAllAhead(before)
+		r.Intents.dropAllAhead(before)
 		r.commitAndUnlock()
 	}
 	return nil

@@ -31,7 +31,7 @@ func TestSuccessorsRepublishTheIntentsThatANodeHasLost(t *testing.T) {
 
 	restarted := nextRun(author)
 	pull(t, restarted, others[0])
-	successors := restarted.Successors()
+	successors := restarted.Intents.Successors()
 	restarted.Advertise()
 	for _, r := range others {
 		pull(t, r, restarted)
@@ -40,7 +40,7 @@ func TestSuccessorsRepublishTheIntentsThatANodeHasLost(t *testing.T) {
 		}
 	}
 	exchange(t, append(others, restarted)...)
-	if got, want := restarted.IntentsOf("t"), author.IntentsFor("t", "", "reset"); !slices.Equal(got, want) {
+	if got, want := restarted.Intents.IntentsOf("t"), author.Intents.IntentsFor("t", "", "reset"); !slices.Equal(got, want) {
 		t.Errorf("the node knows %+v, want %+v", got, want)
 	}
 }
@@ -64,14 +64,14 @@ func TestLostSubscriptionBringsBackAChannelThatOtherNodesHave(t *testing.T) {
 		restarted.SetTopic("t", with())
 		restarted.Advertise()
 		exchange(t, restarted, other)
-		if got := restarted.ChannelsBeyond("t", nil); slices.Contains(got, MeshChannel{Name: "c", Shared: true}) != c.comesBack {
+		if got := restarted.Intents.ChannelsBeyond("t", nil); slices.Contains(got, MeshChannel{Name: "c", Shared: true}) != c.comesBack {
 			t.Errorf("%s: the node sees %+v", name, got)
 		}
 		if strings.Contains(log.String(), "count=1 channels=t/c") != c.comesBack {
 			t.Errorf("%s: the other node has logged %q", name, &log)
 		}
 		restarted.SetTopic("t", sharing("c"))
-		if pull(t, other, restarted); len(other.Inherited()) > 0 {
+		if pull(t, other, restarted); len(other.Intents.Inherited()) > 0 {
 			t.Errorf("%s: the other node keeps the name although the consumer is back", name)
 		}
 	}
@@ -87,7 +87,7 @@ func TestDeletedSubscriptionDoesNotReplaceANewerName(t *testing.T) {
 	restarted := nextRun(author)
 	restarted.Advertise()
 	pull(t, other, restarted)
-	if other.RemoveTopic("t"); !other.Known("t", "c") {
+	if other.RemoveTopic("t"); !other.Lookups.Known("t", "c") {
 		t.Error("the name of the new channel is gone")
 	}
 }
@@ -116,20 +116,20 @@ func TestLostCreateDoesNotUndoALaterDelete(t *testing.T) {
 	restarted.Advertise()
 	pull(t, successor, restarted) // before the delete has reached it
 	exchange(t, restarted, successor, deleter)
-	if restarted.Known("t", "c") || successor.own.has(key(kindCreate, "t", "c")) {
-		t.Errorf("the channel is back: %+v", restarted.IntentsOf("t"))
+	if restarted.Lookups.Known("t", "c") || successor.own.has(key(kindCreate, "t", "c")) {
+		t.Errorf("the channel is back: %+v", restarted.Intents.IntentsOf("t"))
 	}
 }
 
 func TestLostCreateDoesNotUndoALaterLocalDelete(t *testing.T) {
 	author, successor := newTest(1), newTest(2)
 	createChannel(author, "t", "c")
-	author.SetDeclined("t", "c", true)
+	author.Intents.SetDeclined("t", "c", true)
 	pull(t, successor, author)
 	restarted := nextRun(author)
 	restarted.Advertise()
-	if exchange(t, restarted, successor); restarted.Known("t", "c") {
-		t.Errorf("the channel is back: %+v", restarted.IntentsOf("t"))
+	if exchange(t, restarted, successor); restarted.Lookups.Known("t", "c") {
+		t.Errorf("the channel is back: %+v", restarted.Intents.IntentsOf("t"))
 	}
 }
 
@@ -137,7 +137,7 @@ func TestChannelThatItsNodeHasGivenUpIsNotGivenBack(t *testing.T) {
 	for name, start := range map[string]func(*Registry){
 		"the node deleted its copy while it was cut off": func(r *Registry) {
 			r.SetTopic("t", with())
-			r.SetDeclined("t", "c", true)
+			r.Intents.SetDeclined("t", "c", true)
 		},
 		"the node no longer has the topic": func(*Registry) {},
 	} {
@@ -149,7 +149,7 @@ func TestChannelThatItsNodeHasGivenUpIsNotGivenBack(t *testing.T) {
 		start(restarted)
 		restarted.Advertise()
 		exchange(t, restarted, other)
-		if other.SetTopic("t", with()); other.Known("t", "c") {
+		if other.SetTopic("t", with()); other.Lookups.Known("t", "c") {
 			t.Errorf("%s: the channel is still listed, although no node has it", name)
 		}
 	}
@@ -160,7 +160,7 @@ func TestCopyOfAnotherNodesCreateIsNotRepublished(t *testing.T) {
 	createChannel(author, "t", "c")
 	exchange(t, author, holder, other)
 	holder.mu.Lock()
-	holder.inheritFrom(author.ID(), holder.index.orphanedEntries(holder.docs.all[author.ID()]))
+	holder.Intents.inheritFrom(author.ID(), holder.index.orphanedEntries(holder.docs.all[author.ID()]))
 	holder.commitAndUnlock()
 	pull(t, other, holder)
 	if !other.docs.all[holder.ID()].has(key(kindCreate, "t", "c")) {
@@ -181,7 +181,7 @@ func TestLostPauseDoesNotReplaceALaterResume(t *testing.T) {
 	pauseTopic(successor, "t", false)
 	restarted := nextRun(author)
 	restarted.Advertise()
-	if pull(t, successor, restarted); successor.Paused("t", "") {
+	if pull(t, successor, restarted); successor.Intents.Paused("t", "") {
 		t.Error("the topic is paused again")
 	}
 }
@@ -191,12 +191,12 @@ func TestOnlyANodeThatRanBeforeHasSuccessorsAndTheyAreUp(t *testing.T) {
 	r := nextRun(lastRun)
 	r.members.(*fakeMembership).setDead(down.ID(), true)
 	exchange(t, r, up, down)
-	if got := r.Successors(); got != nil {
+	if got := r.Intents.Successors(); got != nil {
 		t.Errorf("a node that nobody knows has the successors %v", got)
 	}
 	pull(t, up, lastRun)
 	pull(t, r, up)
-	if got := r.Successors(); !slices.Equal(got, []string{up.ID()}) {
+	if got := r.Intents.Successors(); !slices.Equal(got, []string{up.ID()}) {
 		t.Errorf("the successors are %v, want only %s", got, up.ID())
 	}
 }
@@ -236,7 +236,7 @@ func TestNextNodeSavesACreateOnceASuccessorIsDown(t *testing.T) {
 	r, _ := onTestDisk(t)
 	author := newTest(2)
 	createChannel(author, "t", "c")
-	author.announceFailedSave()
+	author.Intents.announceFailedSave()
 	pull(t, r, author)
 	var earlier []*document
 	for n := 3; len(earlier) < wantedCopies; n++ {
@@ -247,7 +247,7 @@ func TestNextNodeSavesACreateOnceASuccessorIsDown(t *testing.T) {
 	}
 	for _, want := range []bool{false, true} {
 		succeed(t, r.Persist())
-		if got := reopened(t, r.opts.DataPath).Known("t", "c"); got != want {
+		if got := reopened(t, r.opts.DataPath).Lookups.Known("t", "c"); got != want {
 			t.Errorf("the node has saved the create: %t, want %t", got, want)
 		}
 		r.docs.setAlive(earlier[0], false)

@@ -9,7 +9,7 @@ import (
 // wantDeleted checks whether a known delete applies to the queue that a node has, or would create now.
 func wantDeleted(t *testing.T, r *Registry, topic, channel string, want bool) {
 	t.Helper()
-	if got := r.DeletedSince(topic, channel, r.CreationCounter(topic, channel)); got != want {
+	if got := r.Intents.DeletedSince(topic, channel, r.Intents.CreationCounter(topic, channel)); got != want {
 		t.Errorf("%s/%s counts as deleted: %v, want %v", topic, channel, got, want)
 	}
 }
@@ -41,8 +41,8 @@ func TestCopiedChannelIsNoOlderThanItsTopic(t *testing.T) {
 	other.SetTopic("earlier", with("c"))
 	other.SetTopic("t", with())
 	pull(t, r, other)
-	defer r.Inherit("t")()
-	if got, want := r.CreationCounter("t", "c"), other.CreationCounter("t", ""); got != want {
+	defer r.Intents.Inherit("t")()
+	if got, want := r.Intents.CreationCounter("t", "c"), other.Intents.CreationCounter("t", ""); got != want {
 		t.Errorf("got the counter %d, want %d", got, want)
 	}
 }
@@ -53,7 +53,7 @@ func TestDeleteIsKeptWhileAnOlderEntryWouldCountAgain(t *testing.T) {
 		runUntilCleanup(t, r)
 		slow.SetTopic("t", with("held"))
 		pull(t, r, slow)
-		r.Catalog().Apply(propose(r, Create, "t", "committed", false))
+		r.Intents.Catalog().Apply(propose(r, Create, "t", "committed", false))
 		createChannel(r, "t", "applied")
 		kept := map[string]bool{"held": true, "committed": true, "applied": false}
 		for channel := range kept {
@@ -61,7 +61,7 @@ func TestDeleteIsKeptWhileAnOlderEntryWouldCountAgain(t *testing.T) {
 		}
 		time.Sleep(3 * appliedLife)
 		for channel, want := range kept {
-			if _, got := r.Deleted("t", channel); got != want {
+			if _, got := r.Intents.Deleted("t", channel); got != want {
 				t.Errorf("the delete of %s is known: %v", channel, got)
 			}
 		}
@@ -78,12 +78,12 @@ func TestNewsNamesTheAuthorOfADelete(t *testing.T) {
 	digest, latest := r.News("t", "c")
 	_, err := target.Merge(latest)
 	succeed(t, err)
-	wantNames(t, target.Channels("t"), "c")
+	wantNames(t, target.Lookups.Channels("t"), "c")
 	for _, chunk := range r.Answer(target.Missing(digest)) {
 		_, err := target.Merge(chunk)
 		succeed(t, err)
 	}
-	if !target.DeletedSince("t", "", 0) {
+	if !target.Intents.DeletedSince("t", "", 0) {
 		t.Error("the target would create the channel in a topic that it deletes later")
 	}
 }

@@ -20,7 +20,7 @@ func restarted(t *testing.T, r *Registry) *Registry {
 	r = reopened(t, r.opts.DataPath)
 	t.Cleanup(r.store.closeLog)
 	r.SetNode(Node{})
-	r.SettleCachedChannels("t") // a node runs before it knows its members
+	r.Intents.SettleCachedChannels("t") // a node runs before it knows its members
 	succeed(t, r.Persist())
 	r.Connect(formerMembers{&fakeMembership{}})
 	return r
@@ -38,7 +38,7 @@ func withCachedChannels(t *testing.T) (r, author *Registry) {
 
 func wantCached(t *testing.T, r *Registry, want ...string) {
 	t.Helper()
-	if got := r.UseCachedChannels("t"); !slices.Equal(got, want) {
+	if got := r.Intents.UseCachedChannels("t"); !slices.Equal(got, want) {
 		t.Errorf("the cached channels are %q, want %q", got, want)
 	}
 }
@@ -49,7 +49,7 @@ func TestCachedChannelsOutliveRestartsAndAreNeverPublished(t *testing.T) {
 	third := newTest(3)
 	exchange(t, r, third)
 	succeed(t, r.Persist())
-	if r.Known("t", "") || third.Known("t", "") {
+	if r.Lookups.Known("t", "") || third.Lookups.Known("t", "") {
 		t.Error("lookups list the topic")
 	}
 	wantCached(t, r, "a", "b")
@@ -57,8 +57,8 @@ func TestCachedChannelsOutliveRestartsAndAreNeverPublished(t *testing.T) {
 
 func TestCachedCreatesKeepTheirFormat(t *testing.T) {
 	r, _ := withCachedChannels(t)
-	r.SetDeclined("t", "a", true)
-	r.UseCachedChannels("t")
+	r.Intents.SetDeclined("t", "a", true)
+	r.Intents.UseCachedChannels("t")
 	for k, want := range map[string]string{
 		"M/t/a": `{"key":"M/t/a","stamp":"2.` + id(2) + `"}`,
 		"M/t/b": `{"key":"M/t/b","stamp":"3.` + id(2) + `","paused":true}`,
@@ -82,7 +82,7 @@ func TestOnlyCreatesThatANodeWouldForgetAreCached(t *testing.T) {
 	deleteChannel(author, "t", "deleted")
 	pull(t, r, author)
 	succeed(t, r.Persist())
-	if got := reopened(t, r.opts.DataPath).cache.unconfirmed["t"]; len(got) != 1 || !got["a"] {
+	if got := reopened(t, r.opts.DataPath).Intents.cache.unconfirmed["t"]; len(got) != 1 || !got["a"] {
 		t.Errorf("the cache has %v", got)
 	}
 	r.RemoveTopic("t")
@@ -92,7 +92,7 @@ func TestOnlyCreatesThatANodeWouldForgetAreCached(t *testing.T) {
 func TestChannelThatWasDeletedOnThisNodeIsNotTakenFromTheCache(t *testing.T) {
 	r, _ := withCachedChannels(t)
 	r.SetTopic("t", with())
-	r.SetDeclined("t", "a", true)
+	r.Intents.SetDeclined("t", "a", true)
 	wantCached(t, r, "b")
 }
 
@@ -106,7 +106,7 @@ func TestConfirmedCreateStaysCachedForTheNextOutage(t *testing.T) {
 	pull(t, r, author)
 	pull(t, r, newTest(3))
 	wantCached(t, r)
-	r.SettleCachedChannels("t")
+	r.Intents.SettleCachedChannels("t")
 	wantCached(t, restarted(t, r), "a", "b")
 }
 
@@ -125,7 +125,7 @@ func TestProvisionalChannelIsRegisteredOrDeletedOnceItsFateIsKnown(t *testing.T)
 		"the author is back": {learn: func(t *testing.T, r, author *Registry) { pull(t, r, author) }},
 		"the author is back, and its delete has expired": {
 			learn: func(t *testing.T, r, _ *Registry) {
-				if pull(t, r, newTest(2)); r.SettleCachedChannels("t") != nil {
+				if pull(t, r, newTest(2)); r.Intents.SettleCachedChannels("t") != nil {
 					t.Error("the node deletes a channel that a missing member may have")
 				}
 				pull(t, r, newTest(3))
@@ -149,25 +149,25 @@ func TestProvisionalChannelIsRegisteredOrDeletedOnceItsFateIsKnown(t *testing.T)
 		t.Run(name, func(t *testing.T) {
 			r, author := withCachedChannels(t)
 			r.counter += 10 // its new queues are newer than the delete
-			r.AdoptChannel("t", "a")
+			r.Intents.AdoptChannel("t", "a")
 			wantCached(t, r, "b")
 			r = restarted(t, r)
-			if r.SetTopic("t", with("a", "b")); !r.Known("t", "a") || r.Known("t", "b") {
-				t.Fatalf("lookups list %q, want only the adopted channel", r.Channels("t"))
+			if r.SetTopic("t", with("a", "b")); !r.Lookups.Known("t", "a") || r.Lookups.Known("t", "b") {
+				t.Fatalf("lookups list %q, want only the adopted channel", r.Lookups.Channels("t"))
 			}
-			r.Grown()
+			r.Intents.Grown()
 			c.learn(t, r, author)
 			succeed(t, r.Persist())
-			if !r.IsProvisional("t", "b") {
+			if !r.Intents.IsProvisional("t", "b") {
 				t.Error("a save has settled the channel")
 			}
-			if !slices.Contains(r.Grown(), "t") {
+			if !slices.Contains(r.Intents.Grown(), "t") {
 				t.Error("nothing tells the node to settle the topic")
 			}
-			if deleted := r.SettleCachedChannels("t"); slices.Equal(deleted, []string{"b"}) != c.isDeleted {
+			if deleted := r.Intents.SettleCachedChannels("t"); slices.Equal(deleted, []string{"b"}) != c.isDeleted {
 				t.Errorf("the node deletes %q", deleted)
 			}
-			if r.HasUnconfirmedChannels("t") || r.IsProvisional("t", "b") {
+			if r.Intents.HasUnconfirmedChannels("t") || r.Intents.IsProvisional("t", "b") {
 				t.Error("the channel is still provisional")
 			}
 		})
@@ -177,10 +177,10 @@ func TestProvisionalChannelIsRegisteredOrDeletedOnceItsFateIsKnown(t *testing.T)
 func TestChannelThatTheNodeHasNotMadeFromItsCacheIsNeverDeleted(t *testing.T) {
 	r, _ := withCachedChannels(t)
 	pull(t, r, newTest(2))
-	if deleted := r.SettleCachedChannels("t"); deleted != nil {
+	if deleted := r.Intents.SettleCachedChannels("t"); deleted != nil {
 		t.Errorf("the node deletes %q", deleted)
 	}
-	if left := restarted(t, r).cache.byKey; len(left) > 0 {
+	if left := restarted(t, r).Intents.cache.byKey; len(left) > 0 {
 		t.Errorf("the disk still has %v", left)
 	}
 }
@@ -189,6 +189,6 @@ func TestIncompleteDocumentOfTheAuthorSettlesNothing(t *testing.T) {
 	r, author := withCachedChannels(t)
 	pull(t, r, newTest(3))
 	r.docs.add(author.ID(), 0) // as for the first part of a snapshot
-	r.SettleCachedChannels("t")
+	r.Intents.SettleCachedChannels("t")
 	wantCached(t, r, "a", "b")
 }

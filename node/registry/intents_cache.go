@@ -11,7 +11,7 @@ import (
 // topic, it would begin it with the channel of the first consumer, and the other channels would miss those messages. So
 // each node caches on its disk the creates of the channels that it lacks.
 //
-// A cached create may have been deleted while the node was down. So unlike a kept one (kept.go) it is never published,
+// A cached create may have been deleted while the node was down. So unlike a kept one (intents_kept.go) it is never published,
 // and neither is a channel that the node has made for it. Such a channel is provisional: it collects messages until a
 // client asks for it, or the mesh confirms or refutes it.
 
@@ -76,18 +76,18 @@ const (
 )
 
 // fateOf returns what has become of an unconfirmed entry. r.mu is held.
-func (r *Registry) fateOf(s topicState, channel string) fate {
-	c := r.cache.byKey[key(kindCached, s.topic, channel)]
-	author := r.docs.all[c.stamp.Node]
+func (in *Intents) fateOf(s topicState, channel string) fate {
+	c := in.cache.byKey[key(kindCached, s.topic, channel)]
+	author := in.r.docs.all[c.stamp.Node]
 	isAuthorBack := author != nil && author.version > 0 // a snapshot arrives in parts
 	switch {
 	case s.exists(channel):
 		return confirmed
-	case r.cache.isOfOtherMesh:
+	case in.cache.isOfOtherMesh:
 		return abandoned
 	case c.stamp.Less(s.deletes.latest(channel)), isAuthorBack && !c.isUsed:
 		return refuted
-	case r.members == nil || r.lacksDocuments(): // another member may have the channel, if the author has lost its create
+	case in.r.members == nil || in.r.lacksDocuments(): // another member may have the channel, if the author has lost its create
 		return unknown
 	case isAuthorBack:
 		return refuted
@@ -99,17 +99,17 @@ func (r *Registry) fateOf(s topicState, channel string) fate {
 
 // UseCachedChannels returns the channels that a topic had before this node's restart, as far as their fate is unknown.
 // The caller creates them, and they are provisional.
-func (r *Registry) UseCachedChannels(topic string) (channels []string) {
-	if !r.cache.hasUnconfirmed.Load() {
+func (in *Intents) UseCachedChannels(topic string) (channels []string) {
+	if !in.cache.hasUnconfirmed.Load() {
 		return nil
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s := r.index.state(topic)
-	for channel := range r.cache.unconfirmed[topic] {
-		if r.members != nil && r.fateOf(s, channel) == unknown && !r.own.has(key(kindDeclined, topic, channel)) {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	s := in.r.index.state(topic)
+	for channel := range in.cache.unconfirmed[topic] {
+		if in.r.members != nil && in.fateOf(s, channel) == unknown && !in.r.own.has(key(kindDeclined, topic, channel)) {
 			k := key(kindCached, topic, channel)
-			r.setCached(k, cachedCreate{stamp: r.cache.byKey[k].stamp, isUsed: true})
+			in.setCached(k, cachedCreate{stamp: in.cache.byKey[k].stamp, isUsed: true})
 			channels = append(channels, channel)
 		}
 	}
@@ -118,56 +118,56 @@ func (r *Registry) UseCachedChannels(topic string) (channels []string) {
 }
 
 // IsProvisional reports whether this node has a channel only because of its cache. Such a channel is not registered.
-func (r *Registry) IsProvisional(topic, channel string) bool {
-	if !r.cache.hasUnconfirmed.Load() {
+func (in *Intents) IsProvisional(topic, channel string) bool {
+	if !in.cache.hasUnconfirmed.Load() {
 		return false
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.isProvisional(topic, channel)
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	return in.isProvisional(topic, channel)
 }
 
-func (r *Registry) isProvisional(topic, channel string) bool {
-	return r.cache.unconfirmed[topic][channel] && r.cache.byKey[key(kindCached, topic, channel)].isUsed
+func (in *Intents) isProvisional(topic, channel string) bool {
+	return in.cache.unconfirmed[topic][channel] && in.cache.byKey[key(kindCached, topic, channel)].isUsed
 }
 
 // AdoptChannel makes a channel an ordinary one, because a client has asked for it. It reports whether the channel was
 // in the cache. The caller then registers it.
-func (r *Registry) AdoptChannel(topic, channel string) (wasCached bool) {
-	if !r.cache.hasUnconfirmed.Load() {
+func (in *Intents) AdoptChannel(topic, channel string) (wasCached bool) {
+	if !in.cache.hasUnconfirmed.Load() {
 		return false
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if wasCached = r.cache.unconfirmed[topic][channel]; wasCached {
-		r.settle(topic, channel)
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	if wasCached = in.cache.unconfirmed[topic][channel]; wasCached {
+		in.settle(topic, channel)
 	}
 	return wasCached
 }
 
 // HasUnconfirmedChannels reports whether the cache has channels of a topic that SettleCachedChannels has yet to settle.
-func (r *Registry) HasUnconfirmedChannels(topic string) bool {
-	if !r.cache.hasUnconfirmed.Load() {
+func (in *Intents) HasUnconfirmedChannels(topic string) bool {
+	if !in.cache.hasUnconfirmed.Load() {
 		return false
 	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.cache.unconfirmed[topic]) > 0
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	return len(in.cache.unconfirmed[topic]) > 0
 }
 
 // SettleCachedChannels ends the doubt about the cached channels of a topic whose fate is known by now. It returns the
 // provisional ones that the caller must delete before it registers the topic. Grown says when to call it.
-func (r *Registry) SettleCachedChannels(topic string) (toDelete []string) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s := r.index.state(topic)
-	for channel := range r.cache.unconfirmed[topic] {
-		f := r.fateOf(s, channel)
-		if f == refuted && r.isProvisional(topic, channel) {
+func (in *Intents) SettleCachedChannels(topic string) (toDelete []string) {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	s := in.r.index.state(topic)
+	for channel := range in.cache.unconfirmed[topic] {
+		f := in.fateOf(s, channel)
+		if f == refuted && in.isProvisional(topic, channel) {
 			toDelete = append(toDelete, channel)
 		}
 		if f != unknown {
-			r.settle(topic, channel)
+			in.settle(topic, channel)
 		}
 	}
 	slices.Sort(toDelete)
@@ -175,44 +175,44 @@ func (r *Registry) SettleCachedChannels(topic string) (toDelete []string) {
 }
 
 // settle lets the registry's present state replace an unconfirmed entry. r.mu is held.
-func (r *Registry) settle(topic, channel string) {
-	if delete(r.cache.unconfirmed[topic], channel); len(r.cache.unconfirmed[topic]) == 0 {
-		delete(r.cache.unconfirmed, topic)
+func (in *Intents) settle(topic, channel string) {
+	if delete(in.cache.unconfirmed[topic], channel); len(in.cache.unconfirmed[topic]) == 0 {
+		delete(in.cache.unconfirmed, topic)
 	}
-	r.cache.hasUnconfirmed.Store(len(r.cache.unconfirmed) > 0)
-	r.checkCachedCreate(subject{kind: kindCreate, topic: topic, channel: channel})
+	in.cache.hasUnconfirmed.Store(len(in.cache.unconfirmed) > 0)
+	in.checkCachedCreate(subject{kind: kindCreate, topic: topic, channel: channel})
 }
 
 // recheckUnconfirmed signals Growth for all unconfirmed entries, after the members or their documents have changed.
 // r.mu is held.
-func (r *Registry) recheckUnconfirmed() {
-	if len(r.cache.unconfirmed) > 0 {
-		r.cache.mustCheckAll = true
-		sleep.Signal(r.growth)
+func (in *Intents) recheckUnconfirmed() {
+	if len(in.cache.unconfirmed) > 0 {
+		in.cache.mustCheckAll = true
+		sleep.Signal(in.growth)
 	}
 }
 
 // checkCachedCreate caches the create of a channel if it is in force, and this node has neither the channel nor a copy
 // of that create. Otherwise it removes the entry, unless that is unconfirmed. r.mu is held.
-func (r *Registry) checkCachedCreate(create subject) {
-	if r.cache.unconfirmed[create.topic][create.channel] {
+func (in *Intents) checkCachedCreate(create subject) {
+	if in.cache.unconfirmed[create.topic][create.channel] {
 		return
 	}
 	var c cachedCreate
-	if _, hasChannel := r.registered(registrationKey(create.topic, create.channel)); !hasChannel {
-		i, _ := r.foreignIntent(create, key(kindCreate, create.topic, create.channel))
+	if _, hasChannel := in.r.registered(registrationKey(create.topic, create.channel)); !hasChannel {
+		i, _ := in.foreignIntent(create, key(kindCreate, create.topic, create.channel))
 		c.stamp = i.stamp
 	}
-	r.setCached(key(kindCached, create.topic, create.channel), c)
+	in.setCached(key(kindCached, create.topic, create.channel), c)
 }
 
 // setCached changes an entry, or removes it if c is zero. r.mu is held.
-func (r *Registry) setCached(k string, c cachedCreate) {
-	if r.cache.byKey[k] == c {
+func (in *Intents) setCached(k string, c cachedCreate) {
+	if in.cache.byKey[k] == c {
 		return
 	}
-	if r.cache.byKey[k] = c; c.stamp.IsZero() {
-		delete(r.cache.byKey, k)
+	if in.cache.byKey[k] = c; c.stamp.IsZero() {
+		delete(in.cache.byKey, k)
 	}
-	r.saveKey(k, false) // the end of an entry is no delete that new queues must wait for
+	in.r.saveKey(k, false) // the end of an entry is no delete that new queues must wait for
 }

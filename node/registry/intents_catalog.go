@@ -29,7 +29,7 @@ var (
 )
 
 // catalog holds the intents and policies that a mesh has agreed on by raft: all nodes that applied the same commands have the
-// same one. Only its changes are gossiped (echo.go). Its intents count like those of any document, the latest wins, so nothing has to be converted
+// same one. Only its changes are gossiped (intents_echo.go). Its intents count like those of any document, the latest wins, so nothing has to be converted
 // when a mesh starts or stops to use raft.
 type catalog struct {
 	// latest is the stamp of the last command that took effect. The next gets a later one, so that
@@ -193,26 +193,26 @@ func (s subject) inCatalog() bool { return s.isIntent() || s.kind == kindPolicy 
 
 // Proposal encodes a create, delete or pause as a Raft command, with a new logical timestamp. Deletes and pauses name
 // this mesh, so that they do not apply in another that the node may join.
-func (r *Registry) Proposal(i Intent) []byte {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	i.Stamp = r.nextStamp()
+func (in *Intents) Proposal(i Intent) []byte {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	i.Stamp = in.r.nextStamp()
 	if i.Kind != Create {
-		i.mesh = r.index.mesh
+		i.mesh = in.r.index.mesh
 	} else {
-		i.At = r.dateChannel(i.Topic, i.Channel)
+		i.At = in.dateChannel(i.Topic, i.Channel)
 	}
 	return appendCatalogEntry([]byte{catalogVersion}, i.key(), i.value())
 }
 
 // PolicyProposal returns the catalog command equivalent to SetPolicy, or nil if SetPolicy would return false.
-func (r *Registry) PolicyProposal(pattern, text string) []byte {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (in *Intents) PolicyProposal(pattern, text string) []byte {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
 	if !policyFits(pattern, text) {
 		return nil
 	}
-	return appendCatalogEntry([]byte{catalogVersion}, key(kindPolicy, pattern), stamped{stamp: r.nextStamp(), text: text})
+	return appendCatalogEntry([]byte{catalogVersion}, key(kindPolicy, pattern), stamped{stamp: in.r.nextStamp(), text: text})
 }
 
 // decodeProposal parses a Raft command from Proposal or PolicyProposal into its key and value.
@@ -231,55 +231,55 @@ func decodeProposal(cmd []byte) (s subject, v stamped, err error) {
 type Catalog struct{ r *Registry }
 
 // Catalog returns the state machine of this registry.
-func (r *Registry) Catalog() Catalog { return Catalog{r} }
+func (in *Intents) Catalog() Catalog { return Catalog{in.r} }
 
 // Apply applies commands in order; all become visible at once. It returns no answers.
 func (c Catalog) Apply(cmds ...[]byte) [][]byte {
 	c.r.mu.Lock()
 	defer c.r.commitAndUnlock()
 	for _, cmd := range cmds {
-		c.r.applyCommand(cmd)
+		c.r.Intents.applyCommand(cmd)
 	}
 	return nil
 }
 
 // applyCommand applies one raft command to the catalog. All nodes ignore a malformed one alike. r.mu is held.
-func (r *Registry) applyCommand(cmd []byte) {
+func (in *Intents) applyCommand(cmd []byte) {
 	s, v, err := decodeProposal(cmd)
-	c := r.index.catalog
+	c := in.r.index.catalog
 	if err != nil || (s.kind == kindCreate && c.has(intentOf(s, v))) { // an existing create keeps its stamp
 		return
 	}
 	v.stamp = later(v.stamp, Stamp{c.latest.Counter + 1, v.stamp.Node}) // stamps follow the order of commands
 	c.latest = v.stamp
-	r.observeStamp(v.stamp)
+	in.r.observeStamp(v.stamp)
 	if s.kind == kindPolicy {
 		c.policies[s.pattern] = v
-		r.adoptPolicy(s.pattern, v)
+		in.r.Policies.adopt(s.pattern, v)
 		return
 	}
 	if s.kind == kindCreate && s.channel != "" { // the topic outlives the channel
-		r.addToCatalog(subject{kind: kindCreate, topic: s.topic}, stamped{stamp: v.stamp})
+		in.addToCatalog(subject{kind: kindCreate, topic: s.topic}, stamped{stamp: v.stamp})
 	}
-	r.addToCatalog(s, v)
-	r.suspect(s.topic, s.channel)
+	in.addToCatalog(s, v)
+	in.suspect(s.topic, s.channel)
 	if s.kind == kindDelete {
-		r.noteUnsavedDelete()
-		r.dropAhead(intentOf(s, v).key(), v.stamp)
+		in.r.noteUnsavedDelete()
+		in.dropAhead(intentOf(s, v).key(), v.stamp)
 	}
 	if s.kind == kindDelete && s.channel == "" {
-		r.index.topic(s.topic).deletedAt = r.clock.now() // for RecentlyDeleted
+		in.r.index.topic(s.topic).deletedAt = in.r.clock.now() // for RecentlyDeleted
 	}
 }
 
 // addToCatalog records a create, delete or pause that Raft has committed, unless it repeats a create. r.mu is held.
-func (r *Registry) addToCatalog(s subject, v stamped) {
+func (in *Intents) addToCatalog(s subject, v stamped) {
 	i := intentOf(s, v)
-	if (s.kind == kindCreate && r.index.catalog.has(i)) || seeded.Sometimes(seeded.SkipApply, 3) {
+	if (s.kind == kindCreate && in.r.index.catalog.has(i)) || seeded.Sometimes(seeded.SkipApply, 3) {
 		return
 	}
-	for _, changed := range r.index.catalog.add(i) {
-		r.index.intentsChanged(changed.Topic, changed.Channel)
+	for _, changed := range in.r.index.catalog.add(i) {
+		in.r.index.intentsChanged(changed.Topic, changed.Channel)
 	}
 }
 
@@ -302,16 +302,16 @@ func (c Catalog) Restore(from io.Reader) error {
 	old := r.index.catalog
 	r.index.catalog = next
 	r.observeStamp(next.latest)
-	r.dropAllAhead(r.ahead.entries) // a recovered group may never commit them
-	r.noteUnsavedDelete()           // the snapshot may contain new deletes
+	r.Intents.dropAllAhead(r.Intents.ahead.entries) // a recovered group may never commit them
+	r.noteUnsavedDelete()                           // the snapshot may contain new deletes
 	for pattern, v := range next.policies {
-		r.adoptPolicy(pattern, v)
+		r.Policies.adopt(pattern, v)
 	}
 	for topic, list := range next.intents.all() {
 		if all := list.all(); !slices.Equal(all, old.intentsOf(topic)) {
 			r.index.intentsChanged(topic, "")
 			for _, i := range all {
-				r.suspect(topic, i.Channel)
+				r.Intents.suspect(topic, i.Channel)
 			}
 		}
 	}

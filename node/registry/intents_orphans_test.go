@@ -51,15 +51,17 @@ func TestAFewHeirsKeepWhatAForgottenNodeKnew(t *testing.T) {
 					line = append(line, newTest(n))
 				}
 				exchange(t, append(line, gone)...)
-				slices.SortFunc(line, func(a, b *Registry) int { return int(a.successorRank(gone.ID())) - int(b.successorRank(gone.ID())) })
+				slices.SortFunc(line, func(a, b *Registry) int {
+					return int(a.Intents.successorRank(gone.ID())) - int(b.Intents.successorRank(gone.ID()))
+				})
 				line = line[failing:]
 				forgetNode(gone, line...)
 				for range 4 {
 					for _, r := range line {
 						r.tick()
 						wantLookup(t, r, "t", "c | ")
-						if !slices.Equal(r.IntentsOf("t"), gone.IntentsOf("t")) {
-							t.Errorf("intents are %+v", r.IntentsOf("t"))
+						if !slices.Equal(r.Intents.IntentsOf("t"), gone.Intents.IntentsOf("t")) {
+							t.Errorf("intents are %+v", r.Intents.IntentsOf("t"))
 						}
 					}
 					exchange(t, line...)
@@ -67,8 +69,8 @@ func TestAFewHeirsKeepWhatAForgottenNodeKnew(t *testing.T) {
 				}
 				for place, r := range line {
 					_, hasDelete := r.ownValue("d/t/deleted")
-					if successor := place < wantedCopies; hasDelete != successor || (len(r.Inherited()) > 0) != successor || len(r.orphans) > 0 {
-						t.Errorf("place %d has %v and %d estates", place, r.own.liveKeys(), len(r.orphans))
+					if successor := place < wantedCopies; hasDelete != successor || (len(r.Intents.Inherited()) > 0) != successor || len(r.Intents.orphans) > 0 {
+						t.Errorf("place %d has %v and %d estates", place, r.own.liveKeys(), len(r.Intents.orphans))
 					}
 				}
 			})
@@ -89,7 +91,7 @@ func TestInheritedNamesAreSavedUntilTheyEnd(t *testing.T) {
 	}{
 		"nothing happens":               {func(*Registry) {}, "c | "},
 		"a delete":                      {func(r *Registry) { deleteChannel(r, "t", "c") }, " | "},
-		"their time is over":            {func(r *Registry) { r.DropInherited("t") }, "unknown"},
+		"their time is over":            {func(r *Registry) { r.Intents.DropInherited("t") }, "unknown"},
 		"a node takes them over":        {register(sharing("c")), "unknown"},
 		"a node has only a copy of one": {register(with("c")), "c | "},
 	} {
@@ -129,7 +131,7 @@ func TestWhatAnEmptyNodeKnewOutlivesARestartOfAllOthers(t *testing.T) {
 	successor.Persist()
 	again := reopened(t, successor.opts.DataPath)
 	wantLookup(t, again, "t", "c | ")
-	if got := again.IntentsOf("t"); !slices.Equal(got, gone.IntentsOf("t")) {
+	if got := again.Intents.IntentsOf("t"); !slices.Equal(got, gone.Intents.IntentsOf("t")) {
 		t.Errorf("intents are %+v", got)
 	}
 }
@@ -154,12 +156,12 @@ func TestSharedAndDeclinedChannelsOutliveARestart(t *testing.T) {
 	r := newRelaying(1)
 	r.SetTopic("t", sharing("c"))
 	createChannel(r, "t", "d")
-	r.SetDeclined("t", "d", true)
+	r.Intents.SetDeclined("t", "d", true)
 	again := newRelaying(1)
 	again.restore(r.stateToSave())
 	again.SetTopics(map[string]Topic{"t": with("c")})
 	want := []MeshChannel{{Name: "c", Shared: true}, {Name: "d", Created: true, Declined: true}}
-	if got := again.ChannelsBeyond("t", nil); !slices.Equal(got, want) {
+	if got := again.Intents.ChannelsBeyond("t", nil); !slices.Equal(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }

@@ -24,32 +24,32 @@ type Edit struct {
 	Text string
 }
 
-// EditPolicy is SetPolicy, and also publishes an edit. describe returns its text for the logical time of the new
+// Edit is SetPolicy, and also publishes an edit. describe returns its text for the logical time of the new
 // version, and must not call the registry.
-func (r *Registry) EditPolicy(pattern, text string, describe func(now uint64) string) bool {
-	r.mu.Lock()
-	defer r.commitAndUnlock()
+func (ps *Policies) Edit(pattern, text string, describe func(now uint64) string) bool {
+	ps.r.mu.Lock()
+	defer ps.r.commitAndUnlock()
 	if !policyFits(pattern, text) {
 		return false
 	}
-	stamp := r.nextStamp()
+	stamp := ps.r.nextStamp()
 	if edit := describe(stamp.Counter); len(edit) <= maxEdit {
-		r.putStamped(key(kindEdit, pattern), stamped{stamp: stamp, text: edit}, noExpiry)
+		ps.r.putStamped(key(kindEdit, pattern), stamped{stamp: stamp, text: edit}, noExpiry)
 	} else {
-		r.remove(key(kindEdit, pattern))
+		ps.r.remove(key(kindEdit, pattern))
 	}
-	r.putStamped(key(kindPolicy, pattern), stamped{stamp: stamp, text: text}, noExpiry)
+	ps.r.putStamped(key(kindPolicy, pattern), stamped{stamp: stamp, text: text}, noExpiry)
 	return true
 }
 
 // Edits returns this node's last edit of a pattern, and the edit of its latest version.
-func (r *Registry) Edits(pattern string) (own, latest Edit) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
+func (ps *Policies) Edits(pattern string) (own, latest Edit) {
+	ps.r.mu.Lock()
+	defer ps.r.mu.Unlock()
 	k := key(kindEdit, pattern)
-	v, _ := r.ownValue(k)
-	own, latest = Edit{v.stamp, v.text}, Edit{Stamp: r.policies[pattern].stamp}
-	if d := r.docs.all[latest.Stamp.Node]; d != nil && d.has(k) {
+	v, _ := ps.r.ownValue(k)
+	own, latest = Edit{v.stamp, v.text}, Edit{Stamp: ps.latest[pattern].stamp}
+	if d := ps.r.docs.all[latest.Stamp.Node]; d != nil && d.has(k) {
 		v = decodeStamped(d.entries[k].value, d.owner)
 	}
 	if v.stamp == latest.Stamp {
@@ -59,43 +59,43 @@ func (r *Registry) Edits(pattern string) (own, latest Edit) {
 }
 
 // DropEdit removes this node's edit of a pattern.
-func (r *Registry) DropEdit(pattern string) {
-	r.mu.Lock()
-	defer r.commitAndUnlock()
-	r.remove(key(kindEdit, pattern))
+func (ps *Policies) DropEdit(pattern string) {
+	ps.r.mu.Lock()
+	defer ps.r.commitAndUnlock()
+	ps.r.remove(key(kindEdit, pattern))
 }
 
 // IsRemovedOn reports whether some nodes all have the removal of a pattern's policy as its latest version, and no other
 // than this one has an edit of it. No change can then be unaware of that removal.
-func (r *Registry) IsRemovedOn(pattern string, owners []string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	latest := r.policies[pattern]
+func (ps *Policies) IsRemovedOn(pattern string, owners []string) bool {
+	ps.r.mu.Lock()
+	defer ps.r.mu.Unlock()
+	latest := ps.latest[pattern]
 	return latest.text == "" && !slices.ContainsFunc(owners, func(owner string) bool {
-		d := r.docs.all[owner]
+		d := ps.r.docs.all[owner]
 		return d == nil || decodeStamped(d.entries[key(kindPolicy, pattern)].value, owner).stamp != latest.stamp ||
-			(d != r.own && d.has(key(kindEdit, pattern)))
+			(d != ps.r.own && d.has(key(kindEdit, pattern)))
 	})
 }
 
 // Overtakes signals that OvertakenEdits has patterns. Signals may coalesce.
-func (r *Registry) Overtakes() <-chan struct{} { return r.overtakes }
+func (ps *Policies) Overtakes() <-chan struct{} { return ps.overtakes }
 
 // OvertakenEdits returns the patterns, since the last call, whose edit on this node needs another look: a later version
 // has come, or news of a removal.
-func (r *Registry) OvertakenEdits() []string {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	patterns := slices.Sorted(maps.Keys(r.overtaken))
-	r.overtaken = map[string]bool{}
+func (ps *Policies) OvertakenEdits() []string {
+	ps.r.mu.Lock()
+	defer ps.r.mu.Unlock()
+	patterns := slices.Sorted(maps.Keys(ps.overtaken))
+	ps.overtaken = map[string]bool{}
 	return patterns
 }
 
 // noteOvertaken is called when a version or an edit of a pattern arrives, which may happen in either order. r.mu is held.
-func (r *Registry) noteOvertaken(pattern string) {
-	latest := r.policies[pattern]
-	if own, has := r.ownValue(key(kindEdit, pattern)); has && (own.stamp.Less(latest.stamp) || latest.text == "") {
-		r.overtaken[strings.Clone(pattern)] = true
-		sleep.Signal(r.overtakes)
+func (ps *Policies) noteOvertaken(pattern string) {
+	latest := ps.latest[pattern]
+	if own, has := ps.r.ownValue(key(kindEdit, pattern)); has && (own.stamp.Less(latest.stamp) || latest.text == "") {
+		ps.overtaken[strings.Clone(pattern)] = true
+		sleep.Signal(ps.overtakes)
 	}
 }

@@ -52,22 +52,22 @@ func (s subject) mayBeKept() bool {
 func (s subject) isTopicCreate() bool { return s.kind == kindCreate && s.channel == "" }
 
 // recheckIntentsAfter schedules the decision whether to keep the intents that a changed entry concerns. r.mu is held.
-func (r *Registry) recheckIntentsAfter(changed subject) {
-	if changed.kind == kindNode && r.kept.inDoubt {
-		r.kept.inDoubt = false
-		for k := range r.kept.byKey {
+func (in *Intents) recheckIntentsAfter(changed subject) {
+	if changed.kind == kindNode && in.kept.inDoubt {
+		in.kept.inDoubt = false
+		for k := range in.kept.byKey {
 			intent, _ := parseKey(k)
-			r.recheck(intent)
+			in.recheck(intent)
 		}
 	}
-	r.recheck(changed)
-	t := r.index.topics[changed.topic]
+	in.recheck(changed)
+	t := in.r.index.topics[changed.topic]
 	if t == nil || changed.ephemeral() {
 		return
 	}
 	recheckIfAny := func(kind byte, channel string) {
 		if len(t.statements(kind, channel)) > 0 {
-			r.recheck(subject{kind: kind, topic: t.topic, channel: channel})
+			in.recheck(subject{kind: kind, topic: t.topic, channel: channel})
 		}
 	}
 	recheckIfAny(kindDelete, "")
@@ -81,68 +81,68 @@ func (r *Registry) recheckIntentsAfter(changed subject) {
 	}
 }
 
-func (r *Registry) recheck(intent subject) {
-	if intent.isTopicCreate() && len(r.noteOwners[failedSaveNote]) == 0 {
-		if _, isKept := r.kept.byKey[key(kindCreate, intent.topic)]; !isKept {
+func (in *Intents) recheck(intent subject) {
+	if intent.isTopicCreate() && len(in.r.noteOwners[failedSaveNote]) == 0 {
+		if _, isKept := in.kept.byKey[key(kindCreate, intent.topic)]; !isKept {
 			return
 		}
 	}
-	if intent.mayBeKept() && r.opts.DataPath != "" && !seeded.Sometimes(seeded.ForgetDeletes, 1) {
-		r.kept.unchecked[intent] = struct{}{}
-		r.saveWithin(saveDelay)
-		if r.away || r.clock.now() < r.retiredUntil {
-			r.saveWithin(saveSoon)
+	if intent.mayBeKept() && in.r.opts.DataPath != "" && !seeded.Sometimes(seeded.ForgetDeletes, 1) {
+		in.kept.unchecked[intent] = struct{}{}
+		in.r.saveWithin(saveDelay)
+		if in.away || in.r.clock.now() < in.retiredUntil {
+			in.r.saveWithin(saveSoon)
 		}
 	}
 }
 
 // checkKeptIntents makes the scheduled decisions, and adds their changes to the save that is beginning. r.mu is held.
-func (r *Registry) checkKeptIntents() {
-	if len(r.kept.unchecked) == 0 {
+func (in *Intents) checkKeptIntents() {
+	if len(in.kept.unchecked) == 0 {
 		return
 	}
 	// A member whose document is missing may have any queue. One that is away may create any, with a
 	// stamp that is older than the deletes that it has missed.
-	someUnknown, someAway := len(r.remembered()) > 0, r.isPermanentNodeAway()
-	r.kept.inDoubt = r.kept.inDoubt || someUnknown || someAway
-	for intent := range r.kept.unchecked {
+	someUnknown, someAway := len(in.r.remembered()) > 0, in.isPermanentNodeAway()
+	in.kept.inDoubt = in.kept.inDoubt || someUnknown || someAway
+	for intent := range in.kept.unchecked {
 		k := key(intent.kind, intent.topic, intent.channel)
-		i, found := r.foreignIntent(intent, k)
+		i, found := in.foreignIntent(intent, k)
 		inDoubt := someUnknown || (someAway && intent.kind == kindDelete)
-		old, wasKept := r.kept.byKey[k]
-		mayBeMissed := found && !intent.isTopicCreate() && (inDoubt || r.index.isPending(intent, i.stamp))
-		isUnsaved := found && intent.kind == kindCreate && r.savesForAuthor(intent, k)
+		old, wasKept := in.kept.byKey[k]
+		mayBeMissed := found && !intent.isTopicCreate() && (inDoubt || in.r.index.isPending(intent, i.stamp))
+		isUnsaved := found && intent.kind == kindCreate && in.savesForAuthor(intent, k)
 		switch keep := mayBeMissed || isUnsaved; {
 		case keep && i != old:
-			r.kept.byKey[k] = i
-			r.store.changed[k] = struct{}{}
+			in.kept.byKey[k] = i
+			in.r.store.changed[k] = struct{}{}
 		case !keep && wasKept:
-			delete(r.kept.byKey, k)
-			r.store.changed[k] = struct{}{}
+			delete(in.kept.byKey, k)
+			in.r.store.changed[k] = struct{}{}
 		}
 		if intent.kind == kindCreate && !intent.isTopicCreate() {
-			r.checkCachedCreate(intent)
+			in.checkCachedCreate(intent)
 		}
 	}
-	r.kept.unchecked = map[subject]struct{}{}
+	in.kept.unchecked = map[subject]struct{}{}
 }
 
 // isPermanentNodeAway also counts a node that was drained or forgotten, while it may return. It leaves
 // out sidecars, because in a fleet some are always away.
-func (r *Registry) isPermanentNodeAway() bool {
-	for id := range r.missing() {
-		if d := r.docs.all[id]; d == nil || !d.node.Sidecar {
+func (in *Intents) isPermanentNodeAway() bool {
+	for id := range in.r.missing() {
+		if d := in.r.docs.all[id]; d == nil || !d.node.Sidecar {
 			return true
 		}
 	}
-	return r.clock.now() < r.retiredUntil
+	return in.r.clock.now() < in.retiredUntil
 }
 
 // foreignIntent returns the intent with the key k that is in force, if only the documents of other nodes have it.
 // It leaves out the echo of a delete.
-func (r *Registry) foreignIntent(intent subject, k string) (i keptIntent, found bool) {
-	for _, d := range r.index.state(intent.topic).copiesOfIntent(intent.kind, intent.channel) {
-		if d == r.own || isEchoedDelete(intent.kind, d.entries[k]) {
+func (in *Intents) foreignIntent(intent subject, k string) (i keptIntent, found bool) {
+	for _, d := range in.r.index.state(intent.topic).copiesOfIntent(intent.kind, intent.channel) {
+		if d == in.r.own || isEchoedDelete(intent.kind, d.entries[k]) {
 			return keptIntent{}, false
 		}
 		if e := d.entries[k]; !found || e.expires < i.expires {
@@ -165,9 +165,9 @@ func (x *index) isPending(intent subject, stamp Stamp) bool {
 
 // yieldToAuthor removes this node's copy of an intent from its document, if d shows that the author is
 // back with the original. Otherwise every restart would add a copy to the registry. r.mu is held.
-func (r *Registry) yieldToAuthor(d *document, k string, e entry) {
+func (in *Intents) yieldToAuthor(d *document, k string, e entry) {
 	original := decodeStamped(e.value, d.owner).stamp
-	if own, has := r.ownValue(k); has && d != r.own && d.alive && original.Node == d.owner && own.stamp == original {
-		r.remove(k)
+	if own, has := in.r.ownValue(k); has && d != in.r.own && d.alive && original.Node == d.owner && own.stamp == original {
+		in.r.remove(k)
 	}
 }

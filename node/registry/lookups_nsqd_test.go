@@ -10,7 +10,7 @@ import (
 )
 
 func identifyNsqd(r *Registry, address string) *RegisteredNsqd {
-	return r.Identify(Producer{RemoteAddress: address + ":9999", BroadcastAddress: address, TCPPort: 1, HTTPPort: 2, Version: "x"})
+	return r.Lookups.Identify(Producer{RemoteAddress: address + ":9999", BroadcastAddress: address, TCPPort: 1, HTTPPort: 2, Version: "x"})
 }
 
 // TestLookupsFollowRegisteredNsqds checks what lookups list after various commands of stock nsqds.
@@ -52,24 +52,24 @@ func TestLookupsFollowRegisteredNsqds(t *testing.T) {
 		"a tombstone hides one producer": {func(r *Registry, a, b *RegisteredNsqd) {
 			a.Register("t", "c")
 			b.Register("t", "c")
-			r.TombstoneProducer("t", "a:2")
+			r.Lookups.TombstoneProducer("t", "a:2")
 		}, "c | b"},
 		"registering again keeps the tombstone": {func(r *Registry, a, _ *RegisteredNsqd) {
 			a.Register("t", "c")
-			r.TombstoneProducer("t", "a:2")
+			r.Lookups.TombstoneProducer("t", "a:2")
 			a.Register("t", "c")
 			a.Register("t", "d")
 			a.Ping()
 		}, "c,d | "},
 		"leaving and registering gives a fresh entry": {func(r *Registry, a, _ *RegisteredNsqd) {
 			a.Register("t", "")
-			r.TombstoneProducer("t", "a:2")
+			r.Lookups.TombstoneProducer("t", "a:2")
 			a.Unregister("t", "")
 			a.Register("t", "")
 		}, " | a"},
 		"a tombstone for another port": {func(r *Registry, a, _ *RegisteredNsqd) {
 			a.Register("t", "")
-			r.TombstoneProducer("t", "a:1")
+			r.Lookups.TombstoneProducer("t", "a:1")
 		}, " | a"},
 		"a delete takes producers and names": {func(r *Registry, a, _ *RegisteredNsqd) {
 			a.Register("t", "c")
@@ -89,7 +89,7 @@ func TestLookupsFollowRegisteredNsqds(t *testing.T) {
 		"a star is no wildcard": {func(r *Registry, a, _ *RegisteredNsqd) {
 			a.Register("t", "c")
 			deleteTopic(r, "*")
-			r.TombstoneProducer("*", "a:2")
+			r.Lookups.TombstoneProducer("*", "a:2")
 		}, "c | a"},
 	}
 	for name, c := range cases {
@@ -120,8 +120,8 @@ func TestDisconnectedNsqdIsIgnored(t *testing.T) {
 	a.Ping()
 	a.Disconnect()
 	wantLookup(t, r, "t", "unknown")
-	if len(r.nsqds) != 0 || len(r.index.sources) != 0 {
-		t.Errorf("left: %v, %v", r.nsqds, r.index.sources)
+	if len(r.Lookups.nsqds) != 0 || len(r.index.sources) != 0 {
+		t.Errorf("left: %v, %v", r.Lookups.nsqds, r.index.sources)
 	}
 }
 
@@ -129,9 +129,9 @@ func TestTombstoneAcceptsIPv6WithOrWithoutBrackets(t *testing.T) {
 	for _, node := range []string{"fd00::1:2", "[fd00::1]:2"} {
 		r := New(Options{ID: id(1)}, nil)
 		identifyNsqd(r, "fd00::1").Register("t", "")
-		r.TombstoneProducer("t", node)
+		r.Lookups.TombstoneProducer("t", node)
 		wantLookup(t, r, "t", " | ")
-		if nodes := string(r.View().NodesJSON()); !strings.Contains(nodes, `"tombstones":[true],"topics":["t"]`) {
+		if nodes := string(r.Lookups.View().NodesJSON()); !strings.Contains(nodes, `"tombstones":[true],"topics":["t"]`) {
 			t.Errorf("%s: %s", node, nodes)
 		}
 	}
@@ -156,10 +156,10 @@ func TestTombstoneExpires(t *testing.T) {
 		runUntilCleanup(t, r)
 		runUntilCleanup(t, far)
 		r.SetTopic("t", with())
-		r.TombstoneProducer("t", "10.0.0.1:4151")
+		r.Lookups.TombstoneProducer("t", "10.0.0.1:4151")
 		pull(t, far, r)
 		time.Sleep(30 * time.Second)
-		r.TombstoneProducer("t", "10.0.0.1:4151") // restarts the lifetime; the other node does not receive this
+		r.Lookups.TombstoneProducer("t", "10.0.0.1:4151") // restarts the lifetime; the other node does not receive this
 		wantLookup(t, r, "t", " | ")
 		wantLookup(t, far, "t", " | ")
 		time.Sleep(15*time.Second + time.Millisecond)
@@ -184,7 +184,7 @@ func TestSilentNsqdIsHidden(t *testing.T) {
 		wantLookup(t, r, "t", "c,d | a")
 		time.Sleep(time.Millisecond)
 		wantLookup(t, r, "t", "c,d | ")
-		if got := len(r.View().Nodes()); got != 1 {
+		if got := len(r.Lookups.View().Nodes()); got != 1 {
 			t.Errorf("got %d nodes, want 1", got)
 		}
 		a.Ping()
@@ -198,8 +198,8 @@ func TestRegistrations(t *testing.T) {
 	a.Register("t", "c")
 	a.Register("u", "")
 	createTopic(r, "nobody")
-	r.TombstoneProducer("t", "a:2")
-	all := r.Registrations()
+	r.Lookups.TombstoneProducer("t", "a:2")
+	all := r.Lookups.Registrations()
 	if len(all) != 4 || len(all["client::"]) != 1 || len(all["topic:u:"]) != 1 || len(all["channel:t:c"]) != 1 {
 		t.Fatalf("registrations are %v", all)
 	}
@@ -217,7 +217,7 @@ func TestEachProducerIsListedOnce(t *testing.T) {
 		pull(t, b, a)
 		for _, r := range []*Registry{a, b} {
 			got := ""
-			for _, n := range r.View().Nodes() {
+			for _, n := range r.Lookups.View().Nodes() {
 				got += fmt.Sprintf("%s%v ", n.BroadcastAddress, n.Topics)
 			}
 			if got != want {
@@ -227,7 +227,7 @@ func TestEachProducerIsListedOnce(t *testing.T) {
 	}
 	a.SetTopic("t", with())
 	for _, r := range []*Registry{a, b} { // a node that has kept its --lookupd-tcp-address
-		r.Identify(a.own.node.Producer()).Register("t", "")
+		r.Lookups.Identify(a.own.node.Producer()).Register("t", "")
 	}
 	atA, atB := identifyNsqd(a, "stock"), identifyNsqd(b, "stock")
 	atA.Register("t", "")
@@ -235,13 +235,13 @@ func TestEachProducerIsListedOnce(t *testing.T) {
 	atB.Register("u", "")
 	wantNodes("10.0.0.1[t] 10.0.0.2[] stock[t u] ")
 	wantLookup(t, b, "t", " | 10.0.0.1,stock")
-	if got := b.View().Topic("t").Nodes(); len(got) != 1 {
+	if got := b.Lookups.View().Topic("t").Nodes(); len(got) != 1 {
 		t.Errorf("the nodes of the topic are %v", got)
 	}
 
 	a.SetDraining(true)
-	a.TombstoneProducer("u", "stock:2")
-	if got := string(a.View().PublishJSON("u")); strings.Contains(got, "10.0.0.1") || strings.Contains(got, "stock") {
+	a.Lookups.TombstoneProducer("u", "stock:2")
+	if got := string(a.Lookups.View().PublishJSON("u")); strings.Contains(got, "10.0.0.1") || strings.Contains(got, "stock") {
 		t.Errorf("a second registration shows a draining or tombstoned producer: %s", got)
 	}
 	atA.Disconnect()
@@ -250,15 +250,15 @@ func TestEachProducerIsListedOnce(t *testing.T) {
 
 func TestANodeIsTombstonedWithOrWithoutTheTopic(t *testing.T) {
 	r := newTest(1)
-	r.TombstoneProducer("t", "10.0.0.1:4151")
+	r.Lookups.TombstoneProducer("t", "10.0.0.1:4151")
 	wantLookup(t, r, "t", "unknown")
 	r.SetTopic("t", with())
 	wantLookup(t, r, "t", " | 10.0.0.1")
-	if !r.Tombstoned("t") {
+	if !r.Lookups.Tombstoned("t") {
 		t.Error("a delete would now be taken for one of the whole mesh")
 	}
-	r.UntombstoneProducer("t", "10.0.0.1:4151")
-	if r.Tombstoned("t") {
+	r.Lookups.UntombstoneProducer("t", "10.0.0.1:4151")
+	if r.Lookups.Tombstoned("t") {
 		t.Error("the tombstone cannot be removed")
 	}
 }
@@ -268,7 +268,7 @@ func TestAMemberThatHasRegisteredLeavesTheLookupsWithItsDeath(t *testing.T) {
 		r, member := newTest(0), newTest(1)
 		member.SetTopic("t", with())
 		register := func(owner string) {
-			r.IdentifyMember(member.own.node.Producer(), owner).Register("t", "")
+			r.Lookups.IdentifyMember(member.own.node.Producer(), owner).Register("t", "")
 		}
 		if registersFirst {
 			register(member.ID())

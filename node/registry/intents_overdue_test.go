@@ -25,7 +25,7 @@ func inGroup(t *testing.T, test func(*testing.T, *group)) {
 		g.lagging.SetTopic("t", with("c"))
 		pull(t, g.leader, g.lagging)
 		runUntilCleanup(t, g.leader)
-		go g.leader.Catalog().RepeatEchoes(t.Context(), g.confirm)
+		go g.leader.Intents.Catalog().RepeatEchoes(t.Context(), g.confirm)
 		test(t, g)
 	})
 }
@@ -42,7 +42,7 @@ func (g *group) wantEchoes(want int, after time.Duration) {
 	synctest.Wait()
 	newcomer := newTest(9)
 	pull(g.t, newcomer, g.leader)
-	if got := newcomer.IntentsOf("t"); len(got) != want || newcomer.RecentlyDeleted("t") {
+	if got := newcomer.Intents.IntentsOf("t"); len(got) != want || newcomer.Intents.RecentlyDeleted("t") {
 		g.t.Errorf("the leader gossips %v, want %d intents and no recent delete", got, want)
 	}
 }
@@ -66,7 +66,7 @@ func TestLeaderEchoesADeleteForAsLongAsALiveNodeHasTheQueue(t *testing.T) {
 
 			g.setLaggingAlive(false)
 			g.wantEchoes(0, repeatedEchoLife)
-			if g.leader.checkSuspects() {
+			if g.leader.Intents.checkSuspects() {
 				t.Error("the deletes of a node that is down are still checked")
 			}
 			g.setLaggingAlive(true)
@@ -78,7 +78,7 @@ func TestLeaderEchoesADeleteForAsLongAsALiveNodeHasTheQueue(t *testing.T) {
 			g.lagging.SetTopic("t", with("c")) // which is newer than the delete
 			pull(t, g.leader, g.lagging)
 			g.wantEchoes(0, repeatedEchoLife)
-			if len(g.leader.ownDeletes) > 0 {
+			if len(g.leader.Intents.ownDeletes) > 0 {
 				t.Error("the echoes are remembered")
 			}
 		})
@@ -101,8 +101,8 @@ func TestLeaderEchoesTheChangesInASnapshot(t *testing.T) {
 	inGroup(t, func(t *testing.T, g *group) {
 		earlier := newTest(3)
 		pull(t, earlier, g.lagging)
-		earlier.Catalog().Apply(propose(earlier, Delete, "t", "c", false), propose(earlier, Create, "t", "new", false))
-		succeed(t, g.leader.Catalog().Restore(bytes.NewBufferString(catalogBytes(t, earlier))))
+		earlier.Intents.Catalog().Apply(propose(earlier, Delete, "t", "c", false), propose(earlier, Create, "t", "new", false))
+		succeed(t, g.leader.Intents.Catalog().Restore(bytes.NewBufferString(catalogBytes(t, earlier))))
 		g.wantEchoes(3, time.Second) // with the create of the topic
 	})
 }
@@ -112,9 +112,9 @@ func TestLeaderLeavesChangesToTheirAuthor(t *testing.T) {
 		author := newTest(3)
 		pull(t, author, g.lagging)
 		for _, i := range []Intent{{Kind: Create, Topic: "t", Channel: "new"}, {Kind: Delete, Topic: "t", Channel: "c"}} {
-			g.leader.Catalog().Apply(commit(author, i))
+			g.leader.Intents.Catalog().Apply(commit(author, i))
 			time.Sleep(overdueAfter / 3)
-			author.Echo(i)
+			author.Intents.Echo(i)
 			pull(t, g.leader, author)
 		}
 		time.Sleep(echoLife / 2)
@@ -128,10 +128,10 @@ func TestAuthorEchoesADeleteBesideTheLeader(t *testing.T) {
 	inGroup(t, func(t *testing.T, g *group) {
 		author, del := newTest(3), Intent{Kind: Delete, Topic: "t"}
 		pull(t, author, g.lagging)
-		g.leader.Catalog().Apply(commit(author, del))
+		g.leader.Intents.Catalog().Apply(commit(author, del))
 		g.wantEchoes(1, time.Second)
 		pull(t, author, g.leader)
-		if !author.Echo(del) {
+		if !author.Intents.Echo(del) {
 			t.Error("the leader's short echo has replaced the author's")
 		}
 	})
@@ -143,7 +143,7 @@ func TestLeaderEchoesALimitedNumberOfChangesAtATime(t *testing.T) {
 		for i := range maxOverdue + 10 {
 			cmds = append(cmds, propose(g.leader, Create, "t", fmt.Sprint("c", i), false))
 		}
-		g.leader.Catalog().Apply(cmds...)
+		g.leader.Intents.Catalog().Apply(cmds...)
 		g.wantEchoes(maxOverdue+1, overdueAfter) // with the create of the topic
 		g.wantEchoes(len(cmds)+1, 3*overdueAfter)
 	})

@@ -15,7 +15,7 @@ func newBare(t *testing.T, number int) *Registry {
 func catalogBytes(t *testing.T, r *Registry) string {
 	t.Helper()
 	var b bytes.Buffer
-	if err := r.Catalog().Snapshot()(&b); err != nil {
+	if err := r.Intents.Catalog().Snapshot()(&b); err != nil {
 		t.Fatal(err)
 	}
 	return b.String()
@@ -29,17 +29,17 @@ func TestCatalogDeleteCoversOnlyEarlierTopics(t *testing.T) {
 	asker.observeStamp(Stamp{Counter: 10}) // it has seen all stamps of the other node
 	cmd := propose(asker, Delete, "t", "", false)
 	for _, r := range []*Registry{asker, other} {
-		r.Catalog().Apply(cmd)
+		r.Intents.Catalog().Apply(cmd)
 		created, here := r.Created("t", "")
-		if i := r.IntentsOf("t"); !here || len(i) != 1 || !i[0].Covers(created) {
+		if i := r.Intents.IntentsOf("t"); !here || len(i) != 1 || !i[0].Covers(created) {
 			t.Errorf("intents %v for a topic created at %v", i, created)
 		}
-		if r.View().Topic("t") != nil || !r.RecentlyDeleted("t") {
+		if r.Lookups.View().Topic("t") != nil || !r.Intents.RecentlyDeleted("t") {
 			t.Error("a deleted topic is shown")
 		}
 		r.RemoveTopic("t")
 		r.SetTopic("t", Topic{})
-		if created, _ := r.Created("t", ""); r.IntentsOf("t")[0].Covers(created) || r.View().Topic("t") == nil {
+		if created, _ := r.Created("t", ""); r.Intents.IntentsOf("t")[0].Covers(created) || r.Lookups.View().Topic("t") == nil {
 			t.Error("the delete covers a topic created after it")
 		}
 	}
@@ -48,19 +48,19 @@ func TestCatalogDeleteCoversOnlyEarlierTopics(t *testing.T) {
 func TestLatestIntentWinsAcrossCatalogAndGossip(t *testing.T) {
 	r := newBare(t, 1)
 	pauseTopic(r, "t", true)
-	r.Catalog().Apply(propose(r, Pause, "t", "", false))
-	if i := r.IntentsOf("t"); len(i) != 1 || i[0].Paused {
+	r.Intents.Catalog().Apply(propose(r, Pause, "t", "", false))
+	if i := r.Intents.IntentsOf("t"); len(i) != 1 || i[0].Paused {
 		t.Errorf("after a resume in the catalog: got %v, want one resume", i)
 	}
 	pauseTopic(r, "t", true)
-	if i := r.IntentsOf("t"); len(i) != 1 || !i[0].Paused {
+	if i := r.Intents.IntentsOf("t"); len(i) != 1 || !i[0].Paused {
 		t.Errorf("after a later pause by gossip: got %v, want one pause", i)
 	}
 }
 
 func TestATopicMadeWithAChannelOutlivesIt(t *testing.T) {
 	for name, change := range map[string]func(*Registry, IntentKind){
-		"by the catalog": func(r *Registry, kind IntentKind) { r.Catalog().Apply(propose(r, kind, "t", "c", false)) },
+		"by the catalog": func(r *Registry, kind IntentKind) { r.Intents.Catalog().Apply(propose(r, kind, "t", "c", false)) },
 		"by gossip": func(r *Registry, kind IntentKind) {
 			if kind == Create {
 				createChannel(r, "t", "c")
@@ -72,11 +72,11 @@ func TestATopicMadeWithAChannelOutlivesIt(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			r := newBare(t, 1)
 			change(r, Create)
-			if !r.Known("t", "c") || !r.Known("t", "") {
+			if !r.Lookups.Known("t", "c") || !r.Lookups.Known("t", "") {
 				t.Error("the channel or its topic is unknown after the create")
 			}
 			change(r, Delete)
-			if r.Known("t", "c") || !r.Known("t", "") {
+			if r.Lookups.Known("t", "c") || !r.Lookups.Known("t", "") {
 				t.Error("the channel is known, or its topic is not")
 			}
 		})
@@ -98,8 +98,8 @@ func TestSameCommandsMakeTheSameCatalog(t *testing.T) {
 		if rng.IntN(50) == 0 {
 			cmd = cmd[:rng.IntN(len(cmd))]
 		}
-		a.Catalog().Apply(cmd)
-		b.Catalog().Apply(cmd)
+		a.Intents.Catalog().Apply(cmd)
+		b.Intents.Catalog().Apply(cmd)
 		if i%100 != 99 {
 			continue
 		}
@@ -107,7 +107,7 @@ func TestSameCommandsMakeTheSameCatalog(t *testing.T) {
 			t.Fatalf("two catalogs differ after command %d", i)
 		}
 		c := newBare(t, 6)
-		if err := c.Catalog().Restore(bytes.NewReader([]byte(catalogBytes(t, a)))); err != nil || catalogBytes(t, c) != catalogBytes(t, a) {
+		if err := c.Intents.Catalog().Restore(bytes.NewReader([]byte(catalogBytes(t, a)))); err != nil || catalogBytes(t, c) != catalogBytes(t, a) {
 			t.Fatalf("a restored snapshot differs from its catalog: %v", err)
 		}
 		b = c
@@ -117,11 +117,11 @@ func TestSameCommandsMakeTheSameCatalog(t *testing.T) {
 func TestCatalogIsNotGossiped(t *testing.T) {
 	r, other := newBare(t, 1), newBare(t, 2)
 	before := r.Hash()
-	r.Catalog().Apply(propose(r, Create, "t", "", false))
+	r.Intents.Catalog().Apply(propose(r, Create, "t", "", false))
 	if r.Hash() != before || len(r.Documents()) != 1 {
 		t.Error("the catalog is gossiped")
 	}
-	if r.View().Topic("t") == nil {
+	if r.Lookups.View().Topic("t") == nil {
 		t.Error("a topic in the catalog is unknown")
 	}
 	r.SetNote(CatalogNote, []byte("hello"))
@@ -131,7 +131,7 @@ func TestCatalogIsNotGossiped(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if n := other.Notes(CatalogNote); len(n) != 1 || n[0].Text != "hello" || other.View().Topic("t") != nil {
+	if n := other.Notes(CatalogNote); len(n) != 1 || n[0].Text != "hello" || other.Lookups.View().Topic("t") != nil {
 		t.Errorf("notes %v", n)
 	}
 	select {
@@ -144,14 +144,14 @@ func TestCatalogIsNotGossiped(t *testing.T) {
 func TestSnapshotExcludesLaterCommands(t *testing.T) {
 	r := newBare(t, 1)
 	for n := range 300 { // some in every shard
-		r.Catalog().Apply(propose(r, Create, fmt.Sprintf("t%d", n), "", false))
+		r.Intents.Catalog().Apply(propose(r, Create, fmt.Sprintf("t%d", n), "", false))
 	}
-	r.Catalog().Apply(r.PolicyProposal("a*", "one"))
-	want, write := catalogBytes(t, r), r.Catalog().Snapshot()
+	r.Intents.Catalog().Apply(r.Intents.PolicyProposal("a*", "one"))
+	want, write := catalogBytes(t, r), r.Intents.Catalog().Snapshot()
 	for n := range 300 {
-		r.Catalog().Apply(propose(r, []IntentKind{Delete, Pause, Create}[n%3], fmt.Sprintf("t%d", n), "", true))
+		r.Intents.Catalog().Apply(propose(r, []IntentKind{Delete, Pause, Create}[n%3], fmt.Sprintf("t%d", n), "", true))
 	}
-	r.Catalog().Apply(r.PolicyProposal("a*", "two"))
+	r.Intents.Catalog().Apply(r.Intents.PolicyProposal("a*", "two"))
 	var b bytes.Buffer
 	if err := write(&b); err != nil || b.String() != want {
 		t.Errorf("commands that came after a snapshot are in it: %v", err)
@@ -188,18 +188,18 @@ func TestOldestDeletesAreForgotten(t *testing.T) {
 func TestIntendedReturnsChangedTopics(t *testing.T) {
 	r := newBare(t, 1)
 	for n := range 3 {
-		r.Catalog().Apply(propose(r, Create, fmt.Sprintf("t%d", n), "", false))
+		r.Intents.Catalog().Apply(propose(r, Create, fmt.Sprintf("t%d", n), "", false))
 	}
-	if all := r.Intended(); len(all) != 3 {
+	if all := r.Intents.Intended(); len(all) != 3 {
 		t.Errorf("after a start: %v", all)
 	}
-	r.Catalog().Apply(propose(r, Pause, "t1", "", true))
-	r.Catalog().Apply(propose(r, Create, "t2", "", false)) // it exists already
+	r.Intents.Catalog().Apply(propose(r, Pause, "t1", "", true))
+	r.Intents.Catalog().Apply(propose(r, Create, "t2", "", false)) // it exists already
 	r.SetTopic("t0", Topic{})
-	if changed := r.Intended(); len(changed) != 1 || changed[0] != "t1" {
+	if changed := r.Intents.Intended(); len(changed) != 1 || changed[0] != "t1" {
 		t.Errorf("one was paused: %v", changed)
 	}
-	if changed := r.Intended(); len(changed) != 0 {
+	if changed := r.Intents.Intended(); len(changed) != 0 {
 		t.Errorf("nothing happened: %v", changed)
 	}
 }
@@ -209,13 +209,13 @@ func FuzzCatalogApply(f *testing.F) {
 	for _, kind := range []IntentKind{Create, Delete, Pause} {
 		f.Add(propose(seed, kind, "t", "c", true), propose(seed, kind, "t", "", false))
 	}
-	f.Add(seed.PolicyProposal("t*", "max_age=1h"), seed.PolicyProposal("*", ""))
+	f.Add(seed.Intents.PolicyProposal("t*", "max_age=1h"), seed.Intents.PolicyProposal("*", ""))
 	f.Fuzz(func(t *testing.T, first, second []byte) {
 		a, b := newBare(t, 1), newBare(t, 2)
 		b.SetTopic("t", Topic{Channels: []Channel{{Name: "c"}}}) // a node's own topics do not affect the catalog
 		for _, cmd := range [][]byte{propose(seed, Create, "t", "c", false), first, second, first} {
-			a.Catalog().Apply(cmd)
-			b.Catalog().Apply(cmd)
+			a.Intents.Catalog().Apply(cmd)
+			b.Intents.Catalog().Apply(cmd)
 		}
 		if catalogBytes(t, a) != catalogBytes(t, b) {
 			t.Error("the same commands give different catalogs")
@@ -226,18 +226,18 @@ func FuzzCatalogApply(f *testing.F) {
 
 func FuzzCatalogRestore(f *testing.F) {
 	seed := New(Options{ID: id(1), Generation: 1}, nil)
-	for _, cmd := range [][]byte{propose(seed, Pause, "t", "c", true), propose(seed, Delete, "u", "c", false), seed.PolicyProposal("t*", "x")} {
-		seed.Catalog().Apply(cmd)
+	for _, cmd := range [][]byte{propose(seed, Pause, "t", "c", true), propose(seed, Delete, "u", "c", false), seed.Intents.PolicyProposal("t*", "x")} {
+		seed.Intents.Catalog().Apply(cmd)
 	}
 	var b bytes.Buffer
-	_ = seed.Catalog().Snapshot()(&b)
+	_ = seed.Intents.Catalog().Snapshot()(&b)
 	f.Add(b.Bytes())
 	f.Fuzz(func(t *testing.T, b []byte) {
 		r := newBare(t, 1)
-		r.Catalog().Apply(propose(r, Create, "before", "", false))
+		r.Intents.Catalog().Apply(propose(r, Create, "before", "", false))
 		before := catalogBytes(t, r)
-		if r.Catalog().Restore(bytes.NewReader(b)) != nil {
-			if catalogBytes(t, r) != before || r.View().Topic("before") == nil {
+		if r.Intents.Catalog().Restore(bytes.NewReader(b)) != nil {
+			if catalogBytes(t, r) != before || r.Lookups.View().Topic("before") == nil {
 				t.Error("a malformed snapshot changed the catalog")
 			}
 			return
@@ -249,7 +249,7 @@ func FuzzCatalogRestore(f *testing.F) {
 func wantRestorable(t *testing.T, r *Registry) {
 	t.Helper()
 	again := newBare(t, 3)
-	if err := again.Catalog().Restore(bytes.NewReader([]byte(catalogBytes(t, r)))); err != nil || catalogBytes(t, again) != catalogBytes(t, r) {
+	if err := again.Intents.Catalog().Restore(bytes.NewReader([]byte(catalogBytes(t, r)))); err != nil || catalogBytes(t, again) != catalogBytes(t, r) {
 		t.Errorf("its own snapshot does not restore it: %v", err)
 	}
 }

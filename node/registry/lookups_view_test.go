@@ -16,10 +16,10 @@ func TestViewEncodesLookupAnswers(t *testing.T) {
 	})
 	r.SetTopic("t", with("c", "d"))
 	r.SetTopic("u", with())
-	r.TombstoneProducer("u", "n1:4151")
+	r.Lookups.TombstoneProducer("u", "n1:4151")
 	peer := `{"remote_address":"n1:4150","hostname":"h\"1","broadcast_address":"n1","tcp_port":4150,"http_port":4151,` +
 		`"version":"1.2.3","topology_zone":"z","topology_region":"r"`
-	v := r.View()
+	v := r.Lookups.View()
 	for name, c := range map[string]struct{ got, want string }{
 		"topics":                         {string(v.TopicsJSON()), `{"topics":["t","u"]}`},
 		"channels":                       {string(v.Topic("t").ChannelsJSON()), `{"channels":["c","d"]}`},
@@ -34,7 +34,7 @@ func TestViewEncodesLookupAnswers(t *testing.T) {
 			t.Errorf("%s:\ngot  %s\nwant %s", name, c.got, c.want)
 		}
 	}
-	if again := r.View().Topic("t").LookupJSON(); &again[0] != &v.Topic("t").LookupJSON()[0] {
+	if again := r.Lookups.View().Topic("t").LookupJSON(); &again[0] != &v.Topic("t").LookupJSON()[0] {
 		t.Error("an answer is encoded twice")
 	}
 }
@@ -56,7 +56,7 @@ func TestPublishersAreNearFirst(t *testing.T) {
 		pull(t, r, other)
 	}
 	var answer struct{ Producers []Producer }
-	if err := json.Unmarshal(r.View().PublishJSON("t"), &answer); err != nil {
+	if err := json.Unmarshal(r.Lookups.View().PublishJSON("t"), &answer); err != nil {
 		t.Fatal(err)
 	}
 	var got []string
@@ -71,8 +71,8 @@ func TestPublishersAreNearFirst(t *testing.T) {
 
 func TestSince(t *testing.T) {
 	r := newTest(1)
-	start := r.View().Revision()
-	changed := r.View().Changed()
+	start := r.Lookups.View().Revision()
+	changed := r.Lookups.View().Changed()
 	r.SetTopic("a", with())
 	select {
 	case <-changed:
@@ -81,35 +81,35 @@ func TestSince(t *testing.T) {
 	}
 	r.SetTopic("b", with())
 	r.SetTopic("a", with("c"))
-	c := r.Since(start)
+	c := r.Lookups.Since(start)
 	slices.Sort(c.Topics)
 	if c.All || c.Nodes || !slices.Equal(c.Topics, []string{"a", "b"}) {
 		t.Errorf("changes are %+v", c)
 	}
 	r.SetDraining(true)
-	c = r.Since(c.View.Revision())
+	c = r.Lookups.Since(c.View.Revision())
 	slices.Sort(c.Topics)
 	if c.All || !c.Nodes || !slices.Equal(c.Topics, []string{"a", "b"}) { // their lookups list the node
 		t.Errorf("changes of a node are %+v", c)
 	}
-	if c := r.Since(c.View.Revision()); c.All || c.Nodes || c.Topics != nil {
+	if c := r.Lookups.Since(c.View.Revision()); c.All || c.Nodes || c.Topics != nil {
 		t.Errorf("nothing changed, but %+v", c)
 	}
-	if c := r.Since(c.View.Revision() + 5); !c.All {
+	if c := r.Lookups.Since(c.View.Revision() + 5); !c.All {
 		t.Error("a future revision does not report All")
 	}
 	pauseTopic(r, "a", true)
-	if c.View != r.View() {
+	if c.View != r.Lookups.View() {
 		t.Error("a change that lookups do not show made a new view")
 	}
 	for i := range maxRevisionsSize/2 + 1 {
 		r.SetTopic("a", with(fmt.Sprint("c", i)))
-		r.View()
+		r.Lookups.View()
 	}
-	if c := r.Since(start); !c.All {
+	if c := r.Lookups.Since(start); !c.All {
 		t.Error("an expired revision does not report All")
 	}
-	if c := r.Since(r.View().Revision() - maxRevisionsSize/2); c.All || len(c.Topics) != 1 {
+	if c := r.Lookups.Since(r.Lookups.View().Revision() - maxRevisionsSize/2); c.All || len(c.Topics) != 1 {
 		t.Errorf("oldest kept revision: got %+v, want one topic", c)
 	}
 }
@@ -123,7 +123,7 @@ func TestViewsAreReadDuringChanges(t *testing.T) {
 		writers.Go(func() {
 			for i := range 300 {
 				r.SetTopic(fmt.Sprint("t", i%20), with(fmt.Sprint("c", w)))
-				r.TombstoneProducer(fmt.Sprint("t", i%7), "10.0.0.1:4151")
+				r.Lookups.TombstoneProducer(fmt.Sprint("t", i%7), "10.0.0.1:4151")
 				if i%50 == 0 {
 					deleteTopic(r, fmt.Sprint("t", i%20))
 				}
@@ -138,7 +138,7 @@ func TestViewsAreReadDuringChanges(t *testing.T) {
 					return
 				default:
 				}
-				v := r.View()
+				v := r.Lookups.View()
 				if v.Revision() < last {
 					t.Error("views go back")
 				}
@@ -151,7 +151,7 @@ func TestViewsAreReadDuringChanges(t *testing.T) {
 				if !json.Valid(v.NodesJSON()) {
 					t.Error("not JSON")
 				}
-				r.Since(last - min(last, 3))
+				r.Lookups.Since(last - min(last, 3))
 			}
 		})
 	}
@@ -171,7 +171,7 @@ func TestUpdatedViewEqualsRebuiltView(t *testing.T) {
 			r.SetTopic(name, with("c"))
 		}
 		if i%5 == 0 {
-			r.TombstoneProducer(name, "10.0.0.1:4151")
+			r.Lookups.TombstoneProducer(name, "10.0.0.1:4151")
 		}
 		if i%11 == 0 {
 			deleteTopic(r, name)
@@ -180,10 +180,10 @@ func TestUpdatedViewEqualsRebuiltView(t *testing.T) {
 	fresh := newTest(2)
 	pull(t, fresh, r)
 	fresh.SetNode(Node{})
-	if got, want := string(fresh.View().NodesJSON()), string(r.View().NodesJSON()); got != want {
+	if got, want := string(fresh.Lookups.View().NodesJSON()), string(r.Lookups.View().NodesJSON()); got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
-	if strings.Count(string(r.View().NodesJSON()), "true") == 0 {
+	if strings.Count(string(r.Lookups.View().NodesJSON()), "true") == 0 {
 		t.Error("nothing is tombstoned")
 	}
 }
@@ -213,13 +213,13 @@ func BenchmarkRead(b *testing.B) {
 	b.Run("lookup", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			r.View().Topic("some.topic.of.some.team.00500").LookupJSON()
+			r.Lookups.View().Topic("some.topic.of.some.team.00500").LookupJSON()
 		}
 	})
 	b.Run("nodes", func(b *testing.B) {
 		b.ReportAllocs()
 		for b.Loop() {
-			r.View().NodesJSON()
+			r.Lookups.View().NodesJSON()
 		}
 	})
 }
@@ -247,7 +247,7 @@ func TestReadsDoNotAllocate(t *testing.T) {
 	r := newTest(1)
 	r.SetTopic("t", with("c"))
 	n := testing.AllocsPerRun(100, func() {
-		v := r.View()
+		v := r.Lookups.View()
 		v.Topic("t").LookupJSON()
 		v.TopicsJSON()
 		v.NodesJSON()

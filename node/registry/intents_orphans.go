@@ -33,62 +33,62 @@ type orphanedDocument struct {
 
 // forget drops the document of a node that is gone for good. Its queue names, creates, deletes and pauses stay in force
 // until this node's turn to republish them. Turns are staggered, so that only a few nodes do. r.mu is held.
-func (r *Registry) forget(d *document) {
-	now, rank := r.clock.now(), r.successorRank(d.owner)
+func (in *Intents) forget(d *document) {
+	now, rank := in.r.clock.now(), in.successorRank(d.owner)
 	isPermanent := !d.node.Sidecar
 	d.alive = false
 	turnsToWait := bits.Len(rank / wantedCopies) // wantedCopies nodes go first, and each turn doubles the total
 	orphan := orphanedDocument{newDocument(d.owner), now + time.Duration(turnsToWait)*turnDelay}
-	orphan.entries = r.index.orphanedEntries(d)
+	orphan.entries = in.r.index.orphanedEntries(d)
 	for k, e := range orphan.entries {
 		s, _ := parseKey(k)
-		r.index.set(orphan.document, s, e)
+		in.r.index.set(orphan.document, s, e)
 	}
-	r.docs.remove(d)
-	delete(r.nodeID.warned, d.owner)
-	r.orphans = append(r.orphans, orphan)
-	r.clock.schedule(orphan.turn)
+	in.r.docs.remove(d)
+	delete(in.r.nodeID.warned, d.owner)
+	in.orphans = append(in.orphans, orphan)
+	in.r.clock.schedule(orphan.turn)
 
 	expectReturn := func(kind byte) (until instant) {
 		if rank < wantedCopies { // tells nodes that join or restart to keep deletes for that node
-			r.putStamped(key(kind), stamped{stamp: r.nextStamp()}, intentLife)
+			in.r.putStamped(key(kind), stamped{stamp: in.r.nextStamp()}, intentLife)
 		}
 		return now + intentLife
 	}
-	r.departedUntil = expectReturn(kindDeparture)
+	in.departedUntil = expectReturn(kindDeparture)
 	if isPermanent && !seeded.Sometimes(seeded.ForgetDrained, 1) {
-		r.retiredUntil = expectReturn(kindRetirement)
+		in.retiredUntil = expectReturn(kindRetirement)
 	}
 }
 
 // inheritEarly republishes the queue names, creates, deletes and pauses of a node that stopped without data, if this
 // node is among the few chosen for that. They are only in memory here, so waiting until it is forgotten could lose
 // them.
-func (r *Registry) inheritEarly(d *document) {
+func (in *Intents) inheritEarly(d *document) {
 	if d.inheritedGeneration == d.generation || !d.leftEmpty() {
 		return
 	}
 	d.inheritedGeneration = d.generation
-	if found := r.index.orphanedEntries(d); len(found) > 0 && r.successorRank(d.owner) < wantedCopies {
-		r.inheritFrom(d.owner, found)
+	if found := in.r.index.orphanedEntries(d); len(found) > 0 && in.successorRank(d.owner) < wantedCopies {
+		in.inheritFrom(d.owner, found)
 	}
 }
 
 // inheritFrom republishes another node's entries as this node's, with their original timestamps, so they outlive it.
-func (r *Registry) inheritFrom(owner string, entries map[string]entry) {
+func (in *Intents) inheritFrom(owner string, entries map[string]entry) {
 	for k, e := range entries {
-		if e.hasExpired(r.clock.now()) {
+		if e.hasExpired(in.r.clock.now()) {
 			continue
 		}
-		e.value = decodeStamped(e.value, owner).encode(r.own.owner)
-		r.write(k, e)
+		e.value = decodeStamped(e.value, owner).encode(in.r.own.owner)
+		in.r.write(k, e)
 	}
 }
 
 // successorRank returns this node's place, from 0, in the line of live nodes that take over a departed node's entries.
-func (r *Registry) successorRank(owner string) (rank uint) {
-	own := successorOrder(owner, r.own)
-	for id, d := range r.docs.all {
+func (in *Intents) successorRank(owner string) (rank uint) {
+	own := successorOrder(owner, in.r.own)
+	for id, d := range in.r.docs.all {
 		if d.alive && id != owner && successorOrder(owner, d) < own {
 			rank++
 		}
@@ -106,21 +106,21 @@ func successorOrder(owner string, successor *document) uint64 {
 
 // inheritDueOrphans republishes as this node's own the entries of forgotten nodes that still have too few copies, and
 // drops the rest. Nodes do this at staggered times, so that only a few of them copy each entry.
-func (r *Registry) inheritDueOrphans(now instant) {
+func (in *Intents) inheritDueOrphans(now instant) {
 	var waiting []orphanedDocument
-	for _, orphan := range r.orphans {
+	for _, orphan := range in.orphans {
 		if now < orphan.turn {
-			r.clock.schedule(orphan.turn)
+			in.r.clock.schedule(orphan.turn)
 			waiting = append(waiting, orphan)
 			continue
 		}
-		r.inheritFrom(orphan.owner, r.index.orphanedEntries(orphan.document))
+		in.inheritFrom(orphan.owner, in.r.index.orphanedEntries(orphan.document))
 		for k := range orphan.entries {
 			s, _ := parseKey(k)
-			r.index.set(orphan.document, s, entry{deleted: true})
+			in.r.index.set(orphan.document, s, entry{deleted: true})
 		}
 	}
-	r.orphans = waiting
+	in.orphans = waiting
 }
 
 // orphanedEntries returns what other nodes must republish when d's node is gone: its creates, deletes, pauses and queue
@@ -237,25 +237,25 @@ func (x *index) endedInheritance(s topicState) (keys []string) {
 
 // Inherited returns the topics that this node keeps listed on behalf of departed nodes, each with
 // the time since it last took over one of the topic's names.
-func (r *Registry) Inherited() map[string]time.Duration {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	ages := make(map[string]time.Duration, len(r.index.inheritedAt))
-	for topic, at := range r.index.inheritedAt {
-		ages[topic] = r.clock.now() - at
+func (in *Intents) Inherited() map[string]time.Duration {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	ages := make(map[string]time.Duration, len(in.r.index.inheritedAt))
+	for topic, at := range in.r.index.inheritedAt {
+		ages[topic] = in.r.clock.now() - at
 	}
 	return ages
 }
 
 // DropInherited stops listing a topic and its channels on behalf of departed nodes.
-func (r *Registry) DropInherited(topic string) {
-	r.mu.Lock()
-	defer r.commitAndUnlock()
-	for _, channel := range r.index.ownChannels(nodeItself, kindName, topic) {
+func (in *Intents) DropInherited(topic string) {
+	in.r.mu.Lock()
+	defer in.r.commitAndUnlock()
+	for _, channel := range in.r.index.ownChannels(nodeItself, kindName, topic) {
 		k := key(kindName, topic, channel)
-		if v, _ := r.ownValue(k); v.flag { // the flag of a name says that it is inherited
-			r.remove(k)
+		if v, _ := in.r.ownValue(k); v.flag { // the flag of a name says that it is inherited
+			in.r.remove(k)
 		}
 	}
-	delete(r.index.inheritedAt, topic)
+	delete(in.r.index.inheritedAt, topic)
 }

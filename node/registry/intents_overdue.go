@@ -8,7 +8,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
-// The node that makes a change echoes it once (echo.go). That is not enough if the change is committed after its request
+// The node that makes a change echoes it once (intents_echo.go). That is not enough if the change is committed after its request
 // has failed, or if a lagging node misses the echo or restarts. So the group's leader echoes a committed delete while a
 // live node still has the queue, and the create of a channel if no document has it. No other node may do that: its
 // catalog could have a delete that a restore of the voters' disks has undone.
@@ -57,18 +57,18 @@ type overdueChanges struct {
 }
 
 // suspect schedules a check whether a live node has missed a committed change of a name. r.mu is held.
-func (r *Registry) suspect(topic, channel string) {
-	r.overdue.unchecked[subject{topic: topic, channel: channel}] = struct{}{}
-	sleep.Signal(r.overdue.signal)
+func (in *Intents) suspect(topic, channel string) {
+	in.overdue.unchecked[subject{topic: topic, channel: channel}] = struct{}{}
+	sleep.Signal(in.overdue.signal)
 }
 
 // suspectIfDeleted calls suspect if an entry of d says that its node has a queue which the catalog has deleted. r.mu is held.
-func (r *Registry) suspectIfDeleted(d *document, s subject, e entry) {
+func (in *Intents) suspectIfDeleted(d *document, s subject, e entry) {
 	if e.deleted || !isOwnQueue(s.kind) {
 		return
 	}
-	if i, found := r.index.catalog.intents.get(s.topic).find(Delete, s.channel); found && i.Covers(decodeStamped(e.value, d.owner).stamp) {
-		r.suspect(s.topic, s.channel)
+	if i, found := in.r.index.catalog.intents.get(s.topic).find(Delete, s.channel); found && i.Covers(decodeStamped(e.value, d.owner).stamp) {
+		in.suspect(s.topic, s.channel)
 	}
 }
 
@@ -77,51 +77,51 @@ func isOwnQueue(kind byte) bool { return kind == kindTopic || kind == kindChanne
 
 // suspectQueuesOf calls suspectIfDeleted for all entries of a node that is back. While it is down, the deletes
 // that it has missed cost nothing. r.mu is held.
-func (r *Registry) suspectQueuesOf(d *document) {
-	if !d.alive || len(r.index.catalog.deletes) == 0 {
+func (in *Intents) suspectQueuesOf(d *document) {
+	if !d.alive || len(in.r.index.catalog.deletes) == 0 {
 		return
 	}
 	for k, e := range d.entries {
 		if s, valid := parseKey(k); valid {
-			r.suspectIfDeleted(d, s, e)
+			in.suspectIfDeleted(d, s, e)
 		}
 	}
 }
 
 // missedChanges returns the committed delete of a name if a live node still has the queue, and its committed
 // create if that is of a channel and has no echo. r.mu is held.
-func (r *Registry) missedChanges(name subject) (list []Intent) {
-	s := r.index.state(name.topic)
-	if i, found := s.committed.find(Delete, name.channel); found && i.mesh.countsIn(r.index.mesh) {
+func (in *Intents) missedChanges(name subject) (list []Intent) {
+	s := in.r.index.state(name.topic)
+	if i, found := s.committed.find(Delete, name.channel); found && i.mesh.countsIn(in.r.index.mesh) {
 		isStale := func(stmt statement) bool { return isOwnQueue(stmt.kind) && stmt.from.doc.alive && i.Covers(stmt.stamp) }
 		if slices.ContainsFunc(s.name(name.channel).statements, isStale) {
 			list = append(list, i)
 		}
 	}
-	if i, inForce := s.intent(Create, name.channel); inForce && name.channel != "" && r.lacksEcho(i, 0) {
+	if i, inForce := s.intent(Create, name.channel); inForce && name.channel != "" && in.lacksEcho(i, 0) {
 		list = append(list, i)
 	}
 	return list
 }
 
 // checkSuspects moves the unchecked names that a node has missed to missed, and reports whether that has any.
-func (r *Registry) checkSuspects() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for left := len(r.overdue.unchecked); left > 0; left -= maxOverdue {
-		r.checkNames(r.overdue.unchecked.take())
-		r.mu.Unlock() // a start suspects the whole catalog, which must not hold up the node
-		r.mu.Lock()
+func (in *Intents) checkSuspects() bool {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	for left := len(in.overdue.unchecked); left > 0; left -= maxOverdue {
+		in.checkNames(in.overdue.unchecked.take())
+		in.r.mu.Unlock() // a start suspects the whole catalog, which must not hold up the node
+		in.r.mu.Lock()
 	}
-	return len(r.overdue.missed) > 0
+	return len(in.overdue.missed) > 0
 }
 
 // checkNames adds the names that a node has missed to missed, and returns their changes that need an echo. r.mu is held.
-func (r *Registry) checkNames(names []subject) (due []Intent) {
+func (in *Intents) checkNames(names []subject) (due []Intent) {
 	for _, name := range names {
-		for _, i := range r.missedChanges(name) {
-			r.overdue.missed[name] = struct{}{}
-			if r.lacksEcho(i, 2*overdueAfter) { // so that the next echo begins before this one ends
+		for _, i := range in.missedChanges(name) {
+			in.overdue.missed[name] = struct{}{}
+			if in.lacksEcho(i, 2*overdueAfter) { // so that the next echo begins before this one ends
 				due = append(due, i)
 			}
 		}
@@ -130,31 +130,31 @@ func (r *Registry) checkNames(names []subject) (due []Intent) {
 }
 
 // isEchoDue checks some of the missed names again, and reports whether any needs an echo.
-func (r *Registry) isEchoDue() bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return len(r.checkNames(r.overdue.missed.take())) > 0
+func (in *Intents) isEchoDue() bool {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	return len(in.checkNames(in.overdue.missed.take())) > 0
 }
 
 // echoMissed echoes some of the missed changes. The caller has just confirmed that this node leads.
-func (r *Registry) echoMissed() {
-	r.mu.Lock()
-	defer r.commitAndUnlock()
-	for _, i := range r.checkNames(r.overdue.missed.take()) {
+func (in *Intents) echoMissed() {
+	in.r.mu.Lock()
+	defer in.r.commitAndUnlock()
+	for _, i := range in.checkNames(in.overdue.missed.take()) {
 		if i.Kind == Create {
-			r.echoIfMissing(Intent{Kind: Create, Topic: i.Topic}) // the topic outlives the channel
+			in.echoIfMissing(Intent{Kind: Create, Topic: i.Topic}) // the topic outlives the channel
 		}
-		r.putEcho(i, repeatedEchoLife)
+		in.putEcho(i, repeatedEchoLife)
 	}
 }
 
 // RepeatEchoes gossips the committed changes that live nodes have missed, until ctx is done. It does so only
 // while leads reports that this node leads the group of all live nodes, and has all its commands.
 func (c Catalog) RepeatEchoes(ctx context.Context, leads func(context.Context) bool) error {
-	for sleep.Until(ctx, c.r.overdue.signal) {
-		for c.r.checkSuspects() && sleep.For(ctx, overdueAfter) {
-			if c.r.isEchoDue() && leads(ctx) {
-				c.r.echoMissed()
+	for sleep.Until(ctx, c.r.Intents.overdue.signal) {
+		for c.r.Intents.checkSuspects() && sleep.For(ctx, overdueAfter) {
+			if c.r.Intents.isEchoDue() && leads(ctx) {
+				c.r.Intents.echoMissed()
 			}
 		}
 	}

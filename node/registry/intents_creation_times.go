@@ -8,36 +8,36 @@ import "time"
 
 // SetWallClock sets the clock by which this node dates new channels. It is read with the registry's lock held.
 // Without one, they get no time.
-func (r *Registry) SetWallClock(now func() time.Time) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.wallClock = now
+func (in *Intents) SetWallClock(now func() time.Time) {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	in.wallClock = now
 }
 
 // CreationTime returns when a channel was first created on any node since its last delete, in Unix nanoseconds, or 0 if
 // that was before nodes recorded it. isKnown is false if no node is known to have created it.
-func (r *Registry) CreationTime(topic, channel string) (unixNano int64, isKnown bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.index.state(topic).creationTime(channel)
+func (in *Intents) CreationTime(topic, channel string) (unixNano int64, isKnown bool) {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	return in.r.index.state(topic).creationTime(channel)
 }
 
 // IsYoungerThan reports whether a channel was created within some time, or is not registered yet.
-func (r *Registry) IsYoungerThan(topic, channel string, age time.Duration) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	return r.wallClock != nil && r.dateChannel(topic, channel) > r.wallClock().Add(-age).UnixNano()
+func (in *Intents) IsYoungerThan(topic, channel string, age time.Duration) bool {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	return in.wallClock != nil && in.dateChannel(topic, channel) > in.wallClock().Add(-age).UnixNano()
 }
 
 // dateChannel returns the creation time for a new entry about a channel. r.mu is held.
-func (r *Registry) dateChannel(topic, channel string) int64 {
-	if r.wallClock == nil || channel == "" || !nonEphemeral(topic, channel) {
+func (in *Intents) dateChannel(topic, channel string) int64 {
+	if in.wallClock == nil || channel == "" || !nonEphemeral(topic, channel) {
 		return 0
 	}
-	if created, isKnown := r.index.state(topic).creationTime(channel); isKnown {
+	if created, isKnown := in.r.index.state(topic).creationTime(channel); isKnown {
 		return created
 	}
-	return r.wallClock().UnixNano()
+	return in.wallClock().UnixNano()
 }
 
 func (s topicState) creationTime(channel string) (earliest int64, isKnown bool) {

@@ -36,10 +36,10 @@ func decodeWallTime(text string) int64 {
 
 // LastDelete returns the latest delete of a channel or of its topic, also if the name is in use again. Unlike the
 // results of other methods, it always has its time, unless a node of an earlier release has left that out.
-func (r *Registry) LastDelete(topic, channel string) (Intent, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	s := r.index.state(topic)
+func (in *Intents) LastDelete(topic, channel string) (Intent, bool) {
+	in.r.mu.Lock()
+	defer in.r.mu.Unlock()
+	s := in.r.index.state(topic)
 	i, found := s.intent(Delete, channel)
 	if !found {
 		i, found = s.intent(Delete, "")

@@ -9,38 +9,38 @@ import (
 
 // TombstoneProducer hides the producers of a topic at node ("address:port" of their HTTP) for the tombstone lifetime. Doing it
 // again restarts the time.
-func (r *Registry) TombstoneProducer(topic, node string) {
-	r.mu.Lock()
-	defer r.commitAndUnlock()
-	for of, stamp := range r.tombstoneTargets(topic, node) {
+func (lk *Lookups) TombstoneProducer(topic, node string) {
+	lk.r.mu.Lock()
+	defer lk.r.commitAndUnlock()
+	for of, stamp := range lk.tombstoneTargets(topic, node) {
 		t := tombstone{of.doc.generation, stamp}
-		r.put(key(kindTombstone, topic, of.doc.owner, of.nsqd), t.encode(r.own.owner), r.opts.TombstoneLifetime)
+		lk.r.put(key(kindTombstone, topic, of.doc.owner, of.nsqd), t.encode(lk.r.own.owner), lk.r.opts.TombstoneLifetime)
 	}
 }
 
 // UntombstoneProducer removes the tombstones that TombstoneProducer set on this node. Those of other nodes are not affected.
-func (r *Registry) UntombstoneProducer(topic, node string) {
-	r.mu.Lock()
-	defer r.commitAndUnlock()
-	for of := range r.tombstoneTargets(topic, node) {
-		r.remove(key(kindTombstone, topic, of.doc.owner, of.nsqd))
+func (lk *Lookups) UntombstoneProducer(topic, node string) {
+	lk.r.mu.Lock()
+	defer lk.r.commitAndUnlock()
+	for of := range lk.tombstoneTargets(topic, node) {
+		lk.r.remove(key(kindTombstone, topic, of.doc.owner, of.nsqd))
 	}
 }
 
 // tombstoneTargets returns the producers at the HTTP address node, each with the timestamp of the registration to hide.
 // A node without the topic gets a dummy timestamp: its tombstone hides no registration. It still keeps the node from
 // standing in for others, and limits a following delete to that node.
-func (r *Registry) tombstoneTargets(topic, node string) map[*source]Stamp {
+func (lk *Lookups) tombstoneTargets(topic, node string) map[*source]Stamp {
 	if !names.ValidTopic(topic) {
 		return nil
 	}
 	found := map[*source]Stamp{}
-	for _, ofDocument := range r.index.sources {
+	for _, ofDocument := range lk.r.index.sources {
 		if s := ofDocument[nodeItself]; s != nil && s.producer != nil && s.producer.servesHTTPAt(node) {
-			found[s] = Stamp{Node: r.own.owner}
+			found[s] = Stamp{Node: lk.r.own.owner}
 		}
 	}
-	for stmt := range r.index.state(topic).holders("") {
+	for stmt := range lk.r.index.state(topic).holders("") {
 		if stmt.from.producer.servesHTTPAt(node) {
 			found[stmt.from] = stmt.stamp
 		}
@@ -56,9 +56,9 @@ func (p *producer) servesHTTPAt(address string) bool {
 
 // Tombstoned reports whether a tombstone for a topic names this node. It stays true until the tombstone expires or is
 // removed, even if the topic has been created again and lookups list the node.
-func (r *Registry) Tombstoned(topic string) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	t := r.index.topics[topic]
-	return t != nil && len(t.tombstones[producerKey{owner: r.own.owner}]) > 0
+func (lk *Lookups) Tombstoned(topic string) bool {
+	lk.r.mu.Lock()
+	defer lk.r.mu.Unlock()
+	t := lk.r.index.topics[topic]
+	return t != nil && len(t.tombstones[producerKey{owner: lk.r.own.owner}]) > 0
 }

@@ -15,7 +15,7 @@ func goDown(r, other *Registry) {
 // wantBeyond checks what a node without channels is told about the topic t.
 func wantBeyond(t *testing.T, r *Registry, want ...MeshChannel) {
 	t.Helper()
-	if got := r.ChannelsBeyond("t", nil); !slices.Equal(got, want) {
+	if got := r.Intents.ChannelsBeyond("t", nil); !slices.Equal(got, want) {
 		t.Errorf("got the channels %+v, want %+v", got, want)
 	}
 }
@@ -26,20 +26,20 @@ func TestDeclinedChannelLivesOnUntilItsLastHolderIsForgotten(t *testing.T) {
 	holder.SetChannels("t", with("c", "e#ephemeral").Channels, nil)
 	pull(t, r, holder)
 	wantBeyond(t, r, MeshChannel{Name: "c", Shared: true})
-	wantNames(t, r.Grown(), "t")
+	wantNames(t, r.Intents.Grown(), "t")
 
-	r.SetDeclined("t", "c", true)
+	r.Intents.SetDeclined("t", "c", true)
 	goDown(r, holder)
 	wantBeyond(t, r, MeshChannel{Name: "c", Shared: true, Declined: true, LivesOn: true})
-	wantNames(t, r.Channels("t"), "c")
+	wantNames(t, r.Lookups.Channels("t"), "c")
 	forgetNode(holder, r)
 	wantBeyond(t, r, MeshChannel{Name: "c", Declined: true})
-	wantNames(t, r.Channels("t"))
+	wantNames(t, r.Lookups.Channels("t"))
 
-	r.Grown()
-	r.SetDeclined("t", "c", false)
+	r.Intents.Grown()
+	r.Intents.SetDeclined("t", "c", false)
 	wantBeyond(t, r, MeshChannel{Name: "c", Shared: true})
-	wantNames(t, r.Grown(), "t")
+	wantNames(t, r.Intents.Grown(), "t")
 }
 
 func TestRenewedCreateOverrulesADecline(t *testing.T) {
@@ -47,16 +47,16 @@ func TestRenewedCreateOverrulesADecline(t *testing.T) {
 	createChannel(r, "t", "c")
 	pull(t, other, r)
 	other.SetTopic("t", with())
-	other.SetDeclined("t", "c", true)
+	other.Intents.SetDeclined("t", "c", true)
 	pull(t, r, other)
-	before := r.MayBeDeclined("t", "c")
-	r.RenewCreate("t", "c")
-	r.RenewCreate("t", "never-created")
+	before := r.Intents.MayBeDeclined("t", "c")
+	r.Intents.RenewCreate("t", "c")
+	r.Intents.RenewCreate("t", "never-created")
 	pull(t, other, r)
 	wantBeyond(t, other, MeshChannel{Name: "c", Created: true})
-	after := r.MayBeDeclined("t", "c")
+	after := r.Intents.MayBeDeclined("t", "c")
 	goDown(r, other)
-	if unknown := r.MayBeDeclined("t", "c"); !before || after || !unknown {
+	if unknown := r.Intents.MayBeDeclined("t", "c"); !before || after || !unknown {
 		t.Errorf("MayBeDeclined returns %v, %v and %v, want true, false and true", before, after, unknown)
 	}
 }
