@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
@@ -29,11 +30,7 @@ type State interface {
 }
 
 // Network provides sockets: those of the operating system, or simulated ones.
-type Network interface {
-	ListenPacket(address string) (net.PacketConn, error)
-	Listen(address string) (net.Listener, error)
-	Dial(ctx context.Context, address string) (net.Conn, error)
-}
+type Network = sockets.Network
 
 // Resolver finds the addresses of seeds. *net.Resolver is one.
 type Resolver interface {

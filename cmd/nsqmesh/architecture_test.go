@@ -19,7 +19,7 @@ const module = "github.com/nsqmesh/nsqmesh/"
 // allowedImports says which of our packages a package may import (docs/contributors/design.md). A package that is not named may not exist.
 var allowedImports = map[string][]string{
 	"cmd/nsqmesh":     {"cmd/internal/trust", "cmd/internal/secretsdir", "node/handback", "cmd/internal/certs", "cmd/internal/daemons", "cmd/internal/service", "cmd/internal/logbuffer", "httpapi/nodehttp", "cmd/internal/queuearg", "cmd/internal/tomlfile", "cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
-	"cmd/server":      {"cmd/internal/trust", "cmd/internal/secretsdir", "node/handback", "node/seeded", "httpapi/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "cmd/internal/headerlimit", "node/journal", "node/access", "cmd/internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
+	"cmd/server":      {"cmd/internal/trust", "cmd/internal/secretsdir", "node/handback", "node/seeded", "httpapi/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "cmd/internal/headerlimit", "node/journal", "node/access", "internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
 	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
 	"cmd/torture":     {"cmd/internal/testing/model", "httpapi/api", "node/client", "node/seeded"},
 
@@ -113,7 +113,7 @@ var allowedImports = map[string][]string{
 	"cmd/drills":                  {},
 	"cmd/conformance":             {},
 	"cmd/metrics/process":         {},
-	"cmd/server/servertest":       {"admin", "httpapi/api", "httpapi/nodehttp", "node/files", "cmd/internal/tomlfile", "cmd/internal/sockets", "cmd/server", "cmd/internal/testing/locked", "cmd/internal/testing/ports"},
+	"cmd/server/servertest":       {"admin", "httpapi/api", "httpapi/nodehttp", "node/files", "cmd/internal/tomlfile", "internal/sockets", "cmd/server", "cmd/internal/testing/locked", "cmd/internal/testing/ports"},
 	"cmd/internal/grammar":        {"cmd/cli", "cmd/internal/contexts", "cmd/internal/queuearg", "node/policy"},
 	"cmd/internal/trust":          {"gossip", "gossip/simnet", "node/access"},
 	"cmd/internal/headerlimit":    {},
@@ -128,9 +128,9 @@ var allowedImports = map[string][]string{
 	"node/client/integration":     {},
 	"node/client/watch":           {},
 	"raftstore/wal/simdisk":       {"node/files"},
-	"cmd/internal/sockets":        {"node/files", "gossip", "node/message"},
+	"internal/sockets":            {"node/files", "gossip", "node/message"},
 	"cmd/internal/testing/model":  {},
-	"cmd/internal/testing/sim":    {"admin", "cmd/cluster", "httpapi/nodehttp", "node/access", "node/seeded", "cmd/internal/testing/model", "cmd/internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup", "node/message"},
+	"cmd/internal/testing/sim":    {"admin", "cmd/cluster", "httpapi/nodehttp", "node/access", "node/seeded", "cmd/internal/testing/model", "internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup", "node/message"},
 
 	"node/internal/timetable":  {},
 	"node/internal/schedule":   {"node/internal/clocks", "node/internal/durable", "node/internal/homes", "node/internal/peers", "node/internal/policies", "node/internal/timetable", "node/policy", "node/queue", "node/registry"},

@@ -17,7 +17,7 @@ import (
 
 // understood returns the command that a line names and the arguments of its tool.
 func understood(line string) string {
-	m, found := commands().Find(shellWords(line))
+	m, found := commandTable().Find(shellWords(line))
 	if !found {
 		return "no command"
 	}
@@ -216,7 +216,7 @@ func TestQuestionsCanNameTheMesh(t *testing.T) {
 
 // A verb that only a manual knows could not be run.
 func TestTableAndManualsAgree(t *testing.T) {
-	for _, c := range commands().Commands() {
+	for _, c := range commandTable().Commands() {
 		if c.Runs.Tool != nil && len(cli.UsageOf(c.Name, c.Runs.Manual)) == 0 {
 			t.Errorf("%s has no usage line", c.Name)
 		}
@@ -224,7 +224,7 @@ func TestTableAndManualsAgree(t *testing.T) {
 			continue
 		}
 		for _, verb := range c.Runs.Usage.Next(nil) {
-			if m, _ := commands().Find([]string{c.Runs.Name, verb}); m.Verb() != verb {
+			if m, _ := commandTable().Find([]string{c.Runs.Name, verb}); m.Verb() != verb {
 				t.Errorf("%s %s is not in the table", c.Runs.Name, verb)
 			}
 		}
@@ -265,7 +265,7 @@ func FuzzCommandLine(f *testing.F) {
 	for _, s := range shortSpellings {
 		f.Add(s[1] + " t/c --channel=c -o json -- -")
 	}
-	table := commands()
+	table := commandTable()
 	f.Fuzz(func(t *testing.T, line string) {
 		words := strings.Split(line, " ")
 		if len(words) > 12 {

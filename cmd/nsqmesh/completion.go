@@ -120,7 +120,7 @@ type partialLine struct {
 // parsePartialLine analyses a command line for shell completion. The last argument is the word being typed. It finds
 // the command, the flags so far, and the flag whose value that word is, if any.
 func parsePartialLine(args []string) *partialLine {
-	table, partial := commands(), &partialLine{flags: map[string]string{}}
+	table, partial := commandTable(), &partialLine{flags: map[string]string{}}
 	args, partial.keptByBash = rejoin(args)
 	args, partial.last = args[:len(args)-1], args[len(args)-1]
 	partial.command, _ = table.Find(args)
@@ -173,7 +173,7 @@ func describeFlag(f *flag.Flag) (kind, usage string) {
 // complete returns the shell's completions for the word being typed: a flag's value, a flag, a command, a verb or an
 // argument. A description may follow after a tab.
 func (t *partialLine) complete(ctx context.Context, std cli.Stdio) (all []string) {
-	table, name := commands(), t.words
+	table, name := commandTable(), t.words
 	if len(name) > 0 && name[0] == "help" {
 		name = name[1:]
 	}

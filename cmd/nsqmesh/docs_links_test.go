@@ -111,7 +111,7 @@ func TestCommandsInDocsParse(t *testing.T) {
 	contributors, _ := filepath.Glob("../../docs/contributors/*.md")
 	for _, file := range slices.Concat(files, appendix, contributors, []string{"../../README.md", "../../deploy/README.md", "../../deploy/examples/README.md"}) {
 		for _, words := range exampleCommands(readPage(t, file)) {
-			if _, found := commands().Find(words); !found {
+			if _, found := commandTable().Find(words); !found {
 				continue // prose in a table
 			}
 			if err := parseExample(words); err != nil {

@@ -28,7 +28,7 @@ func TestExitStatusesAreStable(t *testing.T) {
 		"status", "mesh --check", "node list", "node risk", "topic list", "channel list", "channel lag", "journal status")
 	expect(1, "not_found", "message find t x", "message list x", "topic info x", "channel info t/x", "channel lag x", "node info x")
 	expect(1, "failed", "apply FILE.missing --preview", "mesh --check --expect=4")
-	for _, c := range commands().Commands() {
+	for _, c := range commandTable().Commands() {
 		if c.Runs.Tool != nil {
 			expect(2, "usage", c.Name+" --no-such-option")
 		}

@@ -3,24 +3,26 @@ package main
 import (
 	"context"
 	"errors"
+	"flag"
 	"io"
 	"strings"
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/recovery"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 )
 
 func TestJournalCommandsOnAStoppedNode(t *testing.T) {
-	var tool journalTool
-	node := servertest.Start(t, func(o *server.Options) { tool.dataPath = o.DataPath })
+	var dataPath string
+	node := servertest.Start(t, func(o *server.Options) { dataPath = o.DataPath })
 	o := operator{T: t, nodes: []*servertest.Node{node}}
 	o.setPolicy("orders", "durability=disk key=topic")
 	o.publish(0, "orders", "order", 3)
 	node.Stop()
 
-	dir := "--data-path=" + tool.dataPath
+	dir := "--data-path=" + dataPath
 	if _, out, _ := nsqmesh("journal", "status", dir); strings.Count(out, "orders") != 1 {
 		t.Errorf("want one row for the topic, and none for the record of its home:\n%s", out)
 	}
@@ -31,7 +33,10 @@ func TestJournalCommandsOnAStoppedNode(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
 	var out strings.Builder
-	err := tool.run(ctx, []string{"export"}, cli.Stdio{Out: &out, Err: io.Discard})
+	flags := &cli.Flags{FlagSet: flag.NewFlagSet("journal", flag.PanicOnError)}
+	run := recovery.Journal().Tool(flags)
+	flags.Set("data-path", dataPath)
+	err := run(ctx, []string{"export"}, cli.Stdio{Out: &out, Err: io.Discard})
 	if !errors.Is(err, context.Canceled) || !strings.HasSuffix(out.String(), `"body":"order 00"}`+"\n") {
 		t.Errorf("an interrupted export must end with a whole line: got %v after %q", err, &out)
 	}

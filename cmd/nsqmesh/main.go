@@ -25,7 +25,7 @@ func main() {
 
 func run(args []string, std cli.Stdio) int {
 	if len(args) == 0 {
-		return commands().Run(args, std)
+		return commandTable().Run(args, std)
 	}
 	if status, ran := runAsDaemon(args, std); ran { // a compose file with "command: /nsqd" runs "nsqmesh /nsqd"
 		return status
@@ -33,5 +33,5 @@ func run(args []string, std cli.Stdio) int {
 	if strings.TrimLeft(args[0], "-") == "version" {
 		return cli.VersionCommand().Run(args[1:], std)
 	}
-	return commands().Run(args, std)
+	return commandTable().Run(args, std)
 }

@@ -47,7 +47,7 @@ func newPage(title, purpose string) *strings.Builder {
 func commandsPage() string {
 	page := newPage("Commands", "This is what `nsqmesh help` prints. `serve` has [its own page](options.md).")
 	topics := []string{"", "options"}
-	for _, c := range commands().Commands() {
+	for _, c := range commandTable().Commands() {
 		topics = append(topics, c.Noun(), c.Name)
 	}
 	shown := map[string]bool{} // verbs may share a help

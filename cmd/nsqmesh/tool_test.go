@@ -102,7 +102,7 @@ func TestToolCommandLines(t *testing.T) {
 
 // Help fits a terminal, and every command has --json.
 func TestHelpFitsATerminal(t *testing.T) {
-	for _, c := range commands().Commands() {
+	for _, c := range commandTable().Commands() {
 		_, help, _ := nsqmesh(strings.Fields(c.Name + " -h")...)
 		for _, line := range strings.Split(help, "\n") {
 			if len(line) > 80 {
@@ -117,7 +117,7 @@ func TestHelpFitsATerminal(t *testing.T) {
 
 // Every example in help names a command, and uses only options that exist.
 func TestExamplesInHelp(t *testing.T) {
-	for _, c := range commands().Commands() {
+	for _, c := range commandTable().Commands() {
 		if c.Runs.Flags == nil {
 			continue
 		}
@@ -139,7 +139,7 @@ func parseExample(words []string) error {
 	if strings.Contains(strings.Join(words, " "), "$(") {
 		return nil // it needs shell expansion
 	}
-	m, found := commands().Find(words)
+	m, found := commandTable().Find(words)
 	if !found {
 		return errors.New("no such command")
 	}
@@ -191,7 +191,7 @@ func TestInterruptEndsTheWaitForInput(t *testing.T) {
 		defer keyboard.Close()
 		std := cli.Stdio{In: in, Out: io.Discard, Err: io.Discard}
 		for _, line := range [][]string{{"apply", "-"}, {"keyring", "add", "--file=keys"}, {"backup", "verify", "-"}} {
-			m, _ := commands().Find(line)
+			m, _ := commandTable().Find(line)
 			ctx, interrupt := context.WithCancel(t.Context())
 			status := make(chan int, 1)
 			go func() { status <- cli.RunTool(ctx, m.Runs.Name, m.Runs.Manual, m.Runs.Tool, line[1:], std) }()

@@ -7,7 +7,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
+	"github.com/nsqmesh/nsqmesh/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"

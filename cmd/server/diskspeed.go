@@ -3,7 +3,7 @@ package server
 import (
 	"context"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
+	"github.com/nsqmesh/nsqmesh/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )

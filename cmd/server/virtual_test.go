@@ -17,9 +17,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )

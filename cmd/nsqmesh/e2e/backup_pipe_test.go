@@ -8,8 +8,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
 func reportsBackupAge(t *testing.T, node *process) bool {
@@ -30,10 +28,10 @@ func TestBackupThroughAPipeCountsOnceItIsStored(t *testing.T) {
 	want := postBodies(t, nodes[0], "orders", "order", 3)
 
 	status, _, errOut := runTool(t, nodes[0], "", "backup", "--pipe=cat >/dev/null; exit 7")
-	if status != cli.ExitFault || !strings.Contains(errOut, "exit status 7") || reportsBackupAge(t, nodes[0]) {
+	if status != exitFault || !strings.Contains(errOut, "exit status 7") || reportsBackupAge(t, nodes[0]) {
 		t.Fatalf("a backup that was not stored counts: exit status %d: %s", status, errOut)
 	}
-	if status, _, errOut := runTool(t, nodes[0], "", "backup", "--pipe=cat >"+file); status != cli.ExitOK {
+	if status, _, errOut := runTool(t, nodes[0], "", "backup", "--pipe=cat >"+file); status != exitOK {
 		t.Fatal(errOut)
 	}
 	nodes[0].Kill()
@@ -47,7 +45,7 @@ func TestBackupThroughAPipeCountsOnceItIsStored(t *testing.T) {
 	if _, _, errOut := runTool(t, fresh, string(stored[:len(stored)-1]), "backup", "restore", "-"); !strings.Contains(errOut, "cut off") {
 		t.Errorf("a pipe that ends early: %s", errOut)
 	}
-	if status, _, errOut := runTool(t, fresh, string(stored), "backup", "restore", "-"); status != cli.ExitOK {
+	if status, _, errOut := runTool(t, fresh, string(stored), "backup", "restore", "-"); status != exitOK {
 		t.Fatal(errOut)
 	}
 	if got := takeAll(t, fresh, "orders", 3); !slices.Equal(got, want) {

@@ -6,8 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
 func TestBackupAndRestoreByCommand(t *testing.T) {
@@ -28,30 +26,30 @@ func TestBackupAndRestoreByCommand(t *testing.T) {
 		}
 		return out
 	}
-	expect(old, "", cli.ExitOK, "retain=168h", "policy", "set", "orders", "retain=7d", admin)
-	expect(old, "", cli.ExitOK, "durability=memory", "policy", "set", "clicks", "durability=memory", admin)
+	expect(old, "", exitOK, "retain=168h", "policy", "set", "orders", "retain=7d", admin)
+	expect(old, "", exitOK, "durability=memory", "policy", "set", "clicks", "durability=memory", admin)
 	want := postBodies(t, old, "orders", "order", 3)
 	postBodies(t, old, "clicks", "click", 2)
 
-	expect(old, "", cli.ExitFault, "the right to", "backup", file, operator)
+	expect(old, "", exitFault, "the right to", "backup", file, operator)
 	if left, _ := os.ReadDir(dir); len(left) > 0 {
 		t.Errorf("the failed backup has left %v", left)
 	}
-	expect(old, "", cli.ExitOK, "not in the backup: 2 messages of memory topics (clicks)", "backup", file, admin)
-	expect(old, "", cli.ExitFault, "--overwrite", "backup", file, admin)
-	piped := expect(old, "", cli.ExitOK, "backed up 3 messages", "backup", "-", admin)
-	expect(fresh, piped, cli.ExitOK, "is intact: 3 messages", "backup", "verify", "-")
+	expect(old, "", exitOK, "not in the backup: 2 messages of memory topics (clicks)", "backup", file, admin)
+	expect(old, "", exitFault, "--overwrite", "backup", file, admin)
+	piped := expect(old, "", exitOK, "backed up 3 messages", "backup", "-", admin)
+	expect(fresh, piped, exitOK, "is intact: 3 messages", "backup", "verify", "-")
 
-	expect(fresh, "", cli.ExitFault, "cut off", "backup", "restore", tempFile(t, piped[:len(piped)-1]), admin)
-	expect(fresh, "", cli.ExitFault, "the right to", "backup", "restore", file, operator)
-	expect(fresh, "", cli.ExitOK, "restored 3 messages", "backup", "restore", file, admin)
-	expect(fresh, "", cli.ExitFault, "not empty", "backup", "restore", file, admin, "--start-over")
-	expect(fresh, "", cli.ExitFault, "with --as", "backup", "restore", file, admin, "--topic=orders")
-	expect(fresh, "", cli.ExitOK, "would restore 3 messages", "backup", "restore", file, admin, "--topic=orders", "--as=copy", "--dry-run")
-	expect(fresh, "", cli.ExitOK, "restored 3 messages", "backup", "restore", file, admin, "--topic=orders", "--as=copy")
-	expect(fresh, "", cli.ExitOK, "", "policy", "change", "copy", "restoring=monday", admin)
-	expect(fresh, "", cli.ExitFault, "being restored", "mesh", "--check", admin)
-	expect(fresh, "", cli.ExitOK, "being restored", "topic", "info", "copy", admin)
+	expect(fresh, "", exitFault, "cut off", "backup", "restore", tempFile(t, piped[:len(piped)-1]), admin)
+	expect(fresh, "", exitFault, "the right to", "backup", "restore", file, operator)
+	expect(fresh, "", exitOK, "restored 3 messages", "backup", "restore", file, admin)
+	expect(fresh, "", exitFault, "not empty", "backup", "restore", file, admin, "--start-over")
+	expect(fresh, "", exitFault, "with --as", "backup", "restore", file, admin, "--topic=orders")
+	expect(fresh, "", exitOK, "would restore 3 messages", "backup", "restore", file, admin, "--topic=orders", "--as=copy", "--dry-run")
+	expect(fresh, "", exitOK, "restored 3 messages", "backup", "restore", file, admin, "--topic=orders", "--as=copy")
+	expect(fresh, "", exitOK, "", "policy", "change", "copy", "restoring=monday", admin)
+	expect(fresh, "", exitFault, "being restored", "mesh", "--check", admin)
+	expect(fresh, "", exitOK, "being restored", "topic", "info", "copy", admin)
 	fresh.Kill()
 	fresh.start()
 	if got := takeAll(t, fresh, "orders", 3); !slices.Equal(got, want) {

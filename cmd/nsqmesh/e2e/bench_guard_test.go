@@ -19,7 +19,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -121,7 +120,7 @@ func benchFigures(t *testing.T, args ...string) map[string]float64 {
 	t.Helper()
 	status, out, errOut := nsqmesh("", append(append([]string{"bench"}, args...), "--output=json")...)
 	var result struct{ Figures map[string]float64 }
-	if err := json.Unmarshal([]byte(out), &result); status != cli.ExitOK || err != nil {
+	if err := json.Unmarshal([]byte(out), &result); status != exitOK || err != nil {
 		t.Fatalf("bench %v: exit status %d, %v, %s", args, status, err, errOut)
 	}
 	return result.Figures

@@ -17,8 +17,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
@@ -279,7 +277,7 @@ func (s *pageShell) execute(command string, forever bool, limit time.Duration) e
 	cmd.Dir = s.dir
 	cmd.Env = append(os.Environ(), "PATH="+filepath.Dir(program)+":"+os.Getenv("PATH"))
 	if !s.usesContext { // the variable would outrank it
-		cmd.Env = append(cmd.Env, cluster.LookupVariableName+"="+s.node.addr.LookupHTTP)
+		cmd.Env = append(cmd.Env, "NSQMESH_LOOKUPD="+s.node.addr.LookupHTTP)
 	}
 	cmd.Env = append(cmd.Env, "XDG_CONFIG_HOME="+s.dir) // for contexts
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -287,10 +285,10 @@ func (s *pageShell) execute(command string, forever bool, limit time.Duration) e
 	cmd.WaitDelay = patience
 	out, err := cmd.CombinedOutput()
 	status := cmd.ProcessState.ExitCode()
-	if forever && status == cli.ExitFault && strings.HasSuffix(string(out), ": interrupted\n") {
+	if forever && status == exitFault && strings.HasSuffix(string(out), ": interrupted\n") {
 		return errStillStarting
 	}
-	if err != nil && !(forever && slices.Contains([]int{cli.ExitOK, -1, 128 + int(syscall.SIGINT)}, status)) {
+	if err != nil && !(forever && slices.Contains([]int{exitOK, -1, 128 + int(syscall.SIGINT)}, status)) {
 		return fmt.Errorf("%w: %.2000s", err, out)
 	}
 	if s.transcript != "" && strings.Contains(command, "curl ") && !strings.HasSuffix(string(out), "\n") {

@@ -13,7 +13,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -66,7 +65,7 @@ func drainAllMessages(t *testing.T, nodes []*process) {
 
 	status, out, errOut := runTool(t, nodes[0], "", "node", "drain", "--wait=0", "--output=json", source.addr.TCP)
 	var got drainAnswer
-	if err := json.Unmarshal([]byte(out), &got); err != nil || status != cli.ExitOK {
+	if err := json.Unmarshal([]byte(out), &got); err != nil || status != exitOK {
 		t.Fatalf("drain ended with %d: %s %s", status, out, errOut)
 	}
 	if got.State != "left" || got.Moved != 2*2001+30 || got.Dropped != 5 {
@@ -110,7 +109,7 @@ func TestDrainForwardsPublishesAndCanBeUndone(t *testing.T) {
 	held := consumer.Message() // the drain cannot end, and the node cannot exit, while this is in flight
 	source.Signal(syscall.SIGUSR1)
 	testkit.Wait(t, "no more than one to publish to", func() bool { return len(nodes[0].producers(forPublish)) == 1 })
-	if status, out, errOut := runTool(t, nodes[0], "", "node", "drain", "--stay", "--wait=1h", "--detach", source.addr.HTTP); status != cli.ExitOK {
+	if status, out, errOut := runTool(t, nodes[0], "", "node", "drain", "--stay", "--wait=1h", "--detach", source.addr.HTTP); status != exitOK {
 		t.Fatal(out, errOut) // --stay cancels the exit that SIGUSR1 asked for
 	}
 	consumer.Sendf("FIN %s\n", held.ID)
@@ -130,7 +129,7 @@ func TestDrainForwardsPublishesAndCanBeUndone(t *testing.T) {
 	testkit.Wait(t, "the other node's admin API to show the drain", func() bool {
 		return strings.Contains(get(t, "http://"+nodes[0].addr.AdminHTTP+"/api/v1/nodes"), `"drain":{"state":"drained"`)
 	})
-	if status, out, errOut := runTool(t, nodes[0], "", "node", "drain", "--undo", source.addr.HTTP); status != cli.ExitOK {
+	if status, out, errOut := runTool(t, nodes[0], "", "node", "drain", "--undo", source.addr.HTTP); status != exitOK {
 		t.Fatal(out, errOut)
 	}
 	testkit.Wait(t, "both as publishers again", func() bool { return len(nodes[0].producers(forPublish)) == 2 })
@@ -200,7 +199,7 @@ func TestRollingRestartLosesNothing(t *testing.T) {
 	long(t)
 	for name, takeDown := range map[string]func(t *testing.T, p, other *process){
 		"drained": func(t *testing.T, p, other *process) {
-			if status, out, errOut := runTool(t, other, "", "node", "drain", "--wait=2s", p.addr.TCP); status != cli.ExitOK {
+			if status, out, errOut := runTool(t, other, "", "node", "drain", "--wait=2s", p.addr.TCP); status != exitOK {
 				t.Fatalf("drain: %s %s", out, errOut)
 			}
 			p.Await()

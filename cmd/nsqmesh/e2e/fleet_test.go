@@ -21,10 +21,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 

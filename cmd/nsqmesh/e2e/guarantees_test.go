@@ -17,7 +17,6 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -426,7 +425,7 @@ func TestStopOnFullDiskReportsFailure(t *testing.T) {
 	}
 	_ = node.Cmd.Process.Signal(syscall.SIGTERM)
 	node.Await()
-	if code := node.Cmd.ProcessState.ExitCode(); code != cli.ExitFault || !strings.Contains(node.Log.String(), "FATAL: stop queues: ") {
+	if code := node.Cmd.ProcessState.ExitCode(); code != exitFault || !strings.Contains(node.Log.String(), "FATAL: stop queues: ") {
 		t.Errorf("exit status %d after %s", code, node.Log.String())
 	}
 	if err := os.Remove(others); err != nil {

@@ -12,7 +12,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -20,7 +19,7 @@ import (
 func succeed(t *testing.T, node *process, args ...string) string {
 	t.Helper()
 	status, out, errOut := runTool(t, node, "", args...)
-	if status != cli.ExitOK {
+	if status != exitOK {
 		t.Fatalf("%q ended with %d: %s%s", args, status, out, errOut)
 	}
 	return out + errOut

@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/relay"
 	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
@@ -65,7 +64,7 @@ func (c *hollowCrowd) acceptLink(m *hollowMember, conn net.Conn) {
 	switch peer, purpose := decodeHello(hello); purpose {
 	case "":
 		c.newLink(m, conn, peer, false).run()
-	case relay.Purpose: // an owner without messages has nothing to say
+	case "relay": // an owner without messages has nothing to say
 		conn.Write(c.greeting(m))
 		io.Copy(io.Discard, conn)
 	default:

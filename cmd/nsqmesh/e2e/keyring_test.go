@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -99,7 +98,7 @@ func editKeys(input string, args ...string) (status int, out, errOut string) {
 func keyIDs(t testing.TB, file string) (all []string) {
 	t.Helper()
 	status, out, errOut := editKeys("", "list", "--file="+file)
-	if status != cli.ExitOK {
+	if status != exitOK {
 		t.Fatalf("list: %s", errOut)
 	}
 	for line := range strings.Lines(out) {

@@ -9,7 +9,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -81,7 +80,7 @@ func TestAnyOnePortIsEnoughForCommands(t *testing.T) {
 	o := &onCall{t: t, laptop: l, address: l.forward(first.addr.AdminHTTP)}
 	o.must("policy change kept durability=disk retain=1h")
 	o.must("channel create kept c")
-	o.await(cli.ExitOK, "mesh --check")
+	o.await(exitOK, "mesh --check")
 	post(t, first.nsqd("/pub?topic=kept"), "on anna")
 	post(t, bare.nsqd("/pub?topic=kept"), "on bert")
 
@@ -114,5 +113,5 @@ func TestAnyOnePortIsEnoughForCommands(t *testing.T) {
 	o.must("backup restore --topic=kept " + file)
 	o.must("message list kept c", "on anna", "on bert")
 	o.must("node drain anna --wait=0")
-	o.await(cli.ExitOK, "topic list kept", "kept 1 2")
+	o.await(exitOK, "topic list kept", "kept 1 2")
 }

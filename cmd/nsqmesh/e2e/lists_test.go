@@ -9,9 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/cmd/tools"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -19,7 +17,7 @@ import (
 func TestListingToolsShowTheMesh(t *testing.T) {
 	t.Parallel()
 	nodes := startMesh(t, 2)
-	var none struct{ Topics []tools.TopicRow }
+	var none struct{ Topics []topicRow }
 	if runToolJSON(t, nodes[0], "", &none, "topic", "list"); none.Topics == nil {
 		t.Error("without topics the JSON has null, want an empty list")
 	}
@@ -36,7 +34,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 	testkit.Wait(t, "the pause on both", func() bool { return nodes[0].topic("orders").channel("billing").Paused })
 
 	t.Run("topics", func(t *testing.T) {
-		var got struct{ Topics []tools.TopicRow }
+		var got struct{ Topics []topicRow }
 		runToolJSON(t, nodes[0], "", &got, "topic", "list")
 		if len(got.Topics) != 2 || got.Topics[0].Topic != "orders" || got.Topics[0].Messages != 7 || got.Topics[0].Nodes != 2 ||
 			got.Topics[0].Backlog != 7 || !slices.Equal(got.Topics[0].Channels, []string{"billing"}) || got.Topics[1].Topic != "other" {
@@ -58,7 +56,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 		if strings.Contains(out, "\x1b") {
 			t.Error("colours where there is no terminal")
 		}
-		if status, _, errOut := runTool(t, nodes[0], "", "channel", "list", "nothing"); status != cli.ExitFault ||
+		if status, _, errOut := runTool(t, nodes[0], "", "channel", "list", "nothing"); status != exitFault ||
 			!strings.Contains(errOut, "topic nothing is not known") {
 			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
@@ -74,7 +72,7 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 		}
 	})
 	t.Run("stat", func(t *testing.T) {
-		var got struct{ Rows []tools.StatRow }
+		var got struct{ Rows []statRow }
 		runToolJSON(t, nodes[0], "", &got, "stat", "--count=1", "--interval=50ms", "--topic=orders")
 		if len(got.Rows) != 2 || got.Rows[1].Channel != "billing" || got.Rows[1].Depth != 7 || got.Rows[1].In != 0 {
 			t.Errorf("got %+v, want 2 rows, the second for billing with depth 7 and rate 0", got)
@@ -88,26 +86,26 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 		p := startTool(t, nodes[0], "stat", "--interval=50ms")
 		testkit.Wait(t, "two tables", func() bool { return strings.Count(p.out.String(), "TOPIC") >= 2 })
 		p.interrupt()
-		if status, _, errOut := runTool(t, nodes[0], "", "stat", "--topic=orders", "--channel=nothing"); status != cli.ExitFault ||
+		if status, _, errOut := runTool(t, nodes[0], "", "stat", "--topic=orders", "--channel=nothing"); status != exitFault ||
 			!strings.Contains(errOut, "failed to find channel(nothing)") {
 			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 	})
 	t.Run("completion", func(t *testing.T) { checkShellCompletion(t, nodes[0]) })
 	t.Run("nodes and mesh", func(t *testing.T) {
-		var got struct{ Nodes []tools.NodeRow }
+		var got struct{ Nodes []nodeRow }
 		runToolJSON(t, nodes[0], "", &got, "node", "list")
 		if len(got.Nodes) != 2 || got.Nodes[0].Health != "OK" || got.Nodes[0].HTTP == "" || got.Nodes[0].Depth+got.Nodes[1].Depth != 7 {
 			t.Errorf("got %+v, want 2 nodes, the first healthy, with a total depth of 7", got)
 		}
-		var mesh cluster.Report
+		var mesh api.Mesh
 		runToolJSON(t, nodes[1], "", &mesh, "mesh", "--check", "--expect=2", "--wait=20s")
 		if len(mesh.Members) != 2 || !mesh.Agree {
 			t.Errorf("got %+v, want 2 members that agree", mesh)
 		}
 		testkit.Retry(t, func() error { // a member that is slow to answer would be named first
 			status, _, errOut := runTool(t, nodes[1], "", "mesh", "--check", "--expect=3", "--wait=100ms")
-			if status != cli.ExitFault || !strings.Contains(errOut, "2 of 3 members are alive") {
+			if status != exitFault || !strings.Contains(errOut, "2 of 3 members are alive") {
 				return fmt.Errorf("got exit status %d, stderr: %s", status, errOut)
 			}
 			return nil
@@ -115,9 +113,9 @@ func TestListingToolsShowTheMesh(t *testing.T) {
 		nodes[1].Kill()
 		testkit.Wait(t, "the death to be known", func() bool {
 			status, out, _ := runTool(t, nodes[0], "", "mesh", "--check")
-			return status == cli.ExitFault && strings.Contains(out, "1 alive")
+			return status == exitFault && strings.Contains(out, "1 alive")
 		})
-		if status, _, errOut := runTool(t, nodes[0], "", "topic", "list", "--nsqd-http-address="+nodes[1].addr.HTTP); status != cli.ExitFault ||
+		if status, _, errOut := runTool(t, nodes[0], "", "topic", "list", "--nsqd-http-address="+nodes[1].addr.HTTP); status != exitFault ||
 			!strings.Contains(errOut, "incomplete") {
 			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
@@ -174,7 +172,7 @@ try nsqmesh -o json message list orders/
 			cmd.Env = []string{"PATH=" + filepath.Dir(program) + ":" + os.Getenv("PATH"), "HOME=" + t.TempDir()}
 			p := startCommand(t, node, cmd)
 			status, got := p.wait(), p.out.Lines()
-			if status != cli.ExitOK || !slices.EqualFunc(got, want, offers) {
+			if status != exitOK || !slices.EqualFunc(got, want, offers) {
 				return fmt.Errorf("%s ended with %d and offered %q, want %q; %s", shell, status, got, want, p.err.String())
 			}
 			return nil
@@ -199,7 +197,7 @@ func TestTopicAndChannelToolsChangeAllNodes(t *testing.T) {
 	nodes := startMesh(t, 2)
 	do := func(want string, words ...string) {
 		t.Helper()
-		if status, out, errOut := runTool(t, nodes[1], "", words...); (status == cli.ExitOK) != (errOut == "") ||
+		if status, out, errOut := runTool(t, nodes[1], "", words...); (status == exitOK) != (errOut == "") ||
 			!strings.Contains(out+errOut, want) {
 			t.Errorf("%v ended with %d: %s%s", words, status, out, errOut)
 		}
@@ -270,13 +268,13 @@ func TestChangesReachANodeWithoutHTTPPort(t *testing.T) {
 		t.Fatal(err)
 	}
 	testkit.Wait(t, "the topic in lookups", func() bool { return len(first.producers(lookupPath("orders"))) == 1 })
-	do(cli.ExitOK, "channel", "create", "orders", "billing")
-	do(cli.ExitOK, "topic", "pause", "orders")
+	do(exitOK, "channel", "create", "orders", "billing")
+	do(exitOK, "topic", "pause", "orders")
 	testkit.Wait(t, "the pause on the node without the port", func() bool { return strings.Contains(closed.Log.String(), "applied intent of another node") })
-	if got, want := do(cli.ExitFault, "topic", "empty", "orders"), closed.addr.TCP+" has no HTTP port"; !strings.Contains(got, want) {
+	if got, want := do(exitFault, "topic", "empty", "orders"), closed.addr.TCP+" has no HTTP port"; !strings.Contains(got, want) {
 		t.Errorf("topic empty said %q, want %q", got, want)
 	}
-	do(cli.ExitOK, "topic", "delete", "orders")
+	do(exitOK, "topic", "delete", "orders")
 	testkit.Wait(t, "the topic gone from its node", func() bool { return len(closed.producers(lookupPath("orders"))) == 0 })
 }
 
@@ -294,7 +292,7 @@ func TestConfigShowPrintsValidConfigFile(t *testing.T) {
 	if err := os.WriteFile(file, []byte(out), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if status, out, errOut := nsqmesh("", "config", "check", file); status != cli.ExitOK {
+	if status, out, errOut := nsqmesh("", "config", "check", file); status != exitOK {
 		t.Errorf("config check rejects the output of config show: %s%s", out, errOut)
 	}
 }

@@ -19,10 +19,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
@@ -181,7 +181,7 @@ func measureRestart(t *testing.T, table *figureTable, nodes []*process) {
 
 // entries returns how many entries of another node's document this node has.
 func (p *process) entries(of *process) int {
-	var report cluster.Report
+	var report api.Mesh
 	status, answer := request("GET", p.lookupd("/mesh"), nil)
 	if status != 200 || json.Unmarshal([]byte(answer), &report) != nil {
 		return 0

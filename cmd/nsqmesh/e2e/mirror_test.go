@@ -7,7 +7,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -88,7 +87,7 @@ func TestMirror(t *testing.T) {
 	})
 	t.Run("into itself is refused", func(t *testing.T) {
 		for _, to := range []string{"--destination-nsqd-tcp-address=" + here.addr.TCP, "--destination-lookupd-http-address=" + here.addr.LookupHTTP} {
-			if status, _, errOut := runTool(t, here, "", "mirror", "--topic=copied", to); status != cli.ExitUsage ||
+			if status, _, errOut := runTool(t, here, "", "mirror", "--topic=copied", to); status != exitUsage ||
 				!strings.Contains(errOut, "copied into itself") {
 				t.Errorf("got exit status %d, stderr: %s", status, errOut)
 			}

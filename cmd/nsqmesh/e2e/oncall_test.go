@@ -17,7 +17,6 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
@@ -49,7 +48,7 @@ func TestOperatorDoesEveryJobByCommand(t *testing.T) {
 	}
 	o.laptop = newLaptop(t)
 	o.address = o.laptop.forward(o.nodes[0].addr.AdminHTTP)
-	o.await(cli.ExitOK, "mesh --check --expect=3", "3 alive")
+	o.await(exitOK, "mesh --check --expect=3", "3 alive")
 	for _, job := range []func(){
 		o.setPolicies, o.startTraffic, o.findTheStuckChannel, o.findAMessage, o.sendDeadLettersBack, o.replay, o.seeWhetherATopicIsSafe,
 		o.seeWhereTheDiskGoes, o.giveAccessToSomeTopics, o.letATeamDoTheSame, o.drain, o.seeWhatIsAtRisk,
@@ -73,7 +72,7 @@ func (o *onCall) run(command string) (status int, text string) {
 func (o *onCall) must(command string, words ...string) {
 	o.t.Helper()
 	status, text := o.run(command)
-	if status != cli.ExitOK {
+	if status != exitOK {
 		o.t.Fatalf("%s ended with %d: %s", command, status, text)
 	}
 	wantWords(o.t, text, words...)
@@ -98,21 +97,21 @@ func (o *onCall) setPolicies() {
 	o.must("policy change payments replicas=3")
 	o.must("policy change clicks durability=memory")
 	o.must("policy list", "failed inherited replicas=3 (it gets the dead letters of orders)")
-	o.await(cli.ExitOK, "journal status", "anna", "bert", "carl")
+	o.await(exitOK, "journal status", "anna", "bert", "carl")
 }
 
 // startTraffic keeps orders flowing, and leaves a known number of messages of each durability on bert.
 func (o *onCall) startTraffic() {
-	o.await(cli.ExitOK, "mesh --check") // bert has the policies
+	o.await(exitOK, "mesh --check") // bert has the policies
 	_, _, withoutToken := runTool(o.t, o.nodes[0], "", "mesh", "--check", "--wait=30s")
 	wantWords(o.t, withoutToken, "not checked: replicated journals")
 	for topic, messages := range map[string]int{"payments": 20, "invoices": 50, "clicks": 30} {
 		lines := strings.Repeat(strings.Repeat("x", 1000)+"\n", messages)
-		if status, _, errOut := nsqmesh(lines, "pub", topic, "--token="+o.token, "--nsqd-tcp-address="+o.nodes[1].addr.TCP); status != cli.ExitOK {
+		if status, _, errOut := nsqmesh(lines, "pub", topic, "--token="+o.token, "--nsqd-tcp-address="+o.nodes[1].addr.TCP); status != exitOK {
 			o.t.Fatal(errOut)
 		}
 	}
-	o.await(cli.ExitOK, "topic list payments", "payments 0 20")
+	o.await(exitOK, "topic list payments", "payments 0 20")
 	o.must("channel create payments ledger")
 
 	config := nsq.NewConfig()
@@ -150,15 +149,15 @@ func (o *onCall) startTraffic() {
 }
 
 func (o *onCall) findTheStuckChannel() {
-	o.await(cli.ExitOK, "channel lag", "payments ledger 20", "20 messages waiting and no consumer")
+	o.await(exitOK, "channel lag", "payments ledger 20", "20 messages waiting and no consumer")
 }
 
 func (o *onCall) findAMessage() {
-	o.await(cli.ExitOK, `message find orders "order":7}`, `{ "order": 7 }`, "retained on")
+	o.await(exitOK, `message find orders "order":7}`, `{ "order": 7 }`, "retained on")
 }
 
 func (o *onCall) sendDeadLettersBack() {
-	o.await(cli.ExitOK, "dead-letter list", "poisoned", "billing")
+	o.await(exitOK, "dead-letter list", "poisoned", "billing")
 	o.fixed.Store(true)
 	o.must("dead-letter send-back orders --all", "1 ")
 	testkit.Wait(o.t, "the letter at its consumer", func() bool { return o.poisoned.Load() > 0 })
@@ -172,16 +171,16 @@ func (o *onCall) replay() {
 }
 
 func (o *onCall) seeWhetherATopicIsSafe() {
-	o.await(cli.ExitOK, "topic list", "memory", "fsync", "replicated 3 of 3 7d")
-	o.await(cli.ExitOK, "topic info orders", "replicas 3 of 3", "retention 7d", "retained ", "billing", "CONSUMER", "max-attempts 2 orders mesh")
+	o.await(exitOK, "topic list", "memory", "fsync", "replicated 3 of 3 7d")
+	o.await(exitOK, "topic info orders", "replicas 3 of 3", "retention 7d", "retained ", "billing", "CONSUMER", "max-attempts 2 orders mesh")
 	for command, heads := range map[string]string{ // scripts find columns by them
 		"topic list": "DURABILITY REPLICAS", "node disk": "WAITING RETAINED REPLICAS", "journal status": "LEADER REPLICAS",
 		"topic info orders": "CHANNEL DEPTH",
 	} {
-		o.await(cli.ExitOK, command, heads)
+		o.await(exitOK, command, heads)
 	}
-	o.await(cli.ExitOK, "topic info invoices", "durability fsync", "50 messages, the oldest from")
-	o.await(cli.ExitOK, "topic info failed", "replicas 3 orders inherited")
+	o.await(exitOK, "topic info invoices", "durability fsync", "50 messages, the oldest from")
+	o.await(exitOK, "topic info failed", "replicas 3 orders inherited")
 	var info admin.TopicDetail
 	runToolJSON(o.t, o.nodes[0], "", &info, "topic", "info", "payments", "--token="+o.token)
 	if info.Safety.Replicas != 3 || info.Depth != 20 || info.OldestMs <= 0 {
@@ -190,7 +189,7 @@ func (o *onCall) seeWhetherATopicIsSafe() {
 }
 
 func (o *onCall) seeWhereTheDiskGoes() {
-	o.await(cli.ExitOK, "node disk", "invoices", "orders", "(journals)")
+	o.await(exitOK, "node disk", "invoices", "orders", "(journals)")
 	du := func() int64 {
 		out, _ := exec.Command("du", "-sk", o.nodes[1].dir).Output() // it complains of files that go meanwhile
 		size, _, _ := strings.Cut(string(out), "\t")
@@ -220,51 +219,51 @@ func (o *onCall) letATeamDoTheSame() {
 	for _, node := range o.nodes { // each reads the file by itself
 		testkit.Wait(o.t, "the new user", func() bool {
 			status, _, _ := runTool(o.t, node, "", "topic", "list", "--names", "--token="+tom.token)
-			return status == cli.ExitOK
+			return status == exitOK
 		})
 	}
 	tom.findTheStuckChannel()
 	tom.findAMessage()
-	tom.await(cli.ExitFault, "message find in* xxx", "only the topics that you may consume")
+	tom.await(exitFault, "message find in* xxx", "only the topics that you may consume")
 	o.fixed.Store(false)
 	tom.must("pub orders --message=" + poisonedOrder)
-	tom.await(cli.ExitOK, "dead-letter list orders", "poisoned")
+	tom.await(exitOK, "dead-letter list orders", "poisoned")
 	o.fixed.Store(true)
 	tom.must("dead-letter send-back orders --all")
 	tom.must("channel replay orders --channel=billing --from=10m", "will be redelivered")
-	tom.await(cli.ExitOK, "topic list", "replicated 3 of 3 7d", "only the topics that you may see")
-	tom.await(cli.ExitOK, "topic info orders", "replicas 3 of 3")
-	tom.await(cli.ExitOK, "node disk", "orders")
-	tom.await(cli.ExitOK, "node risk bert", "payments 20 0 0")
-	tom.await(cli.ExitOK, "mesh events replay", "tom")
+	tom.await(exitOK, "topic list", "replicated 3 of 3 7d", "only the topics that you may see")
+	tom.await(exitOK, "topic info orders", "replicas 3 of 3")
+	tom.await(exitOK, "node disk", "orders")
+	tom.await(exitOK, "node risk bert", "payments 20 0 0")
+	tom.await(exitOK, "mesh events replay", "tom")
 	for _, command := range []string{
 		"node drain carl", "policy change orders retain=1h", "journal status", "topic info invoices", "channel list invoices", "channel lag invoices", "consumer list invoices",
 	} {
-		tom.await(cli.ExitFault, command, "tom lacks the right")
+		tom.await(exitFault, command, "tom lacks the right")
 	}
 }
 
 func (o *onCall) giveAccessToSomeTopics() {
 	vera := o.team("vera", "--manage=invoices*")
-	vera.await(cli.ExitOK, "topic info invoices", "durability fsync", "50 messages")
+	vera.await(exitOK, "topic info invoices", "durability fsync", "50 messages")
 	for _, command := range []string{"topic list", "node disk", "node risk bert"} {
-		vera.await(cli.ExitOK, command, "invoices")
+		vera.await(exitOK, command, "invoices")
 		if _, text := vera.run(command); strings.Contains(text, "orders") || strings.Contains(text, "payments") {
 			o.t.Errorf("%s shows her the topics of others: %s", command, text)
 		}
 	}
-	vera.await(cli.ExitFault, "topic info orders")
+	vera.await(exitFault, "topic info orders")
 }
 
 func (o *onCall) drain() {
 	o.must("node drain carl --detach --stay --wait=0", "warning: only 2 of 3 replicas of", "orders", "one more failure stops them")
 	o.must("node drain carl --cancel")
-	o.await(cli.ExitOK, "journal status")
+	o.await(exitOK, "journal status")
 }
 
 func (o *onCall) seeWhatIsAtRisk() {
 	const onBert = "clicks 0 0 30 invoices 0 50 0"
-	o.await(cli.ExitOK, "node risk bert", onBert, "payments 20 0 0")
+	o.await(exitOK, "node risk bert", onBert, "payments 20 0 0")
 	testkit.Wait(o.t, "a neighbour that knows the same", func() bool {
 		req, _ := http.NewRequest(http.MethodGet, o.nodes[2].nsqd("/remembered?node="+o.nodes[1].addr.HTTP), nil)
 		req.Header.Set("Authorization", "Bearer "+o.token)
@@ -281,14 +280,14 @@ func (o *onCall) seeWhatIsAtRisk() {
 		return has("clicks") && has("invoices") && has("payments")
 	})
 	o.nodes[1].Kill()
-	o.await(cli.ExitFault, "node risk", "bert has been dead", onBert, "payments 20 0 0", "50 waiting on its disk, 30 lost from memory",
+	o.await(exitFault, "node risk", "bert has been dead", onBert, "payments 20 0 0", "50 waiting on its disk, 30 lost from memory",
 		"One more failure stops", "Start bert again")
-	o.await(cli.ExitFault, "topic info payments", "replicas 2 of 3", "depth 20 messages", "bert (down)")
+	o.await(exitFault, "topic info payments", "replicas 2 of 3", "depth 20 messages", "bert (down)")
 	for _, command := range []string{"topic list", "channel list payments", "node list", "channel lag", "node disk"} {
-		o.await(cli.ExitFault, command, "node bert", "has been dead")
+		o.await(exitFault, command, "node bert", "has been dead")
 	}
 	for command, onBertAlone := range map[string]string{"topic list": "invoices 0 50", "channel lag": "invoices 50", "topic info invoices": "50 messages"} {
-		o.await(cli.ExitFault, command, onBertAlone)
+		o.await(exitFault, command, onBertAlone)
 	}
 	flowing := o.finished.Load()
 	testkit.Wait(o.t, "orders that still flow", func() bool { return o.finished.Load() > flowing })

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -105,7 +105,7 @@ func (p *process) topics() []string {
 
 // isolated reports whether the node's /mesh says that it is isolated.
 func (p *process) isolated() (isolated bool) {
-	var report cluster.Report
+	var report api.Mesh
 	if err := json.Unmarshal([]byte(get(p.t, p.lookupd("/mesh"))), &report); err != nil {
 		p.t.Error(err)
 	}

@@ -10,8 +10,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/tools"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -19,7 +17,7 @@ import (
 func takeAll(t testing.TB, node *process, topic string, n int) []string {
 	t.Helper()
 	status, out, errOut := runTool(t, node, "", "tail", "--channel=drain", "--consume", "-n", strconv.Itoa(n), topic)
-	if status != cli.ExitOK {
+	if status != exitOK {
 		t.Fatalf("tail ended with %d: %s", status, errOut)
 	}
 	return strings.Split(strings.TrimSuffix(out, "\n"), "\n")
@@ -39,7 +37,7 @@ func TestPub(t *testing.T) {
 		}
 	})
 	t.Run("lines of standard input", func(t *testing.T) {
-		var s tools.PubSummary
+		var s pubSummary
 		runToolJSON(t, node, "one\n\ntwo\nthree", &s, "pub", "--topic=lines")
 		if s.Messages != 3 || s.Bytes != 11 || s.Empty != 1 || s.MaybeDuplicate != 0 || s.Nodes[node.addr.TCP] != 3 {
 			t.Errorf("got %+v, want 3 messages of 11 bytes on this node and 1 empty line", s)
@@ -59,7 +57,7 @@ func TestPub(t *testing.T) {
 	})
 	t.Run("a table, up to its fault", func(t *testing.T) {
 		status, _, errOut := runTool(t, node, "id;name\r\n1;\"a\nb\"\r\n2\r\n", "pub", "table", "--format=CSV", "--quiet")
-		if status != cli.ExitFault || !strings.Contains(errOut, "line 4: the row has only 1 of 2") || !strings.Contains(errOut, "before it: 1 message") {
+		if status != exitFault || !strings.Contains(errOut, "line 4: the row has only 1 of 2") || !strings.Contains(errOut, "before it: 1 message") {
 			t.Errorf("exit status %d, %s", status, errOut)
 		}
 		if got := takeAll(t, node, "table", 1); got[0] != `{"id":"1","name":"a\nb"}` {
@@ -81,7 +79,7 @@ func TestPub(t *testing.T) {
 		}
 		status, out, errOut := runTool(t, node, "", "pub", "files", "--nsqd-tcp-address="+node.addr.TCP,
 			filepath.Join(dir, "a"), filepath.Join(dir, "b"))
-		if status != cli.ExitOK || out != "" || !strings.Contains(errOut, "published 6,000 messages") {
+		if status != exitOK || out != "" || !strings.Contains(errOut, "published 6,000 messages") {
 			t.Errorf("ended with %d: %q, %q", status, out, errOut)
 		}
 		if got := takeAll(t, node, "files", 6000); !slices.Equal(got, want) {
@@ -90,7 +88,7 @@ func TestPub(t *testing.T) {
 	})
 	t.Run("a message that is too large is found among others", func(t *testing.T) {
 		status, _, errOut := runTool(t, node, "1\n2\n"+strings.Repeat("x", 1001)+"\n4\n", "pub", "--topic=large")
-		if status != cli.ExitFault || !strings.Contains(errOut, "message 3 (1001 B): E_BAD_MESSAGE") || !strings.Contains(errOut, "published 2 messages") {
+		if status != exitFault || !strings.Contains(errOut, "message 3 (1001 B): E_BAD_MESSAGE") || !strings.Contains(errOut, "published 2 messages") {
 			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 		if got, want := takeAll(t, node, "large", 2), []string{"1", "2"}; !slices.Equal(got, want) {
@@ -98,14 +96,14 @@ func TestPub(t *testing.T) {
 		}
 	})
 	t.Run("a rate", func(t *testing.T) {
-		var s tools.PubSummary
+		var s pubSummary
 		runToolJSON(t, node, strings.Repeat("x\n", 40), &s, "pub", "--topic=slow", "--rate=100")
 		if s.Seconds < 0.3 {
 			t.Errorf("40 messages at 100 a second took %v s, want 0.3 or more", s.Seconds)
 		}
 	})
 	t.Run("deferred", func(t *testing.T) {
-		runToolJSON(t, node, "a\nb\n", new(tools.PubSummary), "pub", "--topic=later", "--defer=1h")
+		runToolJSON(t, node, "a\nb\n", new(pubSummary), "pub", "--topic=later", "--defer=1h")
 		post(t, node.nsqd("/channel/create?topic=later&channel=c"), "")
 		testkit.Wait(t, "two deferred messages", func() bool { return node.topic("later").channel("c").Deferred == 2 })
 	})
@@ -130,7 +128,7 @@ func TestInterruptedPubReportsFileOffset(t *testing.T) {
 	p := startTool(t, node, "pub", "--topic=file", "--rate=20", file)
 	testkit.Wait(t, "the first message", func() bool { return node.topic("file").MessageCount > 0 })
 	p.signal(syscall.SIGINT)
-	if status := p.wait(); status != cli.ExitFault {
+	if status := p.wait(); status != exitFault {
 		t.Errorf("ended with %d", status)
 	}
 	n := node.topic("file").MessageCount
@@ -145,7 +143,7 @@ func TestPubFailsOver(t *testing.T) {
 	t.Run("from a node that is down", func(t *testing.T) {
 		status, _, errOut := runTool(t, nodes[0], "x\n", "pub", "--topic=down", "--nsqd-tcp-address=127.0.0.1:1",
 			"--nsqd-tcp-address="+nodes[1].addr.TCP)
-		if status != cli.ExitOK || !strings.Contains(errOut, "127.0.0.1:1 does not take messages") {
+		if status != exitOK || !strings.Contains(errOut, "127.0.0.1:1 does not take messages") {
 			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 		if nodes[1].topic("down").MessageCount != 1 {
@@ -153,7 +151,7 @@ func TestPubFailsOver(t *testing.T) {
 		}
 	})
 	t.Run("to every node", func(t *testing.T) {
-		var s tools.PubSummary
+		var s pubSummary
 		runToolJSON(t, nodes[0], "x\ny\n", &s, "pub", "--topic=every", "--all", "--nsqd-tcp-address="+nodes[0].addr.TCP,
 			"--nsqd-tcp-address="+nodes[1].addr.TCP)
 		if s.Messages != 2 || nodes[0].topic("every").MessageCount != 2 || nodes[1].topic("every").MessageCount != 2 {
@@ -162,7 +160,7 @@ func TestPubFailsOver(t *testing.T) {
 	})
 	t.Run("when all are down", func(t *testing.T) {
 		status, _, errOut := runTool(t, nodes[0], "x\n", "pub", "--topic=down", "--nsqd-tcp-address=127.0.0.1:1", "--retry=300ms")
-		if status != cli.ExitFault || !strings.Contains(errOut, "no node takes messages") || strings.Count(errOut, "does not take") != 1 {
+		if status != exitFault || !strings.Contains(errOut, "no node takes messages") || strings.Count(errOut, "does not take") != 1 {
 			t.Errorf("got exit status %d, stderr: %s", status, errOut)
 		}
 	})
@@ -192,7 +190,7 @@ func TestPubFailsOver(t *testing.T) {
 			fmt.Fprintf(p.in, "%d\n", i)
 		}
 		p.in.Close()
-		if status := p.wait(); status != cli.ExitOK {
+		if status := p.wait(); status != exitOK {
 			t.Fatalf("ended with %d: %s", status, p.err.String())
 		}
 		if n := nodes[0].topic("killed").MessageCount; n < total/2 {

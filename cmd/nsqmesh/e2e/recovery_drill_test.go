@@ -19,7 +19,6 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -189,7 +188,7 @@ func (d *recoveryDrill) try(at *process, command string, pairs ...string) (out s
 		words = append(words, "--address="+at.addr.HTTP)
 	}
 	status, out, errOut := nsqmesh("", words...)
-	if status != cli.ExitOK {
+	if status != exitOK {
 		return out, fmt.Errorf("%v at %s ended with %d: %s%s", words, d.names[at], status, out, errOut)
 	}
 	return out, nil

@@ -12,7 +12,6 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -336,7 +335,7 @@ func TestDrainDoesNotInterruptPublisher(t *testing.T) {
 	sent, drained := 0, make(chan struct{})
 	time.AfterFunc(100*time.Millisecond, func() {
 		defer close(drained)
-		if status, out, errOut := runTool(t, nodes[0], "", "node", "drain", "--stay", source.addr.TCP); status != cli.ExitOK {
+		if status, out, errOut := runTool(t, nodes[0], "", "node", "drain", "--stay", source.addr.TCP); status != exitOK {
 			t.Errorf("drain: %s %s", out, errOut)
 		}
 	})

@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
@@ -23,7 +22,7 @@ func TestRecipeReplacesAllMachinesWithoutLoss(t *testing.T) {
 		_, rest, _ := strings.Cut(recipe, "`nsqmesh "+begins)
 		options, _, _ := strings.Cut(rest, "`")
 		words := strings.Fields(begins + strings.NewReplacer("NODE", node, "1h", patience.String()).Replace(options))
-		if status, _, errOut := nsqmesh("", append(words, "--address="+at.addr.HTTP)...); status != cli.ExitOK {
+		if status, _, errOut := nsqmesh("", append(words, "--address="+at.addr.HTTP)...); status != exitOK {
 			t.Fatalf("%v ended with %d: %s", words, status, errOut)
 		}
 	}
@@ -89,7 +88,7 @@ func TestDrainHandsTheOnlyVoteToASpare(t *testing.T) {
 	drain := func(at *process, args ...string) string {
 		t.Helper()
 		status, out, errOut := runTool(t, at, "", append([]string{"node", "drain"}, args...)...)
-		if status != cli.ExitOK {
+		if status != exitOK {
 			t.Fatalf("drain %v ended with %d: %s", args, status, errOut)
 		}
 		return out + errOut

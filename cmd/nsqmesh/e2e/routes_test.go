@@ -10,7 +10,6 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/httpapi/follow"
 	"github.com/nsqmesh/nsqmesh/node/client/watch"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
@@ -37,8 +36,8 @@ func TestGoNSQConsumesASidecarFromAnotherNetwork(t *testing.T) {
 	l, tcp := newLaptop(t), freeAddress(t)
 	node, _ := startWithSidecar(t, "--tcp-address="+tcp, "--external-address="+byName(l.forward(tcp)))
 	o := &onCall{t: t, laptop: l, address: byName(l.forward(node.addr.LookupHTTP))}
-	o.await(cli.ExitOK, "node list", "anna", "pod")
-	o.await(cli.ExitUsage, "mirror --topic=clicks --create --destination-address="+o.address, "copied into itself")
+	o.await(exitOK, "node list", "anna", "pod")
+	o.await(exitUsage, "mirror --topic=clicks --create --destination-address="+o.address, "copied into itself")
 
 	cmd := exec.Command(stockProgram("nsq_tail"), "--topic=clicks", "--channel=c", "--lookupd-http-address="+o.address)
 	var tail *toolProcess

@@ -14,7 +14,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -202,7 +201,7 @@ func TestReadinessFailsOnUnwritableDisk(t *testing.T) {
 		t.Errorf("got %d %s", status, answer)
 	}
 	address := "--nsqd-http-address=" + node.addr.HTTP
-	if status, out, errOut := runTool(t, node, "", "node", "health", address, "--wait=20s"); status != cli.ExitOK || out != "ready\n" {
+	if status, out, errOut := runTool(t, node, "", "node", "health", address, "--wait=20s"); status != exitOK || out != "ready\n" {
 		t.Errorf("ended with %d: %s %s", status, out, errOut)
 	}
 	probe := filepath.Join(node.dir, "nsqmesh.probe")
@@ -217,10 +216,10 @@ func TestReadinessFailsOnUnwritableDisk(t *testing.T) {
 		return status == http.StatusServiceUnavailable
 	})
 	status, _, errOut := runTool(t, node, "", "node", "health", address)
-	if status != cli.ExitFault || !strings.Contains(errOut, "503 the disk: ") || !strings.Contains(errOut, "is a directory") {
+	if status != exitFault || !strings.Contains(errOut, "503 the disk: ") || !strings.Contains(errOut, "is a directory") {
 		t.Errorf("got exit status %d, stderr: %s", status, errOut)
 	}
-	if status, out, errOut := runTool(t, node, "", "node", "health", address, "--live"); status != cli.ExitOK || out != "live\n" {
+	if status, out, errOut := runTool(t, node, "", "node", "health", address, "--live"); status != exitOK || out != "live\n" {
 		t.Errorf("ended with %d: %s %s", status, out, errOut)
 	}
 	if status, answer := request(http.MethodGet, node.nsqd("/metrics"), nil); !strings.Contains(answer, "\nnsqmesh_ready 0\n") {

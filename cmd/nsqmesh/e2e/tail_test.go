@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -35,7 +34,7 @@ func TestTail(t *testing.T) {
 		post(t, nodes[0].nsqd("/channel/create?topic=ten&channel=c"), "")
 		post(t, nodes[0].nsqd("/mpub?topic=ten"), "0\n1\n2\n3\n4\n5\n6\n7\n8\n9")
 		status, out, errOut := runTool(t, nodes[1], "", "tail", "--channel=c", "--consume", "-n", "3", "--print-topic", "ten")
-		if status != cli.ExitOK || out != "ten | 0\nten | 1\nten | 2\n" {
+		if status != exitOK || out != "ten | 0\nten | 1\nten | 2\n" {
 			t.Errorf("ended with %d, printed %q; %s", status, out, errOut)
 		}
 		testkit.Wait(t, "the rest to be there for others", func() bool {
@@ -49,7 +48,7 @@ func TestTail(t *testing.T) {
 		}
 		begin := time.Now().Add(-time.Minute)
 		status, out, errOut := runTool(t, nodes[1], "", "tail", "-n", "2", "--output=json", "--nsqd-tcp-address="+nodes[0].addr.TCP, "bytes")
-		if status != cli.ExitOK {
+		if status != exitOK {
 			t.Fatalf("got exit status %d, stderr: %s", status, errOut)
 		}
 		for i, line := range strings.Split(strings.TrimSuffix(out, "\n"), "\n") {

@@ -14,7 +14,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -220,7 +219,7 @@ func TestToFile(t *testing.T) {
 			t.Fatal(err)
 		}
 		p := start(t, dir, "--topic=lost", "--filename-format=<TOPIC>/log")
-		if status := p.wait(); status != cli.ExitFault || !strings.Contains(p.err.String(), "archive topic lost") {
+		if status := p.wait(); status != exitFault || !strings.Contains(p.err.String(), "archive topic lost") {
 			t.Errorf("ended with %d: %s", status, p.err.String())
 		}
 		if s := state("lost"); s.Depth+s.InFlight != 1 {

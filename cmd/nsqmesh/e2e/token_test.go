@@ -4,8 +4,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 )
 
 func TestCommandsLogInWithAToken(t *testing.T) {
@@ -26,16 +24,16 @@ func TestCommandsLogInWithAToken(t *testing.T) {
 		{admin, "journal status", ""},
 	} {
 		words := strings.Fields(c.command)
-		if status, out, errOut := runTool(t, nodes[0], "an order\n", append(words, "--token-file="+tempFile(t, c.token))...); status != cli.ExitOK || !strings.Contains(out, c.prints) {
+		if status, out, errOut := runTool(t, nodes[0], "an order\n", append(words, "--token-file="+tempFile(t, c.token))...); status != exitOK || !strings.Contains(out, c.prints) {
 			t.Errorf("%s: exit status %d, %s%s", c.command, status, out, errOut)
 		}
-		if status, out, errOut := runTool(t, nodes[0], "an order\n", words...); status != cli.ExitFault {
+		if status, out, errOut := runTool(t, nodes[0], "an order\n", words...); status != exitFault {
 			t.Errorf("%s without a token: exit status %d, %s%s", c.command, status, out, errOut)
 		}
 	}
 	for _, lacking := range []string{token, "wrong"} {
 		status, _, errOut := nsqmesh("", "tail", "salaries", "--nsqd-tcp-address="+nodes[0].addr.TCP, "--token-file="+tempFile(t, lacking))
-		if status != cli.ExitFault || !strings.Contains(errOut, "--token-file") {
+		if status != exitFault || !strings.Contains(errOut, "--token-file") {
 			t.Errorf("tail without the right: exit status %d, %s", status, errOut)
 		}
 	}

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
 )
 
@@ -60,12 +59,12 @@ func TestATokenUsesTLSWhereverANodeHasIt(t *testing.T) {
 		}
 	}
 	optional := startNode(t, t.TempDir(), flags...)
-	publish(cli.ExitOK, "", "--nsqd-tcp-address="+watchedPort(t, optional.addr.TCP, token))
-	publish(cli.ExitOK, "", "--nsqd-tcp-address="+watchedPort(t, optional.addr.TCP, token), "--http-client-tls-insecure-skip-verify")
+	publish(exitOK, "", "--nsqd-tcp-address="+watchedPort(t, optional.addr.TCP, token))
+	publish(exitOK, "", "--nsqd-tcp-address="+watchedPort(t, optional.addr.TCP, token), "--http-client-tls-insecure-skip-verify")
 
 	required := startNode(t, t.TempDir(), append(flags, "--tls-required=true")...)
 	watched, trust := "--nsqd-tcp-address="+watchedPort(t, required.addr.TCP, token), "--producer-opt=tls_insecure_skip_verify,true"
-	publish(cli.ExitFault, "x509", watched)
-	publish(cli.ExitOK, "", watched, trust)
-	publish(cli.ExitOK, "", "--address="+required.addr.LookupHTTP, trust)
+	publish(exitFault, "x509", watched)
+	publish(exitOK, "", watched, trust)
+	publish(exitOK, "", "--address="+required.addr.LookupHTTP, trust)
 }

@@ -10,8 +10,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
 )
 
@@ -35,7 +33,7 @@ func startCommand(t testing.TB, node *process, cmd *exec.Cmd) *toolProcess {
 	p := &toolProcess{t: t, cmd: cmd, exited: make(chan struct{})}
 	cmd.Env = append(os.Environ(), cmd.Env...)
 	cmd.Env = append(cmd.Env, "GORACE=atexit_sleep_ms=0 halt_on_error=1",
-		cluster.LookupVariableName+"="+node.addr.LookupHTTP)
+		"NSQMESH_LOOKUPD="+node.addr.LookupHTTP)
 	cmd.Stdout, cmd.Stderr = &p.out, &p.err
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if cmd.Stdin == nil {
@@ -83,7 +81,7 @@ func (p *toolProcess) wait() int {
 func (p *toolProcess) interrupt() {
 	p.t.Helper()
 	p.signal(syscall.SIGINT)
-	if status := p.wait(); status != cli.ExitOK {
+	if status := p.wait(); status != exitOK {
 		p.t.Fatalf("%v ended with %d on Ctrl-C: %s", p.cmd.Args[1:], status, p.err.String())
 	}
 }
@@ -102,7 +100,7 @@ func runTool(t testing.TB, node *process, in string, args ...string) (status int
 func runToolJSON(t testing.TB, node *process, in string, into any, args ...string) {
 	t.Helper()
 	status, out, errOut := runTool(t, node, in, append(args, "--output=json")...)
-	if status != cli.ExitOK {
+	if status != exitOK {
 		t.Fatalf("%v ended with %d: %s", args, status, errOut)
 	}
 	if err := json.Unmarshal([]byte(out), into); err != nil {

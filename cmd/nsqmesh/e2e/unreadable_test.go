@@ -8,7 +8,6 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
 	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
@@ -33,7 +32,7 @@ func TestCommandsNameAnUnreadableQueue(t *testing.T) {
 	wantNamed := func(fails bool, commands ...string) {
 		for _, command := range commands {
 			status, out, errOut := runTool(t, n, "", strings.Fields(command)...)
-			if (status != cli.ExitOK) != fails || !strings.Contains(out+errOut, "disk queue of jobs/c") {
+			if (status != exitOK) != fails || !strings.Contains(out+errOut, "disk queue of jobs/c") {
 				t.Errorf("%s ends with %d:\n%s%s", command, status, out, errOut)
 			}
 		}
@@ -80,11 +79,11 @@ func TestDrainSucceedsOnlyIfItsNodeWasDrained(t *testing.T) {
 			if end == "forgotten" {
 				testkit.Wait(t, "a forgotten node", func() bool {
 					status, _, _ := runTool(t, nodes[0], "", "mesh", "forget", mesh.Self)
-					return status == cli.ExitOK
+					return status == exitOK
 				})
 			}
 			drain.signal(syscall.SIGCONT)
-			if status := drain.wait(); (status == cli.ExitOK) != (end == "drained") {
+			if status := drain.wait(); (status == exitOK) != (end == "drained") {
 				t.Errorf("the command ends with %d", status)
 			}
 		})

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
+	"github.com/nsqmesh/nsqmesh/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
-	"log/slog"
 	"maps"
 	"os"
 	"slices"
@@ -20,8 +19,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/spool"
+	"github.com/nsqmesh/nsqmesh/node/queue/queuetest"
 )
 
 // A sweep of errors takes a step again and again, and fails each file operation of that step in turn.
@@ -262,10 +260,7 @@ func (r *errorRun) writeDelayFiles(topic string) {
 		now := time.Now()
 		batch = append(batch, message.Message{ID: message.ID(k + 1), Body: body, Timestamp: now.UnixNano(), Due: now.Add(delayOf(k)).UnixNano()})
 	}
-	q := spool.Open(queue.QueueName(topic, "billing"), &spool.Options{
-		Dir: r.w.nodes[1].disk.dir, MaxMsgSize: 100, MaxDefer: time.Hour, OnUse: func(bool) {}, Health: new(spool.Health), Log: slog.Default(),
-	}, func([]message.Message) {})
-	must(cmp.Or(q.Put(batch), q.Close(nil)))
+	must(queuetest.WriteDiskQueue(r.w.nodes[1].disk.dir, topic, "billing", batch))
 }
 
 func (r *errorRun) noteLogged(dir string, names []string) {

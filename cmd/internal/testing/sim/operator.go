@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
@@ -170,8 +169,8 @@ func (w *world) passesStrictCheck(at *node, expect int) bool {
 
 func (w *world) checkStrictly(at *node, expect int) error {
 	lookupd := w.caller(ip(at.number) + lookupPort)
-	var report cluster.Report
-	if err := lookupd(w.lasting, "GET", "/mesh", nil, &report.Mesh); err != nil {
+	report := admin.MeshCheck{Mesh: new(api.Mesh)}
+	if err := lookupd(w.lasting, "GET", "/mesh", nil, report.Mesh); err != nil {
 		return err
 	}
 	if err := report.CheckStrictly(expect); err != nil {

@@ -12,9 +12,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )

@@ -17,10 +17,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/model"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/sockets"
 	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"

@@ -1,4 +1,6 @@
-package main
+// Package recovery holds the commands that inspect and repair journals and the raft group. Unlike the others, they open the
+// data directory of a stopped node.
+package recovery
 
 import (
 	"bufio"
@@ -82,7 +84,8 @@ is an id, "replicas" for all replicated journals, "disk", "fsync" or
 "all". The node gets new replicas of the journals that have a quorum without it.
 `
 
-func journalCommand() cli.Command {
+// Journal returns nsqmesh journal.
+func Journal() cli.Command {
 	return cli.ToolCommand("journal", "durable topics: show replicas, check, export or hand back", journalManual,
 		func(f *cli.Flags) cli.Run {
 			t := &journalTool{cluster: cluster.NewFlags().Add(f), review: cli.NewReview(f)}

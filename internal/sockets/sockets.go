@@ -4,16 +4,22 @@ package sockets
 
 import (
 	"context"
+	"net"
 
-	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/message"
 )
+
+// Network opens sockets.
+type Network interface {
+	ListenPacket(address string) (net.PacketConn, error)
+	Listen(address string) (net.Listener, error)
+	Dial(ctx context.Context, address string) (net.Conn, error)
+}
 
 type key struct{}
 
 // With returns a context in which a node listens, and dials other nodes, on n.
-func With(ctx context.Context, n gossip.Network) context.Context {
+func With(ctx context.Context, n Network) context.Context {
 	return context.WithValue(ctx, key{}, n)
 }
 
@@ -21,7 +27,7 @@ type isolatedKey struct{}
 
 // Isolate is like With, for a network whose addresses mean nothing outside it. The node then makes its HTTP calls to
 // other nodes there too.
-func Isolate(ctx context.Context, n gossip.Network) context.Context {
+func Isolate(ctx context.Context, n Network) context.Context {
 	return context.WithValue(With(ctx, n), isolatedKey{}, true)
 }
 
@@ -44,19 +50,19 @@ func WithDisk(ctx context.Context, disk files.System) context.Context {
 
 type clockKey struct{}
 
-// WithClock returns a context in which a node has a wall clock of its own.
-func WithClock(ctx context.Context, clock *message.Clock) context.Context {
+// WithClock returns a context in which a node has a wall clock of its own. Its type belongs to a higher floor.
+func WithClock[C any](ctx context.Context, clock *C) context.Context {
 	return context.WithValue(ctx, clockKey{}, clock)
 }
 
 // Of returns the network, the disk and the clock of a context. By default they are those of the operating system,
 // for which a nil network or clock stands.
-func Of(ctx context.Context) (gossip.Network, files.System, *message.Clock) {
-	network, _ := ctx.Value(key{}).(gossip.Network)
+func Of[C any](ctx context.Context) (Network, files.System, *C) {
+	network, _ := ctx.Value(key{}).(Network)
 	disk, ok := ctx.Value(diskKey{}).(files.System)
 	if !ok {
 		disk = files.NodeOS{}
 	}
-	clock, _ := ctx.Value(clockKey{}).(*message.Clock)
+	clock, _ := ctx.Value(clockKey{}).(*C)
 	return network, disk, clock
 }

@@ -1,4 +1,4 @@
-package main
+package tools
 
 import (
 	"cmp"
@@ -36,7 +36,8 @@ usage: nsqmesh channel lag [options] [TOPIC...]
         one channel; a name that does not exist is an error
 `
 
-func lagCommand() cli.Command {
+// Lag returns nsqmesh channel lag.
+func Lag() cli.Command {
 	return cli.ToolCommand("channel lag", "which channels are behind, and why", lagManual, func(f *cli.Flags) cli.Run {
 		t := &lagTool{flags: f, queues: queuearg.New(f), top: 20, limits: admin.DefaultThresholds}
 		f.Add(&t.limits.Depth, "depth", "report a channel with this `number` of waiting messages; 0 disables the check")

@@ -1,4 +1,4 @@
-package main
+package tools
 
 import (
 	"context"
@@ -44,9 +44,11 @@ const (
 	scaleRetry        = time.Second
 )
 
-func preStopCommand() cli.Command {
+// PreStop returns nsqmesh pre-stop, for a node that drains at a signal, which is nil on Windows, for up to drainTimeout.
+func PreStop(drainSignal os.Signal, drainTimeout time.Duration) cli.Command {
 	return cli.ToolCommand("pre-stop", "Kubernetes hook: drain a node that is scaled away", preStopManual, func(f *cli.Flags) cli.Run {
-		p := &preStop{delay: 5 * time.Second, wait: defaults().DrainTimeout + 10*time.Second, accountDir: serviceAccountDir, drain: drainProcessOne}
+		p := &preStop{delay: 5 * time.Second, wait: drainTimeout + 10*time.Second, accountDir: serviceAccountDir}
+		p.drain = func() error { return drainProcessOne(drainSignal) }
 		f.Add(&p.delay, "delay", "wait this `duration` first, so that Services stop sending clients to the pod")
 		f.Add(&p.wait, "wait", "wait up to this `duration` for the drain; make it longer than the node's --drain-timeout")
 		return p.run
@@ -60,7 +62,7 @@ type preStop struct {
 }
 
 // drainProcessOne starts the drain by a signal, which works whatever tokens and certificates the node's HTTP API asks for.
-func drainProcessOne() error {
+func drainProcessOne(drainSignal os.Signal) error {
 	if drainSignal == nil {
 		return errors.ErrUnsupported
 	}

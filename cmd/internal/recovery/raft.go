@@ -1,4 +1,4 @@
-package main
+package recovery
 
 import (
 	"context"
@@ -45,7 +45,8 @@ them.
         on a voter that is stopped, when the others will never come back
 `
 
-func raftCommand() cli.Command {
+// Raft returns nsqmesh raft.
+func Raft() cli.Command {
 	return cli.ToolCommand("raft", "show, operate and recover the catalog group of a mesh", raftManual, func(f *cli.Flags) cli.Run {
 		t := &raftTool{review: cli.NewReview(f)}
 		f.Add(&t.dataPath, "data-path", "with recover and discard, the data `directory` of the stopped node")

@@ -1,4 +1,4 @@
-package main
+package tools
 
 import (
 	"context"
@@ -26,7 +26,8 @@ root.token. With ca.key each node signs and renews its own certificate. Clients
 need a token and ca.pem, which is the only file that is no secret.
 `
 
-func initCommand() cli.Command {
+// Init returns nsqmesh init.
+func Init() cli.Command {
 	return cli.ToolCommand("init", "create the secrets of a mesh", initManual, func(*cli.Flags) cli.Run { return runInit })
 }
 
