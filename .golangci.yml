@@ -47,11 +47,11 @@ linters:
             - {pkg: github.com/hashicorp/raft, desc: only raftstore knows raft}
             - {pkg: github.com/hashicorp/raft-boltdb, desc: only raftstore knows raft's store}
         diskqueue:
-          files: ["!**/node/spool/*.go"]
-          deny: [{pkg: github.com/nsqio/go-diskqueue, desc: only node/spool knows the files of disk queues}]
+          files: ["!**/node/internal/spool/*.go"]
+          deny: [{pkg: github.com/nsqio/go-diskqueue, desc: only node/internal/spool knows the files of disk queues}]
         prometheus:
-          files: ["!**/cmd/metrics/*.go", "!**/cmd/metrics/process/*.go"]
-          deny: [{pkg: github.com/prometheus, desc: only cmd/metrics speaks to Prometheus}]
+          files: ["!**/cmd/internal/metrics/*.go", "!**/cmd/internal/metrics/process/*.go"]
+          deny: [{pkg: github.com/prometheus, desc: only cmd/internal/metrics speaks to Prometheus}]
         httprouter:
           files: ["!**/httpapi/*.go"]
           deny: [{pkg: github.com/julienschmidt/httprouter, desc: only httpapi routes}]
@@ -62,7 +62,7 @@ linters:
     rules:
       - path: _test\.go
         linters: [errcheck, errorlint] # a test may ask for exactly this error
-      - path: cmd/bench/peers/
+      - path: internal/testing/peers/
         linters: [errcheck]
         text: "`(c|conn)\\.Close`" # closing, as above
 issues:

@@ -10,7 +10,7 @@ CORES     = $(shell getconf _NPROCESSORS_ONLN)
 RACE_PKG := $(PKG)
 COVER_PKG := ./node/...
 # Modules of their own, whose dependencies are not those of nsqmesh.
-MODULES  := admin/pages/browser cmd/bench/peers cmd/conformance cmd/torture
+MODULES  := internal/testing/browser internal/testing/peers internal/testing/conformance internal/testing/torture
 FUZZTIME ?= 5s
 MESH_HOLLOW ?= 36,100,300,1000
 MESH_REAL ?= 36
@@ -49,7 +49,7 @@ VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev
 # For make dist and make platforms, such as linux/amd64; empty for all.
 PLATFORMS ?=
 IMAGE    ?= nsqmesh:dev
-LDFLAGS  := -s -w -X github.com/nsqmesh/nsqmesh/cmd/cli.version=$(VERSION)
+LDFLAGS  := -s -w -X github.com/nsqmesh/nsqmesh/cmd/internal/cli.version=$(VERSION)
 
 # The linter is built from source, because it reads only code for a Go that is no newer than its own.
 LINTER   ?= go run github.com/golangci/golangci-lint/v2/cmd/golangci-lint@v2.16.0
@@ -91,7 +91,7 @@ QUICK = -short -vet=off -p=$$(($(CORES) + 2))
 
 # Three packages start whole nodes in most of their tests. make check runs each in one piece: see server, processes and sim-fixed.
 # The other packages have their quick tests in make test, and the rest in make long.
-QUICK_PKG = $$(go list -e -find ./... | grep -vE '/cmd/(server|nsqmesh/e2e|internal/testing/sim)$$')
+QUICK_PKG = $$(go list -e -find ./... | grep -vE '/(cmd/server|testing/e2e|testing/sim)$$')
 
 .PHONY: test
 test: PKG = $(QUICK_PKG)
@@ -101,7 +101,7 @@ test: ## run the quick tests, and take three real nodes through a kill (some min
 
 # Packages that share memory between goroutines all the time. make check runs the race detector only on these, and the nightly
 # workflow on all.
-MESSAGING := ./httpapi/follow ./node/client/... ./node/internal/transfer ./node/journal ./node/nsqd ./node/queue ./node/relay
+MESSAGING := ./httpapi/follow ./node/client/... ./node/internal/transfer ./node/journal ./node/nsqd ./node/queue ./node/internal/relay
 
 # Two parts run at a time, because tests with real nodes often wait, and the longest begins first. A part that fails stops no other.
 # The nightly workflow builds the other platforms, and runs the fuzzers on new inputs.
@@ -127,7 +127,7 @@ lint long: GOFLAGS += '-gcflags=github.com/redis/go-redis/v9=-l -dwarf=false'
 .PHONY: docs
 docs: ## write the OpenAPI description, docs/reference and the chart's schema of policies from the code
 	go test ./admin -run OpenAPI -update
-	go test ./cmd/metrics ./cmd/nsqmesh -run TestDocs -write
+	go test ./cmd/internal/metrics ./cmd/nsqmesh -run TestDocs -write
 
 .PHONY: clean
 clean: ## remove what was built
@@ -158,7 +158,7 @@ race: ## run the quick tests of every package with the race detector, or those o
 .PHONY: long
 long: ## run the long tests of packages: simulations of meshes and raft groups, crashes, power cuts
 	.ci/long-tests $(PATIENCE) $(QUICK_PKG)
-	go test -C cmd/bench/peers
+	go test -C internal/testing/peers
 
 .PHONY: server
 server: ## run the tests of cmd/server, with whole nodes inside the test
@@ -166,20 +166,20 @@ server: ## run the tests of cmd/server, with whole nodes inside the test
 
 .PHONY: processes
 processes: ## run the tests with real nodes: faults, drills, stock clients, the commands of the docs
-	go test -count=1 -timeout $(PATIENCE) ./cmd/nsqmesh/e2e
+	go test -count=1 -timeout $(PATIENCE) ./internal/testing/e2e
 
 .PHONY: browser
 browser: ## test the admin pages in Chromium
-	go test -C admin/pages/browser -count=1 -parallel=3 -timeout $(PATIENCE)
+	go test -C internal/testing/browser -count=1 -parallel=3 -timeout $(PATIENCE)
 
 .PHONY: sim-fixed
 sim-fixed: ## run the simulation's tests, scripts and stored plans, with invariants
-	go test $(TEST_TAGS) -timeout $(PATIENCE) -skip TestSeededFaultsAreFound ./cmd/internal/testing/sim
+	go test $(TEST_TAGS) -timeout $(PATIENCE) -skip TestSeededFaultsAreFound ./internal/testing/sim
 
 .PHONY: controls
 controls: ## check that the torture suite and the simulation find deliberate bugs
-	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE)
-	go test $(TEST_TAGS) -count=1 -timeout $(PATIENCE) -run TestSeededFaultsAreFound ./cmd/internal/testing/sim
+	go test -C internal/testing/torture -count=1 -parallel=5 -timeout $(PATIENCE)
+	go test $(TEST_TAGS) -count=1 -timeout $(PATIENCE) -run TestSeededFaultsAreFound ./internal/testing/sim
 
 .PHONY: clients
 clients: build releases ## lint the packages for Python and Node.js, install them from their built files, and test them against real nodes
@@ -192,11 +192,11 @@ releases:
 
 .PHONY: upgrade
 upgrade: build releases ## upgrade a mesh of the last release and roll it back, and run its commands against today's nodes; needs the git history
-	go test -C cmd/torture -count=1 -parallel=5 -timeout $(PATIENCE) -run '^TestRelease' -releases=$(CURDIR)/bin/releases -current=$(CURDIR)/$(BIN)
+	go test -C internal/testing/torture -count=1 -parallel=5 -timeout $(PATIENCE) -run '^TestRelease' -releases=$(CURDIR)/bin/releases -current=$(CURDIR)/$(BIN)
 
 .PHONY: conformance
-conformance: build ## replay the transcripts of stock NSQ for the default, memory and replicas=3; FLAGS=-all for every case on replicas (cmd/conformance/README.md)
-	cd cmd/conformance && go test . && go run . -bin=$(CURDIR)/$(BIN) $(FLAGS)
+conformance: build ## replay the transcripts of stock NSQ for the default, memory and replicas=3; FLAGS=-all for every case on replicas (internal/testing/conformance/README.md)
+	cd internal/testing/conformance && go test . && go run . -bin=$(CURDIR)/$(BIN) $(FLAGS)
 
 ##@ Longer searches for faults
 
@@ -206,19 +206,19 @@ repeat: ## run the quick tests RUNS (20) times on a busy machine, to find those 
 
 .PHONY: sim
 sim: ## check whole nodes against the guarantees, on virtual time; takes SEARCH=5m, SEED and LIKE (docs/contributors/testing.md)
-	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestSearch ./cmd/internal/testing/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
+	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestSearch ./internal/testing/sim -search=$(SEARCH) -seed=$(SEED) -like='$(LIKE)'
 
 .PHONY: sim-replay
 sim-replay: ## run the simulation's script in the file SCRIPT, RUNS (20) times because runs differ; FLAGS=-trace prints all that happens
-	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestScripts ./cmd/internal/testing/sim -args -scripts='$(abspath $(SCRIPT))' -runs=$(RUNS) $(FLAGS)
+	go test $(TEST_TAGS) -count=1 -timeout 0 -v -run TestScripts ./internal/testing/sim -args -scripts='$(abspath $(SCRIPT))' -runs=$(RUNS) $(FLAGS)
 
 .PHONY: sim-sweeps
 sim-sweeps: ## cut the power at every moment of a replicated move, handover and journal's end; make sim-fixed takes every third
-	go test $(TEST_TAGS) -count=1 -timeout 100m -v -run 'ACrashAtEachWrite/(raise|replicas)' ./cmd/internal/testing/sim -runs=3
+	go test $(TEST_TAGS) -count=1 -timeout 100m -v -run 'ACrashAtEachWrite/(raise|replicas)' ./internal/testing/sim -runs=3
 
 .PHONY: sim-errors
 sim-errors: ## fail every file operation of a start, a drain, a raise and a backup; make sim-fixed takes a sample
-	go test $(TEST_TAGS) -count=1 -timeout 100m -run AnErrorAtEachOperation ./cmd/internal/testing/sim -stride=1
+	go test $(TEST_TAGS) -count=1 -timeout 100m -run AnErrorAtEachOperation ./internal/testing/sim -stride=1
 
 .PHONY: sim-gossip
 sim-gossip: ## simulate gossip on networks that break in SEEDS (1000) ways each (half an hour)
@@ -226,11 +226,11 @@ sim-gossip: ## simulate gossip on networks that break in SEEDS (1000) ways each 
 
 .PHONY: workloads
 workloads: ## compare WORKLOADS (5000) drawn workloads with plain NSQ, on virtual time (three minutes)
-	go test -count=1 -timeout 100m -v -run NoWorkloadIsWorseOff ./node/relay -workloads=$(WORKLOADS)
+	go test -count=1 -timeout 100m -v -run NoWorkloadIsWorseOff ./node/internal/relay -workloads=$(WORKLOADS)
 
 .PHONY: torture
 torture: build ## run a mesh under load while faults strike it, and check that nothing promised is lost (docs/contributors/testing.md)
-	go build -C cmd/torture -o $(CURDIR)/bin/torture
+	go build -C internal/testing/torture -o $(CURDIR)/bin/torture
 	go build $(TEST_TAGS) -o bin/nsqmesh-seeded ./cmd/nsqmesh
 	bin/torture -bin=$(BIN) -seeded=bin/nsqmesh-seeded -nodes=$(NODES) -seconds=$(SECONDS_OF_FAULTS) -seed=$(SEED) -faults=$(FAULTS) -setting=$(SETTING) -other=$(OTHER) $(FLAGS)
 
@@ -238,15 +238,15 @@ torture: build ## run a mesh under load while faults strike it, and check that n
 # clock that can be set. The detector slows them down, hence the low rate.
 .PHONY: torture-race
 torture-race: ## make torture with nodes that have the race detector; needs a C compiler
-	go build -C cmd/torture -o $(CURDIR)/bin/torture
+	go build -C internal/testing/torture -o $(CURDIR)/bin/torture
 	CGO_ENABLED=1 go build -race -o bin/nsqmesh-race ./cmd/nsqmesh
 	bin/torture -bin=bin/nsqmesh-race -rate=300 -nodes=$(NODES) -seconds=$(SECONDS_OF_FAULTS) -seed=$(SEED) -faults=$(FAULTS) -setting=$(SETTING) $(FLAGS)
 
 .PHONY: torture-long
 torture-long: build ## run every setting with every fault, and add up all such runs (seven hours; MATRIX_SECONDS=60 for each)
-	go build -C cmd/torture -o $(CURDIR)/bin/torture
+	go build -C internal/testing/torture -o $(CURDIR)/bin/torture
 	go build $(TEST_TAGS) -o bin/nsqmesh-seeded ./cmd/nsqmesh
-	@cmd/torture/matrix $(MATRIX_SECONDS)
+	@internal/testing/torture/matrix $(MATRIX_SECONDS)
 
 .PHONY: fuzz
 fuzz: ## run every fuzzer for FUZZTIME (5s)
@@ -254,8 +254,8 @@ fuzz: ## run every fuzzer for FUZZTIME (5s)
 
 .PHONY: drills
 drills: ## test the chart and IMAGE with counted messages, on the cluster that CONTEXT names (five minutes; deploy/README.md)
-	GOOS=linux go build -o bin/drills ./cmd/drills
-	@IMAGE=$(IMAGE) cmd/drills/run
+	GOOS=linux go build -o bin/drills ./internal/testing/drills
+	@IMAGE=$(IMAGE) internal/testing/drills/run
 
 # A failed test only lowers the figures. The programs that tests start are not counted.
 COVERING = -coverpkg=$(COVER_PKG) -timeout $(PATIENCE) -args -test.gocoverdir=$(CURDIR)/bin/cover
@@ -264,7 +264,7 @@ COVERING = -coverpkg=$(COVER_PKG) -timeout $(PATIENCE) -args -test.gocoverdir=$(
 cover: ## show in bin/cover.html which code of COVER_PKG (./node/...) the quick tests and the simulation reach
 	rm -rf bin/cover && mkdir -p bin/cover
 	-go test -short -vet=off $(PKG) $(COVERING)
-	-go test $(TEST_TAGS) -skip TestSeededFaultsAreFound ./cmd/internal/testing/sim $(COVERING)
+	-go test $(TEST_TAGS) -skip TestSeededFaultsAreFound ./internal/testing/sim $(COVERING)
 	go tool covdata textfmt -i=bin/cover -o=bin/cover.out
 	go tool cover -html=bin/cover.out -o=bin/cover.html
 	go tool covdata percent -i=bin/cover
@@ -277,7 +277,7 @@ govulncheck: ## look for known vulnerabilities in what the program calls
 
 .PHONY: peers
 peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ, BullMQ and Celery in all workloads of docs/performance.md (an hour; or SHAPES=1kB,tls TURN=5s ROUNDS=1 SYSTEMS=redis LEVELS=fsync)
-	cmd/bench/peers/install bin/peers
+	internal/testing/peers/install bin/peers
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
 		-shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json
 
@@ -287,18 +287,18 @@ bench: ## run the Go benchmarks beside the code
 
 .PHONY: bench-guard
 bench-guard: ## fail if a node needs too much CPU per message, beside a bare broker, allocates, or is slow with many, ordered or idle topics or many policies (minutes)
-	go test -count=1 -run 'Alloc' ./node/... ./cmd/bench
-	go test -count=1 -timeout $(PATIENCE) -run '^Test(Cost|ManyTopics|OrderedTopics|IdleTopics|Apply)Guard$$' -v ./cmd/nsqmesh/e2e -guard
+	go test -count=1 -run 'Alloc' ./node/... ./cmd/internal/bench
+	go test -count=1 -timeout $(PATIENCE) -run '^Test(Cost|ManyTopics|OrderedTopics|IdleTopics|Apply)Guard$$' -v ./internal/testing/e2e -guard
 
 .PHONY: bench-mesh
 bench-mesh: ## measure how fast changes, deaths and partitions are known, and what a large mesh costs (docs/limits.md has the arguments)
-	go test -count=1 -run '^TestMeshFigures$$/$(MESH_PART)' -v -timeout 4h ./cmd/nsqmesh/e2e -mesh-figures \
+	go test -count=1 -run '^TestMeshFigures$$/$(MESH_PART)' -v -timeout 4h ./internal/testing/e2e -mesh-figures \
 		-mesh-hollow=$(MESH_HOLLOW) -mesh-real=$(MESH_REAL) -mesh-whole=$(MESH_WHOLE) -mesh-large=$(MESH_LARGE) -mesh-rollouts=$(MESH_ROLLOUTS)
 
 .PHONY: limits
 limits: build ## measure what a node takes at its limits, and see it refuse more (half an hour; needs curl and jq, and root for a cgroup)
-	@cmd/bench/limits $(BIN)
-	go test -count=1 -v -timeout 2h ./cmd/nsqmesh/e2e -run TestMemoryFigures -memory-figures=256
+	@internal/testing/limits $(BIN)
+	go test -count=1 -v -timeout 2h ./internal/testing/e2e -run TestMemoryFigures -memory-figures=256
 
 .PHONY: bounds scheduled
 bounds: ## show the memory for keys and waiting messages, within their limits and at ten times those (three minutes, 1 GB of disk); FLAGS=-ids=N for ids
@@ -306,7 +306,7 @@ bounds: MEASURE := -bounds=10
 scheduled: ## reschedule and cancel jobs among a thousand and among a million, with three replicas (a minute)
 scheduled: MEASURE := -scheduled=1000000
 bounds scheduled: build
-	go build -C cmd/bench/peers -o $(CURDIR)/bin/peers/bin/ .
+	go build -C internal/testing/peers -o $(CURDIR)/bin/peers/bin/ .
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers $(MEASURE) $(FLAGS)
 
 ##@ Releases
@@ -342,4 +342,4 @@ image: ## build the container image with docker, named IMAGE (nsqmesh:dev)
 
 .PHONY: screenshots
 screenshots: ## take the pictures of the admin pages in docs/screenshots (five minutes; wants Chromium)
-	go test -C admin/pages/browser -count=1 -run '^TestScreenshots$$' -v -timeout 30m -screenshots=$(CURDIR)/docs/screenshots
+	go test -C internal/testing/browser -count=1 -run '^TestScreenshots$$' -v -timeout 30m -screenshots=$(CURDIR)/docs/screenshots

@@ -19,7 +19,7 @@ require (
 	github.com/klauspost/compress v1.21.1
 	github.com/mattn/go-runewidth v0.0.35
 	github.com/netresearch/go-cron v0.19.0
-	github.com/nsqio/go-diskqueue v1.2.0 // pinned: node/spool writes its files, too
+	github.com/nsqio/go-diskqueue v1.2.0 // pinned: node/internal/spool writes its files, too
 	github.com/nsqio/go-nsq v1.2.0
 	github.com/prometheus/client_golang v1.25.0
 	github.com/prometheus/client_model v0.6.3

@@ -2,7 +2,7 @@ version: 2
 updates:
   # The other modules build on the first, so one pull request updates them all.
   - package-ecosystem: gomod
-    directories: [/, /admin/pages/browser, /cmd/bench/peers, /cmd/conformance, /cmd/torture]
+    directories: [/, /internal/testing/browser, /internal/testing/peers, /internal/testing/conformance, /internal/testing/torture]
     schedule: {interval: weekly}
     commit-message: {prefix: deps}
     groups:

@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // create registers the name with lookups and creates the topic on the named nodes. If none are named, a channel is created on the

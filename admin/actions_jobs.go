@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 )
 
 // The actions on a job name the message that the user has seen. Every reschedule makes a new message, so a page that is

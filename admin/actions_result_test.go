@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 )
 
 func TestAFailedNodeFailsOnlyActionsThatNeedIt(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"strconv"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 )
 
 var errCannotRetry = errors.New("its release is too old for this, or it is a stock nsqd")

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 )
 
 // An expired certificate makes a running node look down, or its port closed. The usual advice would do

@@ -6,7 +6,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // mesh --check says whether a node may restart, and passes unless it has seen a problem. With --strict it says

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 
 	"github.com/nsqmesh/nsqmesh/admin/internal/audit"
-	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/files"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 )
 
 func openAudit(t *testing.T, file string) auditLog {

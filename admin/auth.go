@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/admin/internal/login"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 

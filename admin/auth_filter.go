@@ -7,7 +7,7 @@ import (
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 

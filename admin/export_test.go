@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
-	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 )
 
 // These names are for the test of openapi.json, which needs package httpapi and so cannot be in this package.

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 )
 
 // Nodes in a container network announce an address that works from outside only.

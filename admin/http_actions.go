@@ -8,7 +8,7 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 )
 
 var (

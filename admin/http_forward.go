@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
-	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/internal/clientname"
-	"github.com/nsqmesh/nsqmesh/node/standing"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 )
 
 // NodeRow is a node in a list: a member of the mesh, or a stock nsqd that registered with one.

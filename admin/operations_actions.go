@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 )
 
 // anyAction describes each kind of action, with the fields that it requires and those that it may have.

@@ -3,7 +3,7 @@ package admin
 import (
 	"net/http"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 

@@ -9,10 +9,10 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+	"github.com/nsqmesh/nsqmesh/internal/names"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // The routes below /api/v1/queue are for programs. Other routes say what they can, and name their gaps in side fields.

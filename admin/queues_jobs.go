@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/standing"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 )
 
 // QueueJobs is a page of copies of jobs. It is empty only at the end.

@@ -7,9 +7,9 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // A program names its dead letters by the queue that has given them up, because other queues may share their topic. The

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // queueScene has a fleet whose last node hangs, and the censuses that a call gets before and after its work.

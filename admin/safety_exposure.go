@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // Stakes is a node's exposure: its unfinished messages, divided by what its failure does to them. A

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/standing"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 )
 
 // Risk says what the nodes that are down mean for messages, and what the failure of each other node would.

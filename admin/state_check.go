@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/standing"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 )
 
 // MeshCheck judges the answer of /mesh, as nsqmesh mesh --check does.

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/standing"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 )
 
 // LastCounts keeps through restarts whether an absent member had messages. gossip.Mesh documents the methods.

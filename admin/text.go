@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // Plural returns a number with its noun, as in "1 message" and "2 messages".

@@ -11,8 +11,8 @@ import (
 	"net/netip"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/internal/sockets"
-	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // State is replicated by a mesh. Its methods are called concurrently, and never with a lock of the mesh held.

@@ -9,7 +9,7 @@ import (
 	"net"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/syserr"
+	"github.com/nsqmesh/nsqmesh/internal/syserr"
 )
 
 // acceptLink takes a connection to the link port, and runs its handshake in a new goroutine, so that

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 func TestLargeMeshDropsRepeatedPushesUnopened(t *testing.T) {

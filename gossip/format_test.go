@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 )
 
 func TestConstantsKeepTheirFormat(t *testing.T) {

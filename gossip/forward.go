@@ -5,7 +5,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // News reaches the members that have no link to its source because each node passes it on to its neighbours, once.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 const (

@@ -10,8 +10,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
-	"github.com/nsqmesh/nsqmesh/node/syserr"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/syserr"
 	"golang.org/x/sync/singleflight"
 )
 

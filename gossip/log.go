@@ -8,7 +8,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/internal/loglimit"
 )
 
 // warnOnce logs a peer's error at most once a minute, unless the peer merely hung up or the call was cancelled.

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
-	"github.com/nsqmesh/nsqmesh/node/loglimit"
-	"github.com/nsqmesh/nsqmesh/node/proxyheader"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/loglimit"
+	"github.com/nsqmesh/nsqmesh/internal/proxyheader"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // Mesh is this node's part in a mesh. Each of its parts has one job and a file of its own:

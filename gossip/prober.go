@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
-	"github.com/nsqmesh/nsqmesh/node/syserr"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/syserr"
 )
 
 // prober finds out whether a silent member is dead. Its probes also carry memberlist's queued updates.

@@ -13,8 +13,8 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/internal/textfile"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (

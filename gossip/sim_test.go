@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // sim is a mesh of nodes on a simulated network, inside a bubble.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"github.com/nsqmesh/nsqmesh/node/syserr"
+	"github.com/nsqmesh/nsqmesh/internal/syserr"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 )
 
 // narrowingArgs lists the optional arguments without which a change takes more messages. At the

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 )
 
 const (

@@ -12,10 +12,10 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
-	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 const (

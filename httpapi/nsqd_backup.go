@@ -7,10 +7,10 @@ import (
 	"net/http"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/internal/names"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/backup"
-	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
 // The routes of package backup. They show and store the bodies of all topics, so they need every right.

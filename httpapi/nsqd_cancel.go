@@ -5,7 +5,7 @@ import (
 	"net/http"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 var errInvalidJobID = &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_ID: an id has 1 to %d bytes", names.MaxJobID)}

@@ -7,12 +7,12 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/nsqd"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 var errDeferForm = errors.New("give whole milliseconds without a unit, such as defer=30000 for 30s")

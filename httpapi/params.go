@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/names"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // params holds the parameters of a request, which come from its URL only and never from a form. The first of several values wins. The

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/openapi"
+	"github.com/nsqmesh/nsqmesh/internal/openapi"
 )
 
 // exchange is one request over a real connection and its expected response. Header values of "-" must be missing.

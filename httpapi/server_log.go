@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/internal/loglimit"
 )
 
 // net/http reports its errors only as text.

@@ -3,7 +3,7 @@ package node
 import (
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // DelayLimit returns the longest delay that all nodes keep for the messages of a topic, given this node's

@@ -5,11 +5,11 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/diskuse"
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace"
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace/overflow"
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspeed"
+	"github.com/nsqmesh/nsqmesh/node/internal/diskuse"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/field"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 

@@ -3,13 +3,13 @@ package node
 import (
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 	"github.com/nsqmesh/nsqmesh/node/internal/inspect"
 	"github.com/nsqmesh/nsqmesh/node/internal/intents"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
 	"github.com/nsqmesh/nsqmesh/node/internal/transfer"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
 func TestPurposesAndNotesKeepTheirFormat(t *testing.T) {

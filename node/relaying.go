@@ -8,10 +8,10 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
+	"github.com/nsqmesh/nsqmesh/node/internal/relay"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/relay"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // RelayOptions says where a node that relays is, so that near nodes come first.

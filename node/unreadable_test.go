@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 

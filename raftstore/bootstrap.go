@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // Forming the group: candidates without a group announce how many voters they expect. Once that many agree, are alive and have not

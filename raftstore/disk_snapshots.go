@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"github.com/nsqmesh/nsqmesh/node/syserr"
+	"github.com/nsqmesh/nsqmesh/internal/syserr"
 )
 
 // snapshotFiles is raft's store of snapshots. Like files.SyncDir, it also works on a file system that

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // A follower opens a stream to a member of the group and sends its position, a line of JSON. The member answers with frames: a kind,

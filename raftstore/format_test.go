@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 )
 
 func TestCallsKeepTheirFormat(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 func TestIdleHeartbeatsShareTicksAndComeInTime(t *testing.T) {

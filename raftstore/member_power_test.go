@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
 )
 
 // TestGroupsKeepAcknowledgedEntries cuts the power of, or kills, one or all members of a group, at any operation of their

@@ -21,10 +21,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
 // listMachine is a LogMachine that stores its entries. Its snapshots hold them all, and yet it fetches them when it adopts one.

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
 )
 
 // simMesh is the mesh as one process of a node sees it.

@@ -17,9 +17,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 var (

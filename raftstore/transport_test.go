@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestElectionAfterAnotherMemberWasOpenedAgain(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestMemberVotesForOneWhosePromotionItHasMissed(t *testing.T) {

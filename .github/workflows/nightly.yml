@@ -61,7 +61,7 @@ jobs:
       - uses: actions/setup-go@v7
         with: {go-version: "1.27", check-latest: true}
       - run: go test -count=1 -run TestSmoke ./cmd/nsqmesh
-      - run: go test -count=1 ./node/syserr ./cmd/internal/service
+      - run: go test -count=1 ./internal/syserr ./cmd/internal/service
   macos:
     runs-on: macos-latest
     timeout-minutes: 120

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 func TestPagesListEachLetterOnceWhileOthersComeAndGo(t *testing.T) {

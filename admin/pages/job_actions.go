@@ -10,7 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // jobActions returns the actions on the job in a message, which concern all channels.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin/letters"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // newestFirst is the value of the parameter order that begins the list of dead letters with the latest.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // The filter of messages is one line, such as: topic:orders from:10m ago "total":12. It is only another way to write the parameters of

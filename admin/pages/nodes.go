@@ -7,7 +7,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/standing"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 )
 
 func (p *Pages) nodes(v *visit) error {

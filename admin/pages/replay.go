@@ -11,7 +11,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // The form of a replay offers some points, each with its number of messages, and a field for any other. What is typed there becomes one of

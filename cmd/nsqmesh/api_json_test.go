@@ -93,14 +93,14 @@ func TestPublicAPIOfCommands(t *testing.T) {
 	compareWithList(t, jsonFile, lines)
 }
 
-// loadCommands returns the program's files that can use cmd/cli, by their paths below cmd, and their types.
+// loadCommands returns the program's files that can use cmd/internal/cli, by their paths below cmd, and their types.
 func loadCommands(t *testing.T) (map[string]*ast.File, *types.Info) {
 	const format = `-f={{.ImportPath}}|{{.Export}}|{{join .GoFiles " "}}|{{.ImportPath}} {{join .Imports " "}}`
 	exports, sources := map[string]string{}, map[string][]string{}
 	for line := range strings.Lines(goList(t, "-export", "-deps", format, ".")) {
 		parts := strings.Split(line, "|")
 		exports[parts[0]] = parts[1]
-		if slices.Contains(strings.Fields(parts[3]), module+"cmd/cli") {
+		if slices.Contains(strings.Fields(parts[3]), module+"cmd/internal/cli") {
 			sources[parts[0]] = strings.Fields(parts[2])
 		}
 	}
@@ -146,11 +146,11 @@ func (w jsonWalker) call(call *ast.CallExpr, filePrints bool) {
 		return
 	}
 	switch strings.NewReplacer(module, "", "*", "").Replace(function.FullName()) {
-	case "(cmd/cli.Stdio).Show":
+	case "(cmd/internal/cli.Stdio).Show":
 		w.value("", call.Args[0])
-	case "(cmd/cli.Table).Show", "cmd/cli.PrintJSON":
+	case "(cmd/internal/cli.Table).Show", "cmd/internal/cli.PrintJSON":
 		w.value("", call.Args[1])
-	case "(cmd/cli.Stdio).ShowBesideItems":
+	case "(cmd/internal/cli.Stdio).ShowBesideItems":
 		w.entry("", call.Args[0], call.Args[1])
 	case "encoding/json.Marshal", "(encoding/json.Encoder).Encode":
 		if filePrints {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 const shopFile = `# The policies, topics and channels of a mesh, for nsqmesh apply.

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/contexts"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/grammar"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/certtest"
 )
 
 func TestConfigCheckWarnsOfExpiredCertificates(t *testing.T) {

@@ -224,7 +224,7 @@ func TestDeployedLint(t *testing.T) {
 		"kubectl":         "kubectl kustomize kubernetes",
 		"systemd-analyze": `! systemd-analyze verify debian/nsqmesh.service 2>&1 | grep -v "nsqmesh is not executable" | grep nsqmesh.service`,
 		"sh":              "sh -n debian/postinst && sh -n debian/prerm && sh -n debian/postrm",
-		"bash":            "bash -n run-one && bash -n run-cluster && bash -n release && bash -n package && bash -n ../cmd/drills/run",
+		"bash":            "bash -n run-one && bash -n run-cluster && bash -n release && bash -n package && bash -n ../internal/testing/drills/run",
 	} {
 		t.Run(name, func(t *testing.T) {
 			if _, err := exec.LookPath(name); err != nil {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
 )
 
 // reportServeError reports why a node failed to start or stopped, and returns the exit status.

@@ -10,7 +10,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
 )
 
 func main() {

@@ -147,7 +147,7 @@ func getJSON(t *testing.T, target string) (status int, answer any) {
 // Each argument that a handler reads is described for some route, and each described argument and code is in the source.
 func TestDescriptionHasTheArgumentsOfTheHandlers(t *testing.T) {
 	var source string
-	for _, dir := range []string{"httpapi", "admin", "httpapi/nodehttp", "node/backup"} {
+	for _, dir := range []string{"httpapi", "admin", "internal/nodehttp", "node/backup"} {
 		files, _ := filepath.Glob("../../" + dir + "/*.go")
 		for _, file := range files {
 			if !strings.HasSuffix(file, "_test.go") && !strings.HasPrefix(filepath.Base(file), "operations") {

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/cmd/server"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestSystemd(t *testing.T) {

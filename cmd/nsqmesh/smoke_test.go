@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/ports"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/ports"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 var smokeProgram = flag.String("smoke-program", os.Args[0], "the program that TestSmoke runs, such as that of a release")

@@ -17,7 +17,7 @@ var (
 
 // knowErrorNumbers are the paths of package syserr, and of the rigs that produce such errors or run only on Linux.
 var knowErrorNumbers = []string{
-	"node/syserr/", "gossip/simnet/", "raftstore/wal/simdisk/", "cmd/internal/testing/", "cmd/torture/", "cmd/conformance/", "cmd/bench/peers/",
+	"internal/syserr/", "internal/testing/simnet/", "internal/testing/simdisk/", "internal/testing/", "internal/testing/torture/", "internal/testing/conformance/", "internal/testing/peers/",
 }
 
 // checkSystemErrors keeps Unix's numbers and words for errors out of the files that are compiled for Windows.

@@ -3,8 +3,8 @@ package server
 import (
 	"context"
 
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // readUsers opens the users file, if the options name one.

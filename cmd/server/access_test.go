@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/certtest"
 )
 
 const privateBody = "a private body"

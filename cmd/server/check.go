@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/node/syserr"
+	"github.com/nsqmesh/nsqmesh/internal/syserr"
 )
 
 // CheckFiles reads the certificates, keys and users that the options name, as a start does.

@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/ports"
+	"github.com/nsqmesh/nsqmesh/internal/testing/ports"
 )
 
 func TestTheCheckFailsWhenAStartDoes(t *testing.T) {

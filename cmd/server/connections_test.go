@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestClientsAreRejectedNearFileLimit(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"github.com/nsqmesh/nsqmesh/node/datalock"
+	"github.com/nsqmesh/nsqmesh/internal/datalock"
 )
 
 func TestDiscardDeletesOnlyWhatIsNamedAndOnlyOnAStoppedNode(t *testing.T) {

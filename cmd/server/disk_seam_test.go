@@ -7,10 +7,10 @@ import (
 	"os"
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/internal/sockets"
-	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // startOnDisk starts a node whose files are on the given disk, and returns as soon as it has announced itself.

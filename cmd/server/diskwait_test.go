@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/files"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // sluggishDisk takes much longer for a sync than a busy machine needs for the rest of a publish.

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cluster"
+	"github.com/nsqmesh/nsqmesh/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func wantAnswer(t *testing.T, token, method, url string, want int) string {

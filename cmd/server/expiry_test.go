@@ -11,8 +11,8 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestCommandAdvisesToRenewAnExpiredCertificate(t *testing.T) {

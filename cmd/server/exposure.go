@@ -9,8 +9,8 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 )
 
 // The members of a mesh trust each other with all messages. So a node that checks its clients must not let just anybody join.

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
-	"github.com/nsqmesh/nsqmesh/cmd/keyring"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/keyring"
+	"github.com/nsqmesh/nsqmesh/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/locked"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestANodeThatChecksItsClientsDoesNotOpenItsMeshUnasked(t *testing.T) {

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/guards"
-	"github.com/nsqmesh/nsqmesh/cmd/keyring"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/keyring"
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/access"

@@ -14,12 +14,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
-	"github.com/nsqmesh/nsqmesh/cmd/keyring"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/keyring"
 	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func addAdmin(t *testing.T, file, name string) (token string) {

@@ -9,7 +9,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestHistoryAfterARestartLacksANodeOnlyIfAJournalIsUnanswered(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
 )
 
 // startReplicated starts three nodes, each with four messages of orders/c in its own replicated journal.

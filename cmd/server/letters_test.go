@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/nsqio/go-nsq"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // The team manages invoices*, and so the dead-letter topic that it shares with wages.

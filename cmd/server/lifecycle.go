@@ -8,7 +8,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // lifecycle starts the parts of a node in order and stops them in reverse. The first part that fails stops the node.

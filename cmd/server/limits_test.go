@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/certtest"
 )
 
 // attempts has the ways to do each thing over HTTP. They name a topic that does not exist, or a time that is none, so a

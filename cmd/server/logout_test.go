@@ -10,7 +10,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/secretsdir"
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )
 

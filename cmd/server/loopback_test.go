@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/trust"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestLocalCommandsFindANodeThatIsBoundToAnotherAddress(t *testing.T) {

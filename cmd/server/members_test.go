@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
 )
 
 // A node's ports are open before it has joined its mesh, and after it has left. It must not call others gone then.

@@ -13,10 +13,10 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/admin/pages"
-	"github.com/nsqmesh/nsqmesh/cmd/keyring"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/keyring"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // keyedMesh starts nodes that have a gossip key, and a users file with an admin.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // startPair returns a mesh of the nodes a and b, in which b is the home of the topics keyed*.

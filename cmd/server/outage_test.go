@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // afterOutage creates the channels audit and billing of orders at node 1, stops node 2, calls meanwhile, and stops

@@ -6,8 +6,8 @@ import (
 	"reflect"
 	"sync/atomic"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // policyReloader follows the policies of the config file.

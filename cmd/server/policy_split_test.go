@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
 )
 
 func TestPolicyChangesOnBothSidesOfASplitHold(t *testing.T) {

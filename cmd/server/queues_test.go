@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
 )
 
 // queueCall calls a route below /api/v1/queue. It returns the answer or, after an error, its status and code.

@@ -7,10 +7,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 

@@ -17,8 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // TestNodeKeepsLittleOfAnyRequest sends each input of each route huge, repeated, and beside a huge

@@ -8,7 +8,7 @@ import (
 	"sync"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/guards"
-	"github.com/nsqmesh/nsqmesh/cmd/keyring"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/keyring"
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/access"
 )

@@ -12,7 +12,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/secretsdir"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/trust"
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // ApplySecretsDir fills in the options that SecretsDir stands for, as far as they have their defaults and are not in Given. A

@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/secretsdir"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestSecretsDirSuppliesOnlyDefaults(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/locked"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestMain(m *testing.M) {

@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
+	"github.com/nsqmesh/nsqmesh/internal/testing/locked"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // reaction is what a start does about a damaged file.

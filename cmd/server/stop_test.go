@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestStopMovesOrReportsTheMessagesThatItsDiskRefuses(t *testing.T) {

@@ -16,11 +16,11 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cluster"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // tap returns a proxy for a plain port, which fails the test if it sees a token.

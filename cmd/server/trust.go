@@ -10,7 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/trust"
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // A port either demands a login, or admits only this host and the trusted networks.

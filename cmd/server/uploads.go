@@ -3,7 +3,7 @@ package server
 import (
 	"net/http"
 
-	"github.com/nsqmesh/nsqmesh/cmd/metrics"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/metrics"
 	"github.com/nsqmesh/nsqmesh/httpapi"
 	"github.com/nsqmesh/nsqmesh/node"
 )

@@ -8,9 +8,9 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestUploadsWaitAtEveryPort(t *testing.T) {

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/nsqio/go-nsq"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/client"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // sharedMesh is a mesh of two nodes with built-in users. The topic salaries, which is none of the team's, has a message, a history, a

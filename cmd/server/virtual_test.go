@@ -17,10 +17,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/internal/sockets"
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/testing/locked"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 

@@ -1,6 +1,6 @@
 package server
 
-import "github.com/nsqmesh/nsqmesh/node/files"
+import "github.com/nsqmesh/nsqmesh/internal/files"
 
 // diskFigures describes the file system of a data directory. A negative figure is unknown.
 type diskFigures struct {

@@ -15,8 +15,8 @@ import (
 
 	"github.com/nsqio/go-nsq"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // benchWorkers are ways to consume jobs/c at node a, with 400 messages in flight. Each calls handle for each message until the

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 const finishWithNext = "/finish?next=2&topic=jobs&channel=c"

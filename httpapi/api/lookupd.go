@@ -1,6 +1,6 @@
 package api
 
-import "github.com/nsqmesh/nsqmesh/node/standing"
+import "github.com/nsqmesh/nsqmesh/internal/standing"
 
 // Lookup is the answer of /lookup, /nodes, /topics and /channels of an nsqlookupd; each sends a part of it.
 type Lookup struct {

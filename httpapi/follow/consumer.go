@@ -11,9 +11,9 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/client"
 	"github.com/nsqmesh/nsqmesh/node/client/watch"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"context"
 	"net"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // Network opens sockets.

@@ -15,7 +15,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/loglimit"
+	"github.com/nsqmesh/nsqmesh/internal/loglimit"
 )
 
 // Options says what guards a node.

@@ -9,8 +9,8 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/internal/textfile"
-	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // The users file has a line for each account. Empty lines and comments are kept.

@@ -13,10 +13,10 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
-	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // State is a node's answer to GET /backup.

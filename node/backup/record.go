@@ -6,8 +6,8 @@ import (
 	"math"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/internal/names"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
 // Record is a message, and what its topic still has to do with it.

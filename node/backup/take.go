@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // A backup stops nothing. Each node holds the state of its journals (hold.go), and the backup reads that at its own pace.

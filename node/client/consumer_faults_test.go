@@ -18,8 +18,8 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/client/watch"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 var seeds = flag.Int("seeds", 100, "run the tests that draw faults for this `number` of seeds")

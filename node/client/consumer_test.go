@@ -13,7 +13,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func newConsumer(t testing.TB, h nsq.Handler, n int, change ...func(*nsq.Config)) *Consumer {

@@ -12,8 +12,8 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/client/watch"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // unlistedGrace is how long the connection to a node stays open after a mesh stops listing it.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // OrderSettings asks the node at a TCP address which publishes to a topic must keep their order. It returns those of the

@@ -6,7 +6,7 @@ import (
 	"io"
 	"sync"
 
-	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/internal/invariants"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // An idle consumer costs at most 16 KB: one goroutine, a small buffer and no timer but the deadline for heartbeats.

@@ -14,7 +14,7 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // ErrUnconfirmed is wrapped by the error of a publish that a node got and never answered, or failed

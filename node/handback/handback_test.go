@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
+	"github.com/nsqmesh/nsqmesh/node/internal/spool"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 var quiet = slog.New(slog.DiscardHandler)

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // saveEvery is the time between two saves. A crash loses the samples since the last one.

@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Cursor is the position of a channel in its topic: the next message to deliver, and the earlier ones that are not finished. Its size

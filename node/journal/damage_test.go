@@ -12,9 +12,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
 // breakLog makes the next write fail, like a disk that is briefly full or broken.

@@ -3,8 +3,8 @@ package journal
 import (
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/files"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // A busy journal holds up to about eight files beyond its messages: the log since the older snapshot, and files that a few

@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Hold is the committed state of a journal at one moment, which is what a crash would have left. Its messages can be read until it is

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/internal/invariants"
 )
 
 // checkState checks that the state needs no message that may have been freed. It also checks that all replicas of a

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 )
 
 // The archives in testdata hold journals that earlier releases wrote, with a log, two snapshots and a data file. Never write them again.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func TestOldestTimeOfABacklogOnDisk(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
 // TestPowerCuts cuts the power at any operation of a journal, also while it opens, saves snapshots, copies messages forward and removes

@@ -19,12 +19,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
 // group is three replicas with raft, on a simulated network and simulated disks. It needs virtual time.

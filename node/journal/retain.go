@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // Retention says for how long a topic keeps messages that all channels have finished, so that they can be delivered again. The zero

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/files"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 )
 
 // takeFor returns the bodies that a new cursor of the channel gets within some time.

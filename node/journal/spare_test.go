@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/files"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 )
 
 // smallDisk is a disk with a capacity, and its maintainer.

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // fakeLookupd is an nsqlookupd that logs the commands it receives.

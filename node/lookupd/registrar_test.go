@@ -17,8 +17,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // queues holds a node's topics and channels in a map.

@@ -18,10 +18,10 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/internal/clientname"
-	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/proxyheader"
+	"github.com/nsqmesh/nsqmesh/internal/names"
+	"github.com/nsqmesh/nsqmesh/internal/proxyheader"
+	"github.com/nsqmesh/nsqmesh/node/internal/tcpserver"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/tcpserver"
 )
 
 const (

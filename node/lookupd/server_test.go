@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/proxyheader"
+	"github.com/nsqmesh/nsqmesh/internal/proxyheader"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 const self = `{"broadcast_address":"me","hostname":"h","http_port":4161,"tcp_port":4160,"version":"1.2.3"}`
@@ -168,7 +168,9 @@ func TestRegistrationsAreSeenAtOnce(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("the end of the connection is not seen")
 	}
-	testkit.Wait(t, "the end of the registration", func() bool { return len(r.Lookups.View().Nodes()) == 0 && len(r.Lookups.View().Topic("t").Producers()) == 0 })
+	testkit.Wait(t, "the end of the registration", func() bool {
+		return len(r.Lookups.View().Nodes()) == 0 && len(r.Lookups.View().Topic("t").Producers()) == 0
+	})
 	if got := r.Lookups.View().Topic("t").Channels(); len(got) != 1 {
 		t.Errorf("got channels %v, want one", got)
 	}

@@ -12,12 +12,12 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/access"
 	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/groupcommit"
 	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 

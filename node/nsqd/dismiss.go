@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // errDismissed ends a connection without an error frame, as a node that has stopped would. Clients

@@ -1,7 +1,7 @@
 package nsqd
 
 import (
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // wantStored empties a topic through a new channel and compares the bodies, in order.

@@ -12,8 +12,8 @@ import (
 	"time"
 	"unsafe"
 
+	"github.com/nsqmesh/nsqmesh/internal/invariants"
 	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
-	"github.com/nsqmesh/nsqmesh/node/invariants"
 )
 
 const (

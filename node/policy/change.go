@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // Change is a user's change of the mesh's policy for a pattern.

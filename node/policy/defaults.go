@@ -1,6 +1,6 @@
 package policy
 
-import "github.com/nsqmesh/nsqmesh/node/names"
+import "github.com/nsqmesh/nsqmesh/internal/names"
 
 // DefaultDeadLetters is the topic for the messages that are given up where no policy names another. All
 // topics share it, so nobody may subscribe to it, and no pattern with a star applies to it.

@@ -9,8 +9,8 @@ import (
 	"time"
 	"unicode"
 
-	"github.com/nsqmesh/nsqmesh/node/field"
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
+	"github.com/nsqmesh/nsqmesh/node/internal/field"
 )
 
 // Backoff is the value of retry-delay. The zero value is no delay.

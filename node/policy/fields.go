@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"strconv"
 
-	"github.com/nsqmesh/nsqmesh/node/field"
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
+	"github.com/nsqmesh/nsqmesh/node/internal/field"
 )
 
 // Names of the settings that go with key and dedupe.

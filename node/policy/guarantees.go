@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // Programs rely on what a policy promises: that messages are safe, in order, stored once and not dropped. So none of that ends because a

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // Restoring is the setting with which a restore closes topics until they are whole. As a part of a policy it reaches every node, and

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // clientAttempts is how often go-nsq and pynsq pass a message to its handler, unless they are configured otherwise.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // A slip is a text that its setter reads, but as another value than it seems to be: 10s...5m is 10s..30s. Check refuses

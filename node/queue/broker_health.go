@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // Health returns the error of the last disk write if that failed, else why topics refuse messages

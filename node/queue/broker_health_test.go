@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace/overflow"
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
 
 type failedJournals struct{ Journals }

@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 

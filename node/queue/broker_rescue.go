@@ -9,11 +9,11 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/nsqmesh/nsqmesh/internal/names"
+	"github.com/nsqmesh/nsqmesh/internal/syserr"
 	"github.com/nsqmesh/nsqmesh/node/internal/parallel"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
-	"github.com/nsqmesh/nsqmesh/node/syserr"
 )
 
 // rescuedQueues is how many queues a rescue sends at a time. Each batch takes two round trips, so with

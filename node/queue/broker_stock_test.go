@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/spool"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 // dirContents holds the contents of a directory's files, by name.

@@ -8,11 +8,11 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/names"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/internal/parallel"
+	"github.com/nsqmesh/nsqmesh/node/internal/spool"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
-	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 // A stop saves first and waits afterwards, because whoever sent the signal may kill the process at

@@ -3,7 +3,7 @@ package queue
 import (
 	"fmt"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // AddToMetadata adds topics and channels to the nsqd.dat of a stopped node, and returns all that the file then lists.

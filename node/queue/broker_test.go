@@ -14,7 +14,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/datalock"
+	"github.com/nsqmesh/nsqmesh/internal/datalock"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Watch tells one reader which topics were created, deleted or paused, or had a channel that was, or

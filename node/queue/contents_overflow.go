@@ -3,10 +3,10 @@ package queue
 import (
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
+	"github.com/nsqmesh/nsqmesh/node/internal/spool"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/memqueue"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
-	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 // Waiting messages are in memory first, and then in the stores. While a store has messages, later

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // A message that was delivered max-attempts times becomes a dead letter. It stays in flight, to no

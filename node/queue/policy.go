@@ -5,12 +5,12 @@ import (
 	"errors"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/invariants"
+	"github.com/nsqmesh/nsqmesh/internal/names"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/internal/parallel"
-	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/names"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // Enforce calls Options.Policy again for every topic and applies the result.

@@ -6,10 +6,10 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue/internal/keyed"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // A channel with keys stops reading ahead at these limits.

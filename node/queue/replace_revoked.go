@@ -3,7 +3,7 @@ package queue
 import (
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/internal/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 

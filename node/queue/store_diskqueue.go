@@ -3,8 +3,8 @@ package queue
 import (
 	"math"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/spool"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 // diskQueue is the Store for the messages that memory does not hold. An ephemeral queue has a nil

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/spool"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 // When a policy makes a topic durable, the messages in its memory and disk queues are moved to the

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 )
 
 func TestRefusedBatchLeavesNoneOfItsMessages(t *testing.T) {

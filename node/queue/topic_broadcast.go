@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/internal/names"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
 // A broadcast is a topic that is durable only by default, and whose channels are all ephemeral. If it

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace/overflow"
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 )
 
 func TestInterruptedCopyReachesEveryChannel(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/gossip/simnet"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simnet"
 )
 
 // gossipNode is a node with a registry and gossip, on a simulated network.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 )
 
 const storedOwner = "000102030405060708090a0b0c0d0e0f"

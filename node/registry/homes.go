@@ -6,7 +6,7 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // The mesh keeps a text for each topic that has had a home. It is opaque here, and of two texts the greater one wins. Each node repeats it

@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"sync"
 
+	"github.com/nsqmesh/nsqmesh/internal/names"
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
-	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
 // index arranges the entries of all documents by topic and name. A write touches only its own entry and marks its name as stale; the

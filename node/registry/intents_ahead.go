@@ -5,7 +5,7 @@ import (
 	"maps"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // The echo of a delete may end while this node's catalog still lags. The catalog's old create would then bring

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"unique"
 
-	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 )
 
 // catalogOwner owns the catalog's intents where an owner is needed. No node has this id.

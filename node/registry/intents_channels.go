@@ -4,7 +4,7 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // MeshChannel is a non-ephemeral channel that the mesh knows, with the facts that decide whether this node needs it.

@@ -3,7 +3,7 @@ package registry
 import (
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // ownDelete is a delete in the own document. It may be forgotten appliedLife after since, if no node was away.

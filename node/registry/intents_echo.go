@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 )
 
 // A node's catalog lags while its disk is full or slow, or while it reaches no voter. It would then fill

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 )
 
 // A node that has missed a delete fills the deleted queue until it learns of it, and those messages then become

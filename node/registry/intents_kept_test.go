@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 )
 
 // resetBehindAHolder has author delete the topic t and create its channel again, which the node

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 )
 
 // Names and intents outlive the node that knew them. When it is forgotten, the live nodes line up by a hash. Each in its turn copies into

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // The node that makes a change echoes it once (intents_echo.go). That is not enough if the change is committed after its request

@@ -1,6 +1,6 @@
 package registry
 
-import "github.com/nsqmesh/nsqmesh/node/seeded"
+import "github.com/nsqmesh/nsqmesh/internal/seeded"
 
 // Replicated journals keep the counters of creation stamps, because they outlive the nodes whose documents have the stamps.
 

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 )
 
 // nextRun returns the registry with which the node of r starts if it has saved nothing.

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 )
 
 // Stamps order the changes of one mesh only. Gossip therefore calls JoinMesh before this node exchanges anything with a

@@ -3,7 +3,7 @@ package registry
 import (
 	"cmp"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // ForgetMesh clears the registry of a stopped node for another mesh. Logical timestamps of two meshes cannot be

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // Lookups answers what an nsqlookupd is asked, from views that it builds at the first read after a change. It also keeps the

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // RegisteredNsqd is a stock nsqd that is connected to this node and registers its topics here. Each connection counts as a separate nsqd.

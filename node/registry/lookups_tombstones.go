@@ -4,7 +4,7 @@ import (
 	"net"
 	"strconv"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // TombstoneProducer hides the producers of a topic at node ("address:port" of their HTTP) for the tombstone lifetime. Doing it

@@ -3,8 +3,8 @@ package registry
 import (
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/names"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // Policies holds the policies of the mesh.

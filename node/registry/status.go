@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 )
 
 // DocumentStatus describes this node's copy of one node's document.

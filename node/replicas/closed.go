@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/journal"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // Only a journal's leader counts its messages. So a replica must speak up while it knows of no

@@ -4,7 +4,7 @@ import (
 	"math"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 

@@ -4,8 +4,8 @@ import (
 	"maps"
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 	"github.com/nsqmesh/nsqmesh/node/journal"
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )
 

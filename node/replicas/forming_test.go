@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func (w *testMesh) mustHaveMajorities(t *testing.T, hosts map[string]*host) {

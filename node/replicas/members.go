@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/loglimit"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/loglimit"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 )
 

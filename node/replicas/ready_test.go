@@ -8,8 +8,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 )
 
 // replace starts an empty node with a new id under an old name.

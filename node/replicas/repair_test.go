@@ -13,9 +13,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"
 )

@@ -3,7 +3,7 @@ package replicas
 import (
 	"path/filepath"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 )
 

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/raftstore"
 	"github.com/nsqmesh/nsqmesh/raftstore/wal"

@@ -5,7 +5,7 @@ import (
 	"strconv"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // report packs the lines of one push into datagrams.

@@ -4,7 +4,7 @@ import (
 	"math/rand/v2"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 )
 
 func TestSmallFilesDoNotFillTheListOfSegments(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 )
 
 // logOf returns a disk with a closed log whose entries have these terms, and of which some are damaged.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // This file reads what earlier releases wrote: format 1 (0.2), and a state that is not mirrored (0.2 and 0.3). Opening

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 )
 
 var seeds = flag.Int("seeds", 150, "runs of the power-cut test")

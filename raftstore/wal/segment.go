@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // The log is a list of segments. A segment is a range of a file: a sector with its sync mark, and then a frame for each entry. A new one begins

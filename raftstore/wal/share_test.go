@@ -3,7 +3,7 @@ package wal
 import (
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 type share struct{ files.System }

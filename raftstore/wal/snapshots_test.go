@@ -7,7 +7,7 @@ import (
 	"path"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 )
 
 func TestPowerCutBringsNoSnapshotBackWithoutItsContent(t *testing.T) {

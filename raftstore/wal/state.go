@@ -12,7 +12,7 @@ import (
 	"os"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 // format is the format of all files of a journal. A release refuses a higher one.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
+	"github.com/nsqmesh/nsqmesh/internal/files"
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 )
 
 func newDisk() *simdisk.Disk { return simdisk.New(rand.New(rand.NewPCG(1, 1))) }

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/certtest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/certtest"
 )
 
 func must(t testing.TB, err error) {

@@ -13,8 +13,8 @@ import (
 	"testing"
 
 	"github.com/nsqio/go-nsq"
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cluster"
 )
 
 // probe prints the --address and the token that a tool gets, and whether it skips verification at home and elsewhere.

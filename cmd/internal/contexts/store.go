@@ -14,9 +14,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/internal/textfile"
-	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // options is a context: values by the name of their option.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 )
 
 // Cut splits TOPIC/CHANNEL or TOPIC:CHANNEL. A word with an empty half is returned whole, and so is later refused as an

@@ -19,14 +19,14 @@ import (
 	"unicode/utf8"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/commands"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
-	"github.com/nsqmesh/nsqmesh/cmd/tools"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/datalock"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/node"
-	"github.com/nsqmesh/nsqmesh/node/datalock"
-	"github.com/nsqmesh/nsqmesh/node/files"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
@@ -329,7 +329,7 @@ func journalTable(all []api.Journal, p cli.Paint) *cli.Table {
 }
 
 func (t *journalTool) discard(ctx context.Context, which []string, std cli.Stdio) error {
-	r := tools.Repair{Kind: admin.DiscardJournal, Name: strings.Join(which, " "), DataPath: t.dataPath, Question: "Discard?", Lost: t.discardPlan(which)}
+	r := commands.Repair{Kind: admin.DiscardJournal, Name: strings.Join(which, " "), DataPath: t.dataPath, Question: "Discard?", Lost: t.discardPlan(which)}
 	return r.Run(ctx, t.review, std, func() error {
 		return cli.Done(std, server.DiscardJournals(t.dataPath, which), "discarded: %s", r.Name)
 	})
@@ -370,7 +370,7 @@ func (t *journalTool) recover(ctx context.Context, ids []string, std cli.Stdio) 
 		if err := files.CheckOwner(filepath.Join(t.dataPath, "journal")); err != nil {
 			return err
 		}
-		r := tools.Repair{Kind: admin.RecoverJournal, Name: strings.Join(ids, " "), DataPath: t.dataPath, Question: "Recover?"}
+		r := commands.Repair{Kind: admin.RecoverJournal, Name: strings.Join(ids, " "), DataPath: t.dataPath, Question: "Recover?"}
 		return r.Run(ctx, t.review, std, func() error {
 			return cli.Done(std, server.RecoverJournals(t.dataPath, ids), "start this node: it delivers the messages in its replicas")
 		})

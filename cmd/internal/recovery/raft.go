@@ -9,12 +9,12 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
-	"github.com/nsqmesh/nsqmesh/cmd/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/cluster"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/commands"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
-	"github.com/nsqmesh/nsqmesh/cmd/tools"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 const raftManual = `nsqmesh raft shows and operates the catalog group of a mesh: the few nodes with
@@ -65,7 +65,7 @@ func (t *raftTool) run(ctx context.Context, c *cluster.Cluster, words []string, 
 	verb, arg := words[0], strings.Join(words[1:], "")
 	switch verb {
 	case "recover":
-		repair := tools.Repair{Kind: admin.RecoverRaft, DataPath: t.dataPath, Question: "Make this node the only voter?"}
+		repair := commands.Repair{Kind: admin.RecoverRaft, DataPath: t.dataPath, Question: "Make this node the only voter?"}
 		return repair.Run(ctx, t.review, std, func() error { return t.recover(std) })
 	case "discard":
 		return t.discard(ctx, arg, std)
@@ -103,7 +103,7 @@ func (t *raftTool) recover(std cli.Stdio) error {
 
 // discard deletes a stopped node's Raft state, after confirmation. Part "catalog" also deletes its copy of the catalog.
 func (t *raftTool) discard(ctx context.Context, part string, std cli.Stdio) error {
-	repair := tools.Repair{Kind: admin.DiscardRaft, DataPath: t.dataPath, Question: "Discard the " + part + "?"}
+	repair := commands.Repair{Kind: admin.DiscardRaft, DataPath: t.dataPath, Question: "Discard the " + part + "?"}
 	discard, done := server.DiscardRaftServer, "start this node: it joins as a new server"
 	if part == "catalog" {
 		repair.Kind, discard, done = admin.DiscardCatalog, server.DiscardCatalog, "this node has forgotten the catalog and its group"

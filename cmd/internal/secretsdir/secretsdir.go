@@ -12,9 +12,9 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/certs"
-	"github.com/nsqmesh/nsqmesh/cmd/keyring"
+	"github.com/nsqmesh/nsqmesh/cmd/internal/keyring"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/files"
 )
 
 // The files of the folder. A node reads all but RootToken.

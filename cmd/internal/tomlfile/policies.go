@@ -4,8 +4,8 @@ import (
 	"fmt"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // PolicyKey names the table of policies, which are keyed by pattern.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/BurntSushi/toml"
 
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 // Document is a parsed file.

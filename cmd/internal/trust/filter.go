@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/loglimit"
 	"github.com/nsqmesh/nsqmesh/node/access"
-	"github.com/nsqmesh/nsqmesh/node/loglimit"
 )
 
 // Options configures a Filter.

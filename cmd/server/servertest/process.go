@@ -7,7 +7,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/nsqmesh/nsqmesh/node/files"
+	"github.com/nsqmesh/nsqmesh/internal/files"
 )
 
 var errCrashed = errors.New("the test has crashed this node")

@@ -22,11 +22,11 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/locked"
-	"github.com/nsqmesh/nsqmesh/cmd/internal/testing/ports"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
-	"github.com/nsqmesh/nsqmesh/httpapi/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
 	"github.com/nsqmesh/nsqmesh/internal/sockets"
+	"github.com/nsqmesh/nsqmesh/internal/testing/locked"
+	"github.com/nsqmesh/nsqmesh/internal/testing/ports"
 )
 
 // joinTimeout limits the wait for a mesh, which normally takes a moment.

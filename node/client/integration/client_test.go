@@ -15,8 +15,8 @@ import (
 	"github.com/nsqio/go-nsq"
 
 	"github.com/nsqmesh/nsqmesh/cmd/server"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/client"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestEveryKindOfPublish(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 	"github.com/nsqmesh/nsqmesh/httpapi/follow"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // Both consumers learn of each node that gets the topic, reconnect to one that restarts, and leave when the topic is deleted.

@@ -14,8 +14,8 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/client"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // startNode starts a node without a mesh, and returns its TCP address.

@@ -12,8 +12,8 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/client"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 func TestVerdictsReachTheOwnerThroughTheRelay(t *testing.T) {

@@ -3,7 +3,7 @@ package admission
 import (
 	"math/rand/v2"
 
-	"github.com/nsqmesh/nsqmesh/node/internal/timing"
+	"github.com/nsqmesh/nsqmesh/internal/timing"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 

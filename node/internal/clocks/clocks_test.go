@@ -3,8 +3,8 @@ package clocks
 import (
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
 // The simulation tests whole nodes with wrong clocks.

@@ -14,7 +14,7 @@ import (
 	"hash/crc32"
 	"unsafe"
 
-	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/internal/field"
 )
 
 // ID stands for an id, however long that is. The zero value is none.

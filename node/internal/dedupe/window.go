@@ -10,10 +10,10 @@ import (
 	"time"
 	"weak"
 
-	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
+	"github.com/nsqmesh/nsqmesh/node/internal/field"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Settings holds the parts of a policy that a Window follows.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // Topics passes the names of changed topics to one loop. It is safe for concurrent use.

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"sync/atomic"
 
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/typed"
 )
 
 // overdraftShare is the part of a budget that may be published beyond it before the use is measured again.

@@ -3,7 +3,7 @@ package diskspace
 import (
 	"sync/atomic"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // lateDisk is a disk whose free space shows writes only after a commit, as btrfs makes one every 30 s.

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/internal/policies"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // ErrIsHome means that a node cannot be drained, because no other one takes the topics whose home it is.

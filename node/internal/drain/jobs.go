@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // longWait is the time after which a node that waits to leave sends its idle consumers elsewhere.

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/internal/homes"
 	"github.com/nsqmesh/nsqmesh/node/internal/move"
 	"github.com/nsqmesh/nsqmesh/node/internal/testmesh"
@@ -14,8 +16,6 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // testNode has the parts that a drain uses. It stores the logs that it receives, and only counts other messages.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/internal/invariants"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 )
 

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/internal/field"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )

@@ -6,9 +6,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/backup"
 	"github.com/nsqmesh/nsqmesh/node/journal"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // Holds keeps the states of journals that backups are reading. Its zero value has none.

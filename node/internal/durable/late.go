@@ -8,12 +8,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/invariants"
+	"github.com/nsqmesh/nsqmesh/internal/invariants"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // A queue that misses its delete goes on taking messages. Before the delete is applied, those become dead letters. They

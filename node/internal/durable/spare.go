@@ -4,8 +4,8 @@ import (
 	"errors"
 	"slices"
 
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // A delete removes a queue from all journals to which its topic is connected. To spare the messages

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
 // A tick without its note would be published again, and a note without its tick would lose it.

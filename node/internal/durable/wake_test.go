@@ -6,9 +6,9 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/testkit"
 )
 
 // A publisher reads the route before it waits for the disk, and a channel that is created meanwhile gets its batch all the same.

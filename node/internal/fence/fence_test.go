@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 )
 
 // mesh has the notes of all nodes, as if gossip took no time.

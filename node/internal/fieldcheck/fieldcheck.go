@@ -11,8 +11,8 @@ import (
 	"hash/crc32"
 	"slices"
 
-	"github.com/nsqmesh/nsqmesh/node/field"
 	"github.com/nsqmesh/nsqmesh/node/internal/dedupe"
+	"github.com/nsqmesh/nsqmesh/node/internal/field"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )

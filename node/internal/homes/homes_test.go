@@ -8,11 +8,11 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 	"github.com/nsqmesh/nsqmesh/node/internal/move"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/journal"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
 var (

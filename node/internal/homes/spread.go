@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // Each permanent node should have about as many homes as the others. A replicated home counts for the owner of its

@@ -3,7 +3,7 @@ package homes
 import (
 	"sync"
 
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // workQueue holds the topics that Run has been asked to review.

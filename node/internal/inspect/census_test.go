@@ -9,10 +9,10 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/standing"
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
 func TestCensusesKeepTheirFormat(t *testing.T) {

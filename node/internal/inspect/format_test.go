@@ -4,11 +4,11 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 	"github.com/nsqmesh/nsqmesh/node/internal/attempts"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/search"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
 func TestSearchesKeepTheirFormat(t *testing.T) {

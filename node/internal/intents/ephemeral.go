@@ -3,7 +3,7 @@ package intents
 import (
 	"context"
 
-	"github.com/nsqmesh/nsqmesh/node/names"
+	"github.com/nsqmesh/nsqmesh/internal/names"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 

@@ -3,7 +3,7 @@ package intents
 import (
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 )
 
 func TestQuestionsKeepTheirFormat(t *testing.T) {

@@ -3,9 +3,9 @@ package intents
 import (
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/names"
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/names"
 )
 
 // gossipTime is the age from which all live nodes are taken to know of a channel.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
 // Call declares a question that nodes put to each other. Its name, transport and formats never change, because releases mix.

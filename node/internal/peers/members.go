@@ -7,8 +7,8 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // Member is a node of the mesh, whether it is up or not.

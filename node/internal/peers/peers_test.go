@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/internal/standing"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/standing"
 )
 
 // fakeMesh is the mesh of node 0, which has the ability "new".

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // reader is a loop that waits for changes of some settings, or for all changes if it names none.

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/replicas"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // resolveHome validates the home setting of a change, and replaces a node's name in it by the id of that node or, with

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // A change reads a pattern's policy and stores all of it, so of two at once the later would undo the

@@ -4,8 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/policy"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // sweepPeriod returns how often to check for things that expire after limit.

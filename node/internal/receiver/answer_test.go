@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
 func TestAnswersDecideWhenAMessageComesAgain(t *testing.T) {

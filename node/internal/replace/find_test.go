@@ -10,8 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
 // latest returns the last body of each id that some channel has yet to finish.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/simdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/raftstore/wal/simdisk"
 )
 
 func (h *history) one(body string) []message.Message {

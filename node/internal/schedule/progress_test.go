@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/internal/field"
 	"github.com/nsqmesh/nsqmesh/node/internal/timetable"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )

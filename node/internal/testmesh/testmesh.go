@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/internal/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"

@@ -9,7 +9,7 @@ import (
 
 	cron "github.com/netresearch/go-cron"
 
-	"github.com/nsqmesh/nsqmesh/node/typed"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
 )
 
 const (

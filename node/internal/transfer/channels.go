@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/seeded"
 )
 
 // A message that leaves this node must reach every channel that it would have reached here, except

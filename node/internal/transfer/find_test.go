@@ -3,9 +3,9 @@ package transfer
 import (
 	"testing"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
 func TestFoundJobsKeepTheirFormat(t *testing.T) {

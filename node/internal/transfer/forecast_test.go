@@ -3,7 +3,7 @@ package transfer
 import (
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 )
 
 func TestForecastsKeepTheirFormat(t *testing.T) {

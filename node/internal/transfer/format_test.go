@@ -9,11 +9,11 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/wiretest"
 	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/wiretest"
 )
 
 func TestBatchesKeepTheirFormat(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/invariants"
 	"github.com/nsqmesh/nsqmesh/node/internal/diskspace"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/invariants"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )

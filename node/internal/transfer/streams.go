@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // streams carries frames to other nodes. All topics share one stream for each node and purpose.

@@ -4,9 +4,9 @@ import (
 	"context"
 	"math/rand/v2"
 
+	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/registry"
-	"github.com/nsqmesh/nsqmesh/node/sleep"
 )
 
 // follower fetches a state of which each node announces a digest in a note, from the nodes whose digest differs.

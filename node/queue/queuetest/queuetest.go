@@ -6,9 +6,9 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/node/internal/spool"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/queue"
-	"github.com/nsqmesh/nsqmesh/node/spool"
 )
 
 // WriteDiskQueue puts messages of up to 100 bytes, due within an hour, into the files of a channel that no node has open.

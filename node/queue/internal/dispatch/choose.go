@@ -3,7 +3,7 @@ package dispatch
 import (
 	"time"
 
-	"github.com/nsqmesh/nsqmesh/node/seeded"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 )
 
 const (

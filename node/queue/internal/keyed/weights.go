@@ -3,7 +3,7 @@ package keyed
 import (
 	"strings"
 
-	"github.com/nsqmesh/nsqmesh/node/field"
+	"github.com/nsqmesh/nsqmesh/node/internal/field"
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 )
