@@ -1,4 +1,4 @@
-# The linter's rules. The import rules are the arrows of docs/contributors/design.md; an architecture test checks the same from Go.
+# The linter's rules. Each library has one package that may import it, which TestArchitecture also checks.
 version: "2"
 run:
   timeout: 40m

@@ -17,59 +17,59 @@ import (
 	"testing"
 )
 
-// printedBy names the commands whose JSON a file below cmd prints. The names begin the lines of
+// printedBy names the commands whose JSON a file below cmd or cmd/internal prints. The names begin the lines of
 // jsonFile, so they must stay when a file is renamed.
 var printedBy = map[string]string{
-	"bench/compare.go":             "bench --compare",
-	"bench/run.go":                 "bench",
-	"cli/call.go":                  "any failure",
-	"cli/command.go":               "version",
-	"cli/object.go":                "any command",
-	"cli/review.go":                "any preview",
-	"internal/contexts/command.go": "context",
-	"keyring/keyring.go":           "keyring",
-	"nsqmesh/completion.go":        "completion",
-	"nsqmesh/config_command.go":    "config",
-	"nsqmesh/journal_command.go":   "journal",
-	"nsqmesh/journal_handback.go":  "journal hand-back",
-	"nsqmesh/lag_command.go":       "channel lag",
-	"nsqmesh/prestop_command.go":   "pre-stop",
-	"nsqmesh/raft_command.go":      "raft",
-	"tools/apply.go":               "apply",
-	"tools/backup.go":              "backup",
-	"tools/cancel.go":              "message cancel",
-	"tools/change.go":              "topic or channel change",
-	"tools/channel_info.go":        "channel info",
-	"tools/channels.go":            "channel list",
-	"tools/consumers.go":           "consumer list",
-	"tools/deadletters.go":         "dead-letter",
-	"tools/deadletters_errors.go":  "dead-letter errors",
-	"tools/delivery.go":            "to-http, mirror",
-	"tools/disk.go":                "node disk",
-	"tools/drain.go":               "node drain",
-	"tools/events.go":              "mesh events",
-	"tools/export.go":              "export",
-	"tools/find.go":                "message find, list",
-	"tools/health.go":              "node health",
-	"tools/mesh.go":                "mesh",
-	"tools/message.go":             "message drop, move, release",
-	"tools/node_info.go":           "node info",
-	"tools/nodes.go":               "node list",
-	"tools/policy.go":              "policy",
-	"tools/policy_homes.go":        "policy",
-	"tools/pub.go":                 "pub",
-	"tools/replay.go":              "channel replay",
-	"tools/restore.go":             "backup restore",
-	"tools/retry.go":               "channel retry",
-	"tools/risk.go":                "node risk",
-	"tools/stat.go":                "stat",
-	"tools/status.go":              "status",
-	"tools/tail.go":                "tail",
-	"tools/tofile.go":              "to-file",
-	"tools/topic_info.go":          "topic info",
-	"tools/topics.go":              "topic list",
-	"user/file.go":                 "user --file",
-	"user/mesh.go":                 "user",
+	"bench/compare.go":               "bench --compare",
+	"bench/run.go":                   "bench",
+	"cli/call.go":                    "any failure",
+	"cli/command.go":                 "version",
+	"cli/object.go":                  "any command",
+	"cli/review.go":                  "any preview",
+	"commands/apply.go":              "apply",
+	"commands/backup.go":             "backup",
+	"commands/cancel.go":             "message cancel",
+	"commands/change.go":             "topic or channel change",
+	"commands/channel_info.go":       "channel info",
+	"commands/channels.go":           "channel list",
+	"commands/consumers.go":          "consumer list",
+	"commands/deadletters.go":        "dead-letter",
+	"commands/deadletters_errors.go": "dead-letter errors",
+	"commands/delivery.go":           "to-http, mirror",
+	"commands/disk.go":               "node disk",
+	"commands/drain.go":              "node drain",
+	"commands/events.go":             "mesh events",
+	"commands/export.go":             "export",
+	"commands/find.go":               "message find, list",
+	"commands/health.go":             "node health",
+	"commands/lag.go":                "channel lag",
+	"commands/mesh.go":               "mesh",
+	"commands/message.go":            "message drop, move, release",
+	"commands/node_info.go":          "node info",
+	"commands/nodes.go":              "node list",
+	"commands/policy.go":             "policy",
+	"commands/policy_homes.go":       "policy",
+	"commands/prestop.go":            "pre-stop",
+	"commands/pub.go":                "pub",
+	"commands/replay.go":             "channel replay",
+	"commands/restore.go":            "backup restore",
+	"commands/retry.go":              "channel retry",
+	"commands/risk.go":               "node risk",
+	"commands/stat.go":               "stat",
+	"commands/status.go":             "status",
+	"commands/tail.go":               "tail",
+	"commands/tofile.go":             "to-file",
+	"commands/topic_info.go":         "topic info",
+	"commands/topics.go":             "topic list",
+	"contexts/command.go":            "context",
+	"keyring/keyring.go":             "keyring",
+	"nsqmesh/completion.go":          "completion",
+	"nsqmesh/config_command.go":      "config",
+	"recovery/journal.go":            "journal",
+	"recovery/journal_handback.go":   "journal hand-back",
+	"recovery/raft.go":               "raft",
+	"user/file.go":                   "user --file",
+	"user/mesh.go":                   "user",
 }
 
 // TestPublicAPIOfCommands compares the JSON fields that commands print with the checked-in list. It
@@ -80,7 +80,7 @@ func TestPublicAPIOfCommands(t *testing.T) {
 	for name, file := range files {
 		w := jsonWalker{info: info, file: file, add: func(field, kind string) {
 			if printedBy[name] == "" {
-				t.Fatalf("cmd/%s prints JSON: add it to printedBy", name)
+				t.Fatalf("%s prints JSON: add it to printedBy", name)
 			}
 			lines[printedBy[name]+": "+field+" "+kind] = true
 		}}
@@ -93,7 +93,7 @@ func TestPublicAPIOfCommands(t *testing.T) {
 	compareWithList(t, jsonFile, lines)
 }
 
-// loadCommands returns the program's files that can use cmd/internal/cli, by their paths below cmd, and their types.
+// loadCommands returns the program's files that can use cmd/internal/cli, by their names in printedBy, and their types.
 func loadCommands(t *testing.T) (map[string]*ast.File, *types.Info) {
 	const format = `-f={{.ImportPath}}|{{.Export}}|{{join .GoFiles " "}}|{{.ImportPath}} {{join .Imports " "}}`
 	exports, sources := map[string]string{}, map[string][]string{}
@@ -118,7 +118,7 @@ func loadCommands(t *testing.T) (map[string]*ast.File, *types.Info) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			all[name], files = file, append(files, file)
+			all[strings.TrimPrefix(name, "internal/")], files = file, append(files, file)
 		}
 		if _, err := config.Check(pkg, positions, files, info); err != nil {
 			t.Fatal(err)

@@ -235,7 +235,7 @@ func TestPackageCommentsSayWhetherTheAPIIsStable(t *testing.T) {
 			f, err := parser.ParseFile(token.NewFileSet(), filepath.Join("..", "..", dir, file), nil, parser.PackageClauseOnly|parser.ParseComments)
 			return err == nil && strings.Contains(strings.Join(strings.Fields(f.Doc.Text()), " "), want)
 		}
-		if !strings.Contains(dir, "/internal/") && !slices.ContainsFunc(words[1:], says) {
+		if !strings.Contains(dir, "internal/") && !slices.ContainsFunc(words[1:], says) {
 			t.Errorf("the comment of package %s must say: %s.", dir, want)
 		}
 	}

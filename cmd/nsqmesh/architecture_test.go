@@ -16,157 +16,51 @@ import (
 
 const module = "github.com/nsqmesh/nsqmesh/"
 
-// allowedImports says which of our packages a package may import (docs/contributors/design.md). A package that is not named may not exist.
-var allowedImports = map[string][]string{
-	"cmd/nsqmesh":     {"cmd/internal/trust", "cmd/internal/secretsdir", "node/handback", "cmd/internal/certs", "cmd/internal/daemons", "cmd/internal/service", "cmd/internal/logbuffer", "httpapi/nodehttp", "cmd/internal/queuearg", "cmd/internal/tomlfile", "cmd/internal/grammar", "cmd/internal/contexts", "node/replicas", "node/files", "cmd/server", "cmd/cli", "cmd/cluster", "cmd/tools", "cmd/bench", "cmd/keyring", "cmd/user", "cmd/metrics", "cmd/metrics/process", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/journal", "node/relay", "node/registry", "gossip", "raftstore"},
-	"cmd/server":      {"cmd/internal/trust", "cmd/internal/secretsdir", "node/handback", "node/seeded", "httpapi/nodehttp", "cmd/internal/certs", "cmd/internal/guards", "cmd/internal/headerlimit", "node/journal", "node/access", "internal/sockets", "node/files", "cmd/cli", "cmd/cluster", "cmd/keyring", "cmd/metrics", "admin", "admin/pages", "httpapi", "httpapi/api", "node", "node/message", "node/names", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/history", "node/queue", "node/replicas", "node/registry", "gossip", "raftstore"},
-	"cmd/nsqmesh/e2e": {"cmd/server", "cmd/cli", "httpapi", "httpapi/api", "httpapi/follow", "node/names", "gossip", "gossip/simnet", "node/registry", "admin", "cmd/bench"},
-	"cmd/torture":     {"cmd/internal/testing/model", "httpapi/api", "node/client", "node/seeded"},
-
-	"cmd/torture/testdata/client": {"node/client"}, // built in the source of earlier releases
-
-	"cmd/nsqmesh/e2e/testdata/recipes": {"node/client"}, // built with the Go blocks of the recipes
-
-	"cmd/tools":       {"admin/letters", "node/standing", "node/message", "cmd/internal/queuearg", "cmd/internal/tomlfile", "admin", "node/policy", "node/client", "node/files", "cmd/cli", "cmd/cluster", "httpapi/api", "httpapi/nodehttp", "node/names", "node/backup"},
-	"cmd/bench":       {"cmd/cli", "node/names"},
-	"cmd/bench/peers": {"httpapi/api", "node/client"}, // a module of its own
-	"cmd/cluster":     {"node/policy", "node/standing", "httpapi/nodehttp", "admin", "cmd/cli", "httpapi/api"},
-	"cmd/keyring":     {"cmd/cli", "node/files"},
-	"cmd/user":        {"cmd/internal/queuearg", "cmd/cli", "cmd/cluster", "httpapi/api", "node/access"},
-	"cmd/metrics":     {"node/standing", "node/policy", "node/access", "gossip", "httpapi/api", "node/names", "node/journal", "node/relay", "node/replicas", "raftstore"},
-	"cmd/cli":         {"httpapi/api", "node/files"},
-	"admin":           {"admin/internal/fresh", "node/standing", "httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node/names", "node/policy", "node/files"},
-	"admin/chart":     {},
-	"admin/letters":   {"admin", "httpapi/api", "node/access", "node/names"},
-	"admin/pages":     {"admin/internal/fresh", "node/policy", "admin/letters", "node/standing", "node/access", "admin", "admin/chart", "httpapi/api"},
-	"httpapi":         {"admin", "httpapi/openapi", "httpapi/nodehttp", "node/access", "httpapi/api", "node", "node/message", "node/policy", "node/nsqd", "node/lookupd", "node/statsd", "node/queue", "node/journal", "node/relay", "node/registry", "node/names", "node/backup", "node/files"},
-	"httpapi/api":     {"node/standing"},
-	"httpapi/follow":  {"node/client", "node/client/watch"},
-	"node":            {"gossip", "httpapi/api", "node/access", "node/backup", "node/diskuse", "node/files", "node/internal/admission", "node/internal/clocks", "node/internal/diskspace", "node/internal/diskspace/overflow", "node/internal/diskspeed", "node/internal/drain", "node/internal/durable", "node/internal/fence", "node/internal/homes", "node/internal/inspect", "node/internal/intents", "node/internal/lastbackup", "node/internal/limits", "node/internal/membudget", "node/internal/move", "node/internal/peers", "node/internal/policies", "node/internal/receiver", "node/internal/replace", "node/internal/schedule", "node/internal/search", "node/internal/transfer", "node/internal/twins", "node/internal/users", "node/internal/witnesses", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/relay", "node/replicas", "raftstore", "raftstore/wal", "node/standing"},
-	"node/relay":      {"node/internal/optional", "node/internal/stack", "node/message", "node/queue", "node/names", "node/seeded"},
-	"node/nsqd":       {"node/internal/traces", "node/internal/fence", "node/internal/groupcommit", "node/internal/membudget", "node/internal/stack", "node/policy", "node/access", "httpapi/api", "node/message", "node/queue", "node/names", "node/tcpserver"},
-	"node/lookupd":    {"httpapi/api", "httpapi/nodehttp", "node/registry", "node/names", "node/tcpserver"},
-	"node/tcpserver":  {},
-	"node/statsd":     {"httpapi/api", "node/names"},
-	"node/history":    {"httpapi/api", "node/queue", "node/names", "node/files"},
-	"node/queue":      {"node/internal/traces", "node/internal/optional", "node/queue/internal/dispatch", "node/queue/internal/keyed", "node/queue/internal/delivery", "node/queue/internal/deadletter", "node/queue/internal/memqueue", "node/queue/internal/latency", "node/queue/internal/absence", "httpapi/api", "node/internal/attempts", "node/internal/diskspace/overflow", "node/internal/limits", "node/internal/membudget", "node/internal/search", "node/internal/stack", "node/message", "node/spool", "node/policy", "node/names", "node/seeded", "node/files", "node/standing"},
-	"node/spool":      {"node/message", "node/seeded", "node/files"},
-	"node/journal":    {"node/internal/groupcommit", "node/internal/stack", "node/files", "node/message", "node/seeded", "raftstore/wal"},
-	"node/replicas":   {"node/seeded", "httpapi/api", "node/internal/diskspeed", "node/internal/peers", "node/journal", "node/files", "raftstore", "raftstore/wal"},
-	"node/handback":   {"node/files", "node/internal/durable", "node/journal", "node/message", "node/names", "node/queue", "node/replicas", "node/spool"},
-	"node/diskuse":    {"node/files", "httpapi/api", "node/journal", "node/queue", "node/spool"},
-	"node/message":    {},
-	"node/registry":   {"httpapi/api", "node/names", "node/seeded", "node/files"},
-	"node/access":     {"httpapi/api", "node/policy", "node/files"},
-	"node/policy":     {"node/internal/timetable", "node/names"},
-	"node/backup":     {"node/standing", "httpapi/api", "node/message", "node/names", "node/policy"},
-	"node/names":      {},
-	"node/files":      {"node/internal/timing"},
-	"node/loglimit":   {},
-	"node/sleep":      {},
-	"node/standing":   {},
-	"node/syserr":     {},
-	"node/typed":      {},
-	"node/plaintext":  {},
-	"node/field":      {},
-	"node/invariants": {},
-	"node/seeded":     {},
-	"node/wiretest":   {},
-	"node/testkit":    {},
-	"gossip":          {"gossip/simnet", "node/files"},
-	"gossip/simnet":   {},
-	"raftstore":       {"raftstore/wal", "node/files", "node/seeded"},
-	"raftstore/wal":   {"node/files"},
-	"node/client":     {"node/internal/abridge", "node/client/watch", "node/names"},
-
-	"node/internal/peers":         {"node/standing", "gossip", "node/policy", "node/registry"},
-	"node/internal/move":          {"httpapi/api", "node/internal/durable", "node/internal/peers", "node/internal/transfer", "node/journal", "node/message", "node/names", "node/policy", "node/queue"},
-	"node/internal/homes":         {"node/internal/move", "httpapi/api", "node/backup", "node/internal/durable", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/seeded"},
-	"node/internal/transfer":      {"node/internal/diskspace", "node/internal/fence", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/seeded"},
-	"node/internal/inspect":       {"httpapi/api", "node/backup", "node/internal/attempts", "node/internal/durable", "node/internal/peers", "node/internal/search", "node/internal/transfer", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/standing"},
-	"node/internal/admission":     {"httpapi/api", "node/files", "node/internal/durable", "node/internal/homes", "node/internal/timing", "node/internal/transfer", "node/journal", "node/names", "node/policy", "node/queue", "node/registry"},
-	"node/internal/membudget":     {},
-	"node/internal/testdisk":      {"node/files"},
-	"node/internal/testmesh":      {"gossip", "node/internal/durable", "node/internal/peers", "node/internal/testdisk", "node/message", "node/policy", "node/queue", "node/registry"},
-	"node/internal/limits":        {},
-	"node/internal/timing":        {},
-	"node/internal/groupcommit":   {},
-	"node/internal/parallel":      {},
-	"node/internal/optional":      {"node/message"},
-	"node/internal/dirty":         {},
-	"node/internal/stack":         {},
-	"node/internal/clocks":        {"node/files", "node/internal/peers", "node/message"},
-	"node/internal/diskspace":     {"node/files", "node/internal/diskspace/overflow", "node/journal", "node/policy", "node/queue"},
-	"node/internal/diskspeed":     {"httpapi/api", "node/files"},
-	"node/internal/users":         {"httpapi/api", "node/access", "node/files", "node/internal/peers", "node/registry"},
-	"node/internal/search":        {"httpapi/api", "node/message"},
-	"node/internal/attempts":      {"httpapi/api", "node/message"},
-	"node/internal/fieldcheck":    {"node/internal/dedupe", "node/message", "node/policy"},
-	"node/internal/dedupe":        {"node/message", "node/seeded"},
-	"node/internal/replace":       {"node/internal/optional", "node/journal", "node/message"},
-	"node/internal/durable":       {"node/internal/optional", "node/internal/dedupe", "node/internal/replace", "node/files", "httpapi/api", "node/internal/search", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/seeded", "node/backup"},
-	"admin/pages/browser":         {},
-	"admin/internal/fresh":        {},
-	"deploy/examples/worker":      {"node/client"},
-	"deploy/examples/ordered":     {},
-	"deploy/licenses":             {},
-	"cmd/drills":                  {},
-	"cmd/conformance":             {},
-	"cmd/metrics/process":         {},
-	"cmd/server/servertest":       {"admin", "httpapi/api", "httpapi/nodehttp", "node/files", "cmd/internal/tomlfile", "internal/sockets", "cmd/server", "cmd/internal/testing/locked", "cmd/internal/testing/ports"},
-	"cmd/internal/grammar":        {"cmd/cli", "cmd/internal/contexts", "cmd/internal/queuearg", "node/policy"},
-	"cmd/internal/trust":          {"gossip", "gossip/simnet", "node/access"},
-	"cmd/internal/headerlimit":    {},
-	"cmd/internal/queuearg":       {"cmd/cli", "node/names"},
-	"cmd/internal/contexts":       {"cmd/cli", "cmd/cluster", "node/files"},
-	"httpapi/nodehttp":            {},
-	"cmd/internal/tomlfile":       {"httpapi/api", "node/policy"},
-	"httpapi/openapi":             {},
-	"cmd/internal/testing/ports":  {},
-	"cmd/internal/testing/locked": {},
-	"node/backup/integration":     {},
-	"node/client/integration":     {},
-	"node/client/watch":           {},
-	"raftstore/wal/simdisk":       {"node/files"},
-	"internal/sockets":            {"node/files", "gossip", "node/message"},
-	"cmd/internal/testing/model":  {},
-	"cmd/internal/testing/sim":    {"admin", "cmd/cluster", "httpapi/nodehttp", "node/access", "node/seeded", "cmd/internal/testing/model", "internal/sockets", "cmd/server", "gossip/simnet", "httpapi/api", "node/client", "node/files", "node/policy", "node/backup", "node/message"},
-
-	"node/internal/timetable":  {},
-	"node/internal/schedule":   {"node/internal/clocks", "node/internal/durable", "node/internal/homes", "node/internal/peers", "node/internal/policies", "node/internal/timetable", "node/policy", "node/queue", "node/registry"},
-	"node/internal/policies":   {"node/internal/timetable", "httpapi/api", "node/internal/durable", "node/internal/fieldcheck", "node/internal/homes", "node/internal/peers", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/replicas", "node/seeded"},
-	"node/internal/intents":    {"node/standing", "httpapi/api", "node/internal/durable", "node/internal/homes", "node/internal/peers", "node/internal/policies", "node/internal/transfer", "node/internal/twins", "node/journal", "node/message", "node/names", "node/policy", "node/queue", "node/registry", "node/seeded"},
-	"node/internal/drain":      {"httpapi/api", "node/internal/durable", "node/internal/homes", "node/internal/move", "node/internal/policies", "node/internal/transfer", "node/message", "node/names", "node/queue", "node/registry"},
-	"node/internal/receiver":   {"node/internal/abridge", "node/internal/traces", "httpapi/api", "node/internal/peers", "node/message", "node/names", "node/queue", "node/registry"},
-	"node/internal/witnesses":  {"node/internal/peers"},
-	"node/internal/fence":      {"node/message", "node/policy", "node/queue"},
-	"node/internal/twins":      {"node/files", "node/names", "node/policy", "node/queue", "node/registry"},
-	"node/internal/abridge":    {},
-	"node/internal/traces":     {"httpapi/api", "node/files", "node/internal/abridge", "node/names"},
-	"node/internal/lastbackup": {"node/files"},
-
-	"node/queue/internal/keyed":      {"httpapi/api", "node/message", "node/policy", "node/queue/internal/delivery"},
-	"node/queue/internal/delivery":   {"node/message"},
-	"node/queue/internal/dispatch":   {"node/seeded"},
-	"node/queue/internal/memqueue":   {"node/message"},
-	"node/queue/internal/latency":    {"httpapi/api"},
-	"node/queue/internal/absence":    {"node/message", "node/policy"},
-	"node/queue/internal/deadletter": {"node/files", "node/message", "node/names", "node/queue/internal/delivery"},
-
-	"cmd/internal/daemons":          {"cmd/internal/trust", "admin", "admin/pages", "cmd/cli", "cmd/cluster", "cmd/server", "httpapi", "node/access", "node/lookupd", "node/queue", "node/registry"},
-	"cmd/internal/guards":           {"gossip", "httpapi/api"},
-	"cmd/internal/service":          {"cmd/cli"},
-	"cmd/internal/logbuffer":        {},
-	"node/proxyheader":              {},
-	"cmd/internal/certs":            {},
-	"cmd/internal/secretsdir":       {"cmd/internal/certs", "cmd/keyring", "node/access", "node/files"},
-	"cmd/internal/testing/certtest": {},
-
-	"node/internal/diskspace/overflow": {},
+// floors lists the folders from the top down (docs/contributors/design.md). A package may import those of its own folder and
+// of lower floors. It belongs to the longest folder that holds it, and a folder that is not named may have no Go code.
+var floors = [][]string{
+	{"internal/testing", "cmd/server/servertest", "deploy"},
+	{"cmd"},
+	{"httpapi"},
+	{"admin"},
+	{"node"},
+	{"gossip", "raftstore"},
+	{"internal", "httpapi/api"},
 }
 
-// anywhere are the packages that all others may import.
-var anywhere = []string{"node/internal/dirty", "node/internal/parallel", "node/invariants", "node/loglimit", "node/sleep", "node/syserr", "node/typed", "node/field", "node/plaintext", "node/proxyheader"}
+// floorOf returns the floor of a package, counted from the top, and its folder there.
+func floorOf(dir string) (floor int, folder string) {
+	for i, folders := range floors {
+		for _, f := range folders {
+			if strings.HasPrefix(dir+"/", f+"/") && len(f) > len(folder) {
+				floor, folder = i, f
+			}
+		}
+	}
+	return floor, folder
+}
+
+// mayImport applies floors. Gossip and raftstore are the only neighbours that know nothing of each other.
+func mayImport(dir, imported string) bool {
+	from, own := floorOf(dir)
+	to, other := floorOf(imported)
+	return from < to || from == to && (own == other || !slices.Contains(floors[from], "gossip"))
+}
+
+func TestImportsPointDown(t *testing.T) {
+	for _, c := range []struct {
+		dir, imported string
+		want          bool
+	}{
+		{"cmd/server", "node/queue", true}, {"node/queue", "httpapi/api", true}, {"internal/testing/sim", "cmd/server", true},
+		{"gossip", "node/message", false}, {"gossip", "raftstore", false}, {"admin", "httpapi", false},
+		{"internal/files", "node", false}, {"httpapi/api", "node/policy", false}, {"cmd/server", "internal/testing/ports", false},
+	} {
+		if got := mayImport(c.dir, c.imported); got != c.want {
+			t.Errorf("%s may import %s: %v", c.dir, c.imported, got)
+		}
+	}
+}
 
 // libraryOwners says which package alone may import a third-party library.
 var libraryOwners = map[string]string{
@@ -174,12 +68,12 @@ var libraryOwners = map[string]string{
 	"github.com/hashicorp/raft":             "raftstore",
 	"github.com/hashicorp/raft-boltdb":      "raftstore",
 	"go.etcd.io/bbolt":                      "raftstore",
-	"github.com/nsqio/go-diskqueue":         "node/spool",
+	"github.com/nsqio/go-diskqueue":         "node/internal/spool",
 	"github.com/benbjohnson/immutable":      "node/registry",
-	"github.com/hanwen/go-fuse":             "cmd/torture",
-	"github.com/prometheus":                 "cmd/metrics",
+	"github.com/hanwen/go-fuse":             "internal/testing/torture",
+	"github.com/prometheus":                 "cmd/internal/metrics",
 	"github.com/julienschmidt/httprouter":   "httpapi",
-	"github.com/gofrs/flock":                "node/files",
+	"github.com/gofrs/flock":                "internal/files",
 	"github.com/BurntSushi/toml":            "cmd/internal/tomlfile",
 	"github.com/KimMachineGun/automemlimit": "cmd/nsqmesh",
 	"github.com/golang/snappy":              "node/client",
@@ -188,7 +82,8 @@ var libraryOwners = map[string]string{
 	"github.com/klauspost/compress/flate":   "node/nsqd",
 	"github.com/netresearch/go-cron":        "node/internal/timetable",
 	"html/template":                         "admin",
-	"golang.org/x/text":                     "node/plaintext",
+	"golang.org/x/text":                     "internal/textfile",
+	"github.com/mattn/go-runewidth":         "cmd/internal/cli",
 	"golang.org/x/crypto":                   "node/access",
 }
 
@@ -248,18 +143,20 @@ var (
 	cacheDisabled = regexp.MustCompile(`\t(testkit\.)?DisableResultCache\(\)`)
 )
 
+// isRigOfNode names the one rig that imports both packages of node/internal and those of other rigs.
+func isRigOfNode(dir string) bool { return dir == "node/internal/testmesh" }
+
 func checkImports(t *testing.T, rel string, f *ast.File) {
 	dir := path.Dir(rel)
-	allowed, known := allowedImports[dir]
-	if !known {
-		t.Errorf("%s: package %q is missing in allowedImports", rel, dir)
+	if _, folder := floorOf(dir); folder == "" {
+		t.Errorf("%s is on none of the floors", rel)
 	}
-	test := strings.HasSuffix(rel, "_test.go") || dir == "cmd/conformance"
+	test := strings.HasSuffix(rel, "_test.go") || dir == "internal/testing/conformance"
 	for _, spec := range f.Imports {
 		imported := strings.Trim(spec.Path.Value, `"`)
 		if own, ok := strings.CutPrefix(imported, module); ok {
-			if own != dir && !slices.Contains(anywhere, own) && !test && !slices.Contains(allowed, own) {
-				t.Errorf("%s imports %s, which allowedImports does not list", rel, own)
+			if !test && !isRigOfNode(dir) && !mayImport(dir, own) {
+				t.Errorf("%s imports %s, which is not below it; see floors", rel, own)
 			}
 			continue
 		}

@@ -51,7 +51,7 @@ func TestLinksInDocs(t *testing.T) {
 func TestLinksOfTheLastReleaseWork(t *testing.T) {
 	_, commit := lastRelease(t)
 	grep := []string{"-C", "../..", "grep", "-IhF", ".md", commit}
-	grep = append(grep, "--", "admin", "cmd", "deploy", "gossip", "httpapi", "node", "raftstore", ":!*.md", ":!*_test.go", ":!internal/testing/torture", ":!cmd/internal/bench")
+	grep = append(grep, "--", "admin", "cmd", "deploy", "gossip", "httpapi", "internal", "node", "raftstore", ":!*.md", ":!*_test.go", ":!internal/testing", ":!cmd/internal/bench")
 	lines, err := exec.Command("git", grep...).Output()
 	if err != nil {
 		t.Fatal(err)

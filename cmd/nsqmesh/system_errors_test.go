@@ -16,9 +16,7 @@ var (
 )
 
 // knowErrorNumbers are the paths of package syserr, and of the rigs that produce such errors or run only on Linux.
-var knowErrorNumbers = []string{
-	"internal/syserr/", "internal/testing/simnet/", "internal/testing/simdisk/", "internal/testing/", "internal/testing/torture/", "internal/testing/conformance/", "internal/testing/peers/",
-}
+var knowErrorNumbers = []string{"internal/syserr/", "internal/testing/"}
 
 // checkSystemErrors keeps Unix's numbers and words for errors out of the files that are compiled for Windows.
 func checkSystemErrors(t *testing.T, file, rel string, source []byte) {

@@ -1,7 +1,5 @@
 // Package files is the one way from a node to its disk: a System, and a Volume on it for whole files. After a crash or a power cut, a
 // replaced file has the old content or the new one. A StateFile adds a checksum, a format and a response to damage.
-//
-// This package is a part of the program and may change.
 package files
 
 import (

@@ -1,7 +1,5 @@
 // Package invariants has checks that are too costly for a product. They run in programs that are built with the tag "invariants";
 // otherwise On is constantly false and the compiler removes them. It also has the hooks by which the simulation watches nodes.
-//
-// This package is a part of the program and may change.
 package invariants
 
 import (

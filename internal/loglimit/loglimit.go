@@ -1,6 +1,4 @@
 // Package loglimit keeps a failure that repeats, or bad traffic on a port, from flooding the log.
-//
-// This package is a part of the program and may change.
 package loglimit
 
 import (

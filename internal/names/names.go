@@ -1,6 +1,4 @@
 // Package names defines which topic and channel names are valid.
-//
-// This package is a part of the program and may change.
 package names
 
 import "strings"

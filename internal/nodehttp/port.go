@@ -3,8 +3,6 @@
 // A Port knows how to reach an API: at a second host if the first fails (dial.go), over HTTPS if it requires that, and with which token
 // (token.go).
 // Call sends a request and decodes the answer (call.go). entry.go has what a command and its node agree on.
-//
-// This package is a part of the program and may change.
 package nodehttp
 
 import (

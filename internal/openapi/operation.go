@@ -1,7 +1,5 @@
 // Package openapi describes HTTP routes. The routers of all ports take method and path from an Operation, so no route can lack its
 // description. Document makes one OpenAPI document of them, which a test of package admin keeps in admin/openapi.json.
-//
-// This package is a part of the program and may change.
 package openapi
 
 import (

@@ -1,8 +1,6 @@
 // Package proxyheader recognizes the header of the PROXY protocol, which a load balancer can send before its client's
 // bytes. No port accepts it, so every connection fails, and the log must say why. It does the same for clients that were
 // given the wrong port (ports.go).
-//
-// This package is a part of the program and may change.
 package proxyheader
 
 import (

@@ -1,8 +1,6 @@
 // Package seeded makes a node break its guarantees on purpose, so that the torture suite can show that it would notice. Without the
 // build tag "seeded", Sometimes is constantly false and the compiler removes the faults. Never ship a binary that is built with the
 // tag.
-//
-// This package is a part of the program and may change.
 package seeded
 
 import "slices"

@@ -1,7 +1,5 @@
 // Package sleep has two ways to wait: for a while, unless a context ends first, and for a lock whose holder may wait itself.
 // Signal wakes a loop that waits for work in Until.
-//
-// This package is a part of the program and may change.
 package sleep
 
 import (

@@ -1,7 +1,5 @@
 // Package standing says what an absent member of the mesh means, and when an answer covers a replicated journal. Nodes
 // and commands both decide by it, so that they agree.
-//
-// This package is a part of the program and may change.
 package standing
 
 // Standing says whether a member is there and, if it is not, how it went. Unlike the status, it does not depend on

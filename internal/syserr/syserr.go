@@ -1,8 +1,6 @@
 // Package syserr says what an error of the operating system means. Other code must not compare
 // numbers such as syscall.ECONNREFUSED: that compiles for Windows, where no call returns them. Nor
 // may it read an error's text, which differs between systems and languages.
-//
-// This package is a part of the program and may change.
 package syserr
 
 import (

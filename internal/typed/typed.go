@@ -3,8 +3,6 @@
 //
 // Letter case and surrounding spaces do not matter. A text with two possible meanings is refused, and so is one that overflows. An error
 // continues a sentence that the caller begins with the name and the text: `retain: "1M"` + ` is ambiguous: ...`.
-//
-// This package is a part of the program and may change.
 package typed
 
 import (

@@ -3,6 +3,4 @@
 //
 // It implements protocol V2 itself, in batches and without an allocation per message, so that the client costs less than the server
 // it measures. Each scenario has a file here and an entry in bench.go.
-//
-// This package is a part of the program and may change.
 package bench

@@ -3,8 +3,6 @@
 //
 // It keeps no state between commands and contacts no node. Console owns the progress line at the bottom of the terminal and guards
 // it with its lock.
-//
-// This package is a part of the program and may change.
 package cli
 
 import (

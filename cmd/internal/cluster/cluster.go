@@ -3,8 +3,6 @@
 // View and Do let that node answer and act for the whole mesh (view.go). Requests for single members go through it (entry.go), and so
 // does the TCP protocol if there is no other way (tunnel.go). Stock daemons cannot do that, so for them the node's
 // code runs inside the command (admin.go). Only the ways to nodes are cached, never their answers.
-//
-// This package is a part of the program and may change.
 package cluster
 
 import (

@@ -2,7 +2,5 @@
 // here and list it in cmd/nsqmesh/commands.go.
 //
 // A tool finishes a message only when it is safe at its destination, and on Ctrl-C it first completes the messages that it holds.
-// Tools use node/client for V2 and package cluster for HTTP; they do not depend on the internals of a node.
-//
-// This package is a part of the program and may change.
+// Commands use node/client for V2 and package cluster for HTTP; they do not depend on the internals of a node.
 package commands

@@ -1,8 +1,6 @@
 // Package keyring reads the gossip key file for a node, and implements "nsqmesh keyring", which edits it.
 //
 // A file is replaced as a whole and keeps its owner and mode. A key never appears in an error or in a log, only its fingerprint.
-//
-// This package is a part of the program and may change.
 package keyring
 
 import (

@@ -3,8 +3,6 @@
 // It defines the metrics, their names and their help texts (a test generates the tables of docs/reference/metrics.md from them). All values
 // are read at scrape time; nothing is counted here, so it needs no locks and adds no cost per message. At most MaxQueues topics and
 // channels get their own series, because high label cardinality hurts Prometheus.
-//
-// This package is a part of the program and may change.
 package metrics
 
 import (

@@ -1,7 +1,5 @@
 // Package user implements "nsqmesh user", which changes the users of a mesh (mesh.go) or of a users file (file.go). A password is never
 // taken from the command line, where all users of the host could see it.
-//
-// This package is a part of the program and may change.
 package user
 
 import (

@@ -45,7 +45,7 @@ func literals(t *testing.T, pattern string, dirs ...string) (all []string) {
 
 // expectedEvents returns what a search has to bring about: each call of invariants.Sometimes, and the listed error paths.
 func expectedEvents(t *testing.T) []string {
-	all := literals(t, `invariants\.Sometimes\("([^"]+)"\)`, "cmd", "gossip", "httpapi", "node", "raftstore")
+	all := literals(t, `invariants\.Sometimes\("([^"]+)"\)`, "cmd", "gossip", "httpapi", "internal/files", "node", "raftstore")
 	required, _ := errorPaths(t)
 	for _, path := range required {
 		all = append(all, errorPath+path)
@@ -73,7 +73,7 @@ func errorPaths(t *testing.T) (required, all []string) {
 // checkErrorPaths compares that list with the source, and returns the paths of the source.
 func checkErrorPaths(t *testing.T) []string {
 	paths := literals(t, `(?:(?:[lL]og|log\(\))\.(?:Warn|Error)|warnOnce|logFailure|reportDamage)\("([^"]*[^" ])`,
-		"cmd/server/node.go", "gossip", "node", "raftstore")
+		"cmd/server/node.go", "gossip", "internal/datalock", "internal/files", "internal/proxyheader", "node", "raftstore")
 	_, listed := errorPaths(t)
 	for _, path := range paths {
 		if !slices.Contains(listed, path) {

@@ -1,6 +1,4 @@
 // Package simdisk is an in-memory file system for tests. It can lose power, run out of space, or only pretend to sync.
-//
-// This package is a part of the program and may change.
 package simdisk
 
 import (

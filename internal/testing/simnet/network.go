@@ -3,8 +3,6 @@
 // milliseconds: everything that waits, waits for channels, conditions and timers of the bubble it was made in.
 //
 // One lock guards everything. A Network never reorders the bytes of a stream and never invents any.
-//
-// This package is a part of the program and may change.
 package simnet
 
 import (

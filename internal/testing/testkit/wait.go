@@ -2,8 +2,6 @@
 //
 // It imports nothing of the product, so the tests of the lowest packages can use it too. The waits and the client also work on
 // the virtual time of testing/synctest.
-//
-// This package is a part of the program and may change.
 package testkit
 
 import (

@@ -1,8 +1,6 @@
 // Package wiretest compares what nodes send each other with stored examples. Only tests import it.
 //
 // Released nodes read and write those examples. If a comparison fails, change the code and keep the example.
-//
-// This package is a part of the program and may change.
 package wiretest
 
 import (

@@ -2,8 +2,6 @@
 // for each topic. Journals share theirs, so each is asked for the size of its topics, and what remains is shown as the journals' own.
 //
 // It only reads, and has no state.
-//
-// This package is a part of the program and may change.
 package diskuse
 
 import (

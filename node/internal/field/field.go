@@ -1,7 +1,5 @@
 // Package field finds the part of a message's body that a policy names: a key, an id, or the value that a filter compares. NSQ's messages
 // have no headers, so this is how unchanged clients pass such values.
-//
-// This package is a part of the program and may change, except for the types that the API of cmd/server reaches.
 package field
 
 import (

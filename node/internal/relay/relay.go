@@ -53,8 +53,6 @@
 // planner.go, upstream.go, source.go and sourcenodes.go are the consumer's side, downstream.go and
 // outlet.go are the source node's. On a topic with many nodes only a few subscribe at each source
 // node: see choice.go and ring.go.
-//
-// This package is a part of the program and may change.
 package relay
 
 import (

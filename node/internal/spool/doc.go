@@ -22,6 +22,4 @@
 //	selection       reading and removing chosen deferred messages
 //	join            making delay files a part of the queue at a stop, for a stock nsqd, and back
 //	replace         repairing, reading and replacing the queues of a stopped node
-//
-// This package is a part of the program and may change.
 package spool

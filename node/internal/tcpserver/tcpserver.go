@@ -1,7 +1,5 @@
 // Package tcpserver runs the connections of a TCP protocol: it accepts them, keeps track of them and ends them all at a stop.
 // It knows nothing of the protocol itself.
-//
-// This package is a part of the program and may change.
 package tcpserver
 
 import (

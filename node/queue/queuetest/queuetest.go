@@ -1,4 +1,6 @@
 // Package queuetest lets the tests of whole nodes prepare files that only packages below node can write.
+//
+// This package is a part of the program and may change.
 package queuetest
 
 import (

@@ -1,7 +1,5 @@
 // Package process has the usual go_... and process_... metrics. Only the program imports it, not cmd/server: they describe the whole
 // process, and Prometheus's client library puts /debug/vars on http.DefaultServeMux when it is imported.
-//
-// This package is a part of the program and may change.
 package process
 
 import (
