@@ -238,7 +238,10 @@ class Processes:
 
     def _is_spent(self, child: Process) -> bool:
         return (
-            child.is_spent or child.jobs == self._recycle_jobs or self._has_grown(child) or child.has_exited()
+            child.state != "idle"
+            or child.jobs == self._recycle_jobs
+            or self._has_grown(child)
+            or child.has_exited()
         )
 
     def _has_grown(self, child: Process) -> bool:
