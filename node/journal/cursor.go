@@ -137,7 +137,15 @@ type Cursor struct {
 	parking
 
 	// running has the revoked messages that a consumer may be running, and that the channel has yet to
-	// get from Lend. They are finished, so nothing else reads them.
+	// get from Lend. They are finished, so nothing else reads them. With returned for the five sets
+	// above, and each loan l, checkRunning holds the cursor to this:
+	//
+	//	running ∩ lent = ∅                  such a message waits here or is lent, never both
+	//	running ∩ returned = ∅              it is never delivered again,
+	//	l.revoked ⇒ l ∉ returned            nor is one that the channel holds
+	//	m ∈ running ⇒ m < next              a replay makes it an ordinary unread message
+	//	l.running ⇒ l.revoked
+	//	l.revoked ⇔ l.id ∈ lent.revoked
 	running pendingSet
 
 	// justReturned counts the messages that Return has put at the start of front since the last read.
@@ -521,6 +529,7 @@ func (c *Cursor) Move(to uint64) map[message.ID]bool {
 
 // takeChanges removes and returns the changes that are not proposed yet, sorted. The next recordChange reuses the slice.
 func (c *Cursor) takeChanges() []change {
+	c.checkRunning()
 	changes := c.changes
 	c.changes, c.changesProposed = changes[:0], c.changesProposed+uint64(len(changes))
 	if cap(changes) > maxChanges || c.lent.count == 0 { // the buffer is not worth keeping

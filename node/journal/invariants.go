@@ -27,6 +27,43 @@ func (r *Replica) checkState() {
 	}
 }
 
+// checkRunning checks the invariant that stands at Cursor.running, before each write of the cursor. Topic.mu is held.
+func (c *Cursor) checkRunning() {
+	if invariants.On && (c.running.count > 0 || c.HasRevoked()) {
+		if fault := c.faultOfRunning(); fault != "" {
+			invariants.Broken("channel %s: %s", c.channel, fault)
+		}
+	}
+}
+
+// faultOfRunning returns how that invariant is broken, or "".
+func (c *Cursor) faultOfRunning() string {
+	returned, revoked := c.returned(), 0
+	for p := range c.running.all() {
+		if _, isReturned := returned.get(p.number); isReturned || p.number >= c.next {
+			return fmt.Sprintf("message %d is revoked and running, but will be delivered again", p.number)
+		}
+	}
+	for l := range c.lent.all() {
+		_, isRunning := c.running.get(l.number)
+		_, isReturned := returned.get(l.number)
+		switch {
+		case isRunning:
+			return fmt.Sprintf("message %d is lent, and also waits to be lent as a running one", l.number)
+		case l.revoked && isReturned:
+			return fmt.Sprintf("message %d is revoked and lent, but will be delivered again", l.number)
+		case l.running && !l.revoked, l.revoked && c.lent.revoked[l.id] == nil:
+			return fmt.Sprintf("the marks of lent message %d do not agree", l.number)
+		case l.revoked:
+			revoked++
+		}
+	}
+	if revoked != len(c.lent.revoked) {
+		return "a revocation has outlived its loan"
+	}
+	return ""
+}
+
 // String describes all that replicas must agree on.
 func (s *state) String() string {
 	var text strings.Builder
