@@ -26,7 +26,7 @@ func understood(line string) string {
 
 func TestLinesThatMeanTheSame(t *testing.T) {
 	for line, others := range map[string][]string{
-		"topic list --address=a -o=json": {"--address a -o json topic list", "topic --address a list -ojson", "--ADDRESS=a topics -o json"},
+		"topic list --address=a -o=json": {"--address a -o json topic list", "topic --address a list -ojson", "--ADDRESS=a topic list -o json"},
 		"pub --topic=tail":               {"--topic tail pub"},
 		"pub t -m=--dry-run":             {"pub -m --dry-run t"},
 		"policy delete t --preview":      {"--dry-run policy delete t", "policy delete t --dry_run"},

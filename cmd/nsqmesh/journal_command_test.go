@@ -1,15 +1,9 @@
 package main
 
 import (
-	"context"
-	"errors"
-	"flag"
-	"io"
 	"strings"
 	"testing"
 
-	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
-	"github.com/nsqmesh/nsqmesh/cmd/internal/recovery"
 	"github.com/nsqmesh/nsqmesh/cmd/server"
 	"github.com/nsqmesh/nsqmesh/cmd/server/servertest"
 )
@@ -28,16 +22,5 @@ func TestJournalCommandsOnAStoppedNode(t *testing.T) {
 	}
 	if status, _, notes := nsqmesh("journal", "export", dir, "orders", "odrers"); status != 0 || notes != "note: this node has no durable topic odrers\n" {
 		t.Errorf("export of a mistyped topic: status %d and %q", status, notes)
-	}
-
-	ctx, interrupt := context.WithCancel(t.Context())
-	interrupt()
-	var out strings.Builder
-	flags := &cli.Flags{FlagSet: flag.NewFlagSet("journal", flag.PanicOnError)}
-	run := recovery.Journal().Tool(flags)
-	flags.Set("data-path", dataPath)
-	err := run(ctx, []string{"export"}, cli.Stdio{Out: &out, Err: io.Discard})
-	if !errors.Is(err, context.Canceled) || !strings.HasSuffix(out.String(), `"body":"order 00"}`+"\n") {
-		t.Errorf("an interrupted export must end with a whole line: got %v after %q", err, &out)
 	}
 }

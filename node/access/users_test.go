@@ -65,7 +65,7 @@ func TestUsersFile(t *testing.T) {
 		"as UTF-16":               {"\xff\xfe" + strings.Join(strings.Split(secret, ""), "\x00") + "\x00", ""},
 		"this format":             {"# nsqmesh users, format 1\n" + secret, ""},
 		"a newer format":          {"# nsqmesh users, format 4\n" + secret, "format 4, this release reads up to 3"},
-		"with CR line ends":       {"# nsqmesh users, format 1\r" + strings.ReplaceAll(secret, "\n", "\r"), ""},
+		"with CR line ends":       {"# nsqmesh users, format 1\r" + strings.ReplaceAll(secret, "\n", "\r"), "carriage return"},
 		"without line ends":       {"# nsqmesh users, format 1 " + secret, "must be a number"},
 		"with grants":             {secret + "token a nobody x publish=in* consume=out*:a\n", ""},
 		"without any right":       {secret + "token a nobody x\n", "a role must be"},

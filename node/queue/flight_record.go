@@ -67,8 +67,8 @@ func (s *Subscription) ending(outcome string) attempts.Ending {
 	e.Role, e.IsStandIn = attempts.Source, true
 	if s.isProxy() {
 		e.Role = attempts.Adopted
-	} else if s.node != nil {
-		e.NodeID = s.node.NodeID()
+	} else if node, isNode := s.consumer.(nodeConsumer); isNode {
+		e.NodeID = node.NodeID()
 	}
 	return e
 }

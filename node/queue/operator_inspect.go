@@ -170,8 +170,8 @@ func (c *Channel) announceReclaimed(ended []Delivery) {
 	}
 	c.forgetRelayed(ended)
 	for _, s := range c.consumers {
-		if s.node != nil {
-			s.node.Reclaimed(ended)
+		if node, isNode := s.consumer.(nodeConsumer); isNode {
+			node.Reclaimed(ended)
 		}
 	}
 }

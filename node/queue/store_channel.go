@@ -14,10 +14,11 @@ import (
 // store is a Store of a queue, with the origin that marks its messages in memory.
 type store struct {
 	Store
-	origin message.Origin
 
 	// journal is the same store if it is in a journal, and otherwise nil.
 	journal JournalStore
+
+	origin message.Origin
 
 	// replicated is set if the journal had replicas when it was added, and so can get another
 	// leader.

@@ -66,8 +66,8 @@ func TestLagWaitsForAnElectionButNotForAQuorum(t *testing.T) {
 				}
 				return l, nil
 			})
-			if took := time.Since(began); took != test.want || (len(list.Uncounted.Except(api.StoreInElection)) > 0) != (test.lasts > test.want) {
-				t.Errorf("%+v: it took %v, and has the gaps %v", test, took, list.Uncounted.Except(api.StoreInElection))
+			if took := time.Since(began); took != test.want || (len(list.Gaps()) > 0) != (test.lasts > test.want) {
+				t.Errorf("%+v: it took %v, and has the gaps %v", test, took, list.Gaps())
 			}
 		})
 	}

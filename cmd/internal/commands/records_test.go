@@ -89,7 +89,7 @@ func TestCRLFAndByteOrderMarkAreStripped(t *testing.T) {
 func TestBinaryInputIsNotPublished(t *testing.T) {
 	const compressed = "\x1f\x8b\x08\x00\x00\n\x00\n"
 	r := &recordReader{delimiter: '\n', text: true, maxRecords: batchRecords}
-	if got, _, _ := readAll(t.Context(), r, nil, strings.NewReader(compressed)); len(got) > 0 || r.err == nil || !strings.Contains(r.err.Error(), "gzip") {
+	if got, _, _ := readAll(t.Context(), r, nil, strings.NewReader(compressed)); len(got) > 0 || r.err == nil || !strings.Contains(r.err.Error(), "compressed") {
 		t.Errorf("from standard input: got %q, %v", got, r.err)
 	}
 	dir := t.TempDir()
