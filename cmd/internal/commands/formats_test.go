@@ -93,9 +93,9 @@ func TestCSVIsPublishedRowByRow(t *testing.T) {
 	})
 }
 
-func TestRowsMayEndInACarriageReturn(t *testing.T) {
+func TestRowsThatEndInACarriageReturnAreRefusedWithThatCause(t *testing.T) {
 	r := &recordReader{format: inputFormat{name: formatCSV}, maxRecords: batchRecords}
-	if got, _, _ := readAll(t.Context(), r, nil, strings.NewReader("a\r1\r2\r")); strings.Join(got, " ") != `{"a":"1"} {"a":"2"}` || r.err != nil {
+	if got, _, _ := readAll(t.Context(), r, nil, strings.NewReader("a\r1\r2\r")); len(got) > 0 || !strings.Contains(fmt.Sprint(r.err), "carriage return") {
 		t.Errorf("got %q, %v", got, r.err)
 	}
 }
