@@ -13,6 +13,10 @@ var errInvalidJobID = &apiError{http.StatusBadRequest, fmt.Sprintf("INVALID_ID: 
 // cancelJob removes the job with an id. Programs do that as often as they publish, so it is neither logged nor audited.
 func (a *Nsqd) cancelJob(req *http.Request, q *params) (any, error) {
 	topic, id, epoch := q.required("topic"), q.required("id"), q.epoch()
+	cancel := a.Node.CancelInEpoch
+	if q.isOn("interrupt") {
+		cancel = a.Node.Interrupt
+	}
 	switch {
 	case q.err != nil:
 		return nil, q.err
@@ -23,7 +27,7 @@ func (a *Nsqd) cancelJob(req *http.Request, q *params) (any, error) {
 	case a.isGivenUp(req, epoch):
 		return nil, errCancelHungUp
 	}
-	result, err := a.Node.CancelInEpoch(req.Context(), epoch, topic, id)
+	result, err := cancel(req.Context(), epoch, topic, id)
 	if err != nil {
 		return nil, orExiting(err)
 	}

@@ -236,6 +236,9 @@ func (a *Nsqd) withdraw(req *http.Request, q *params, act admin.Action) (any, er
 	topic := a.findTopic(q)
 	w := queue.Withdrawal{IDs: reclaimArg(q).IDs, Back: act.Kind == admin.SendBack}
 	w.Timestamps = timestampsOf(q, len(w.IDs))
+	if channel != nil && act.Kind == admin.DropWaiting {
+		w.Interrupt = q.isOn("interrupt")
+	}
 	if act.Kind == admin.MoveWaiting {
 		w.To = targetTopic(q)
 	}

@@ -21,7 +21,7 @@ func FuzzReceived(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body string, timestamp int64) {
 		messages := []message.Message{{ID: 1, Body: "first"}, {ID: 2, Body: body, Attempts: 3, Timestamp: timestamp}}
 		appendReceipt := func(to []byte, i int) []byte { return strconv.AppendInt(to, int64(i), 10) }
-		text := appendReceived([]byte("{"), messages, appendReceipt, 5, []string{body})
+		text := appendReceived([]byte("{"), messages, appendReceipt, jobLimits{maxAttempts: 5}, []string{body})
 		var got api.Received
 		if err := json.Unmarshal(text, &got); err != nil || len(got.Messages) != 2 || got.MaxAttempts != 5 {
 			t.Fatalf("%s: %v", text, err)

@@ -1,6 +1,8 @@
 package httpapi
 
 import (
+	"slices"
+
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/internal/openapi"
 )
@@ -161,7 +163,8 @@ var (
 		Answer:  api.Affected{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 409: "BUSY", 500: notStored},
 	}
-	opDropFromChannel = openapi.Operation{
+	opDropFromChannel   = withInterrupt(withdrawFromChannel)
+	withdrawFromChannel = openapi.Operation{
 		ID: "dropFromChannel", Route: "POST /channel/waiting/drop", Tag: openapi.Messages,
 		Summary: "Drop a channel's waiting messages on this node",
 		Details: opMoveFromChannel.Details,
@@ -169,7 +172,7 @@ var (
 		Answer:  api.Affected{},
 		Errors:  openapi.Errors{404: "TOPIC_NOT_FOUND, CHANNEL_NOT_FOUND", 409: "BUSY", 500: notStored},
 	}
-	opSendBackFromChannel = opDropFromChannel.Like("sendBackFromChannel", "POST /channel/waiting/return",
+	opSendBackFromChannel = withdrawFromChannel.Like("sendBackFromChannel", "POST /channel/waiting/return",
 		"Send a channel's dead letters on this node back to where they failed")
 	opMoveFromTopic = openapi.Operation{
 		ID: "moveFromTopic", Route: "POST /topic/waiting/move", Tag: openapi.Messages,
@@ -196,3 +199,9 @@ var (
 		Errors:  openapi.Errors{404: "CONNECTION_NOT_FOUND"},
 	}
 )
+
+// withInterrupt returns the route as one that can interrupt the running jobs that it names.
+func withInterrupt(op openapi.Operation) openapi.Operation {
+	op.Args = append(slices.Clone(op.Args), interruptArg)
+	return op
+}

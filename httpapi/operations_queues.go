@@ -67,8 +67,8 @@ var (
 	opCancelJob = openapi.Operation{
 		ID: "cancelJob", Route: "POST /cancel", Tag: openapi.Publishing,
 		Summary: "Remove the unfinished job with an id from all channels",
-		Details: "The topic's policy must have replace or unique. Any node takes the request. A job in flight runs on, and is not retried.",
-		Args:    []openapi.Arg{topicArg, jobIDArg, epochArg},
+		Details: "The topic's policy must have replace or unique. Any node takes the request. A job in flight is not retried.",
+		Args:    []openapi.Arg{topicArg, jobIDArg, interruptArg, epochArg},
 		Answer:  api.Cancellation{},
 		Errors: openapi.Errors{
 			400: "INVALID_TOPIC, INVALID_ID, INVALID_PRODUCER_EPOCH; MISSING_FIELD, if the id has another number of parts than the setting",

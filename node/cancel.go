@@ -19,6 +19,16 @@ func (n *Node) Cancel(ctx context.Context, topic, id string) (message.Cancellati
 // CancelInEpoch is like Cancel, but fails if the producer has begun a later epoch than e, as it does
 // when it abandons a connection. So a delayed cancel cannot remove a newer job.
 func (n *Node) CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error) {
+	return n.cancel(ctx, e, topic, id, false)
+}
+
+// Interrupt is like CancelInEpoch, and also asks the workers over HTTP to end the jobs that are running. While a member
+// has release 1.2, it only cancels.
+func (n *Node) Interrupt(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error) {
+	return n.cancel(ctx, e, topic, id, n.peers.AllHoldJobs())
+}
+
+func (n *Node) cancel(ctx context.Context, e fence.Epoch, topic, id string, interrupt bool) (message.Cancellation, error) {
 	if !n.broker.SyncedBefore(ctx.Done()) {
 		return message.NotFound, ctx.Err()
 	}
@@ -26,7 +36,7 @@ func (n *Node) CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id strin
 	if err != nil {
 		return message.NotFound, err
 	}
-	return n.sender.Cancel(e, t, id)
+	return n.sender.Cancel(e, t, id, interrupt)
 }
 
 // topicForForwardedCancel returns the topic for a cancel from another node, or why this node cannot

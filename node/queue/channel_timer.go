@@ -133,7 +133,7 @@ func (c *Channel) takeTimedOut(requeue []message.Message, now int64) []message.M
 		}
 		slot, deadline := q.inFlight.earliest(s)
 		for ; deadline <= now && timedOut < maxExpired; slot, deadline = q.inFlight.earliest(s) {
-			if !s.restartIfWaiting(slot, now) {
+			if !s.restartIfWaiting(slot, now) && !c.excuseTimeout(slot, now) {
 				requeue = c.timeOut(slot, requeue)
 			}
 			timedOut++

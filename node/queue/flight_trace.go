@@ -15,19 +15,31 @@ func (s *Subscription) KeepTrace(ids []message.ID, why Failure, text string) {
 	if text == "" || why.Outcome == Postponed {
 		return
 	}
-	e := traces.NewExample(api.Trace{Reason: why.Outcome.Reason(), Error: why.Error, Text: text})
+	e := exampleOf(why, text)
 	c := s.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, id := range ids {
-		if f, _, err := s.flightOf(id); err == nil && !c.ended {
-			wall, _ := c.contents.clock()
-			e.ID, e.Attempt = id.String(), int(f.message.Attempts)
-			e.Worker, e.Time = s.worker, time.Unix(0, wall).UTC()
-			c.options.traces.Add(c.fullName(), e)
+		if f, _, err := s.flightOf(id); err == nil {
+			c.keepTrace(f, s.worker, e)
 			return
 		}
 	}
+}
+
+func exampleOf(why Failure, text string) *traces.Example {
+	return traces.NewExample(api.Trace{Reason: why.Outcome.Reason(), Error: why.Error, Text: text})
+}
+
+// keepTrace keeps a trace with a delivery as its example. c.mu is held.
+func (c *Channel) keepTrace(f *flight, worker string, e *traces.Example) {
+	if c.ended {
+		return
+	}
+	wall, _ := c.contents.clock()
+	e.ID, e.Attempt = c.contents.inFlight.failure(f, TimedOut).ID.String(), int(f.message.Attempts)
+	e.Worker, e.Time = worker, time.Unix(0, wall).UTC()
+	c.options.traces.Add(c.fullName(), e)
 }
 
 // Traces returns the latest example of each trace that this node's consumers have sent, the newest first.

@@ -25,8 +25,9 @@ type JobStream interface {
 	// Resolve returns the form of field.Field.Value in which the job with an id is known.
 	Resolve(field.TypedID) (string, error)
 
-	// Cancel durably finishes the messages with an id in that form, and counts them.
-	Cancel(id string) (messages int, _ message.Cancellation, _ error)
+	// Cancel durably finishes the messages with an id in that form, and counts them. With interrupt it calls
+	// Channel.Interrupt for those that channels have.
+	Cancel(id string, interrupt bool) (messages int, _ message.Cancellation, _ error)
 
 	// JobIDs returns how many ids are in memory.
 	JobIDs() int64
@@ -46,7 +47,17 @@ func hasJobIDs(p *policy.Limits) bool { return p != nil && (!p.Replace.IsZero() 
 
 // Cancel removes the unfinished messages with an id from all channels, if this node leads the
 // topic's home. It fails like Put, except that no limit refuses it.
-func (t *Topic) Cancel(typed string) (message.Cancellation, error) {
+func (t *Topic) Cancel(typed string) (message.Cancellation, error) { return t.cancel(typed, false) }
+
+// Interrupt is like Cancel, and also asks the workers over HTTP to end the jobs that are running.
+func (t *Topic) Interrupt(typed string) (message.Cancellation, error) {
+	for _, c := range t.route.Load().consuming {
+		c.awaitRecovery()
+	}
+	return t.cancel(typed, true)
+}
+
+func (t *Topic) cancel(typed string, interrupt bool) (message.Cancellation, error) {
 	t.publishing.RLock()
 	defer t.publishing.RUnlock()
 	r := t.route.Load()
@@ -65,7 +76,7 @@ func (t *Topic) Cancel(typed string) (message.Cancellation, error) {
 	if err != nil {
 		return message.NotFound, err
 	}
-	n, outcome, err := sink.Cancel(id)
+	n, outcome, err := sink.Cancel(id, interrupt)
 	if err != nil {
 		return message.NotFound, err
 	}

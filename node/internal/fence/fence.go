@@ -110,13 +110,17 @@ func (f *Fences) Put(e Epoch, t *queue.Topic, batch []message.Message) error {
 	return f.pass(e, t.Name(), func() error { return t.Put(batch) })
 }
 
-// Cancel is queue.Topic.Cancel for a cancel of an epoch. It may return ErrGivenUp.
-func (f *Fences) Cancel(e Epoch, t *queue.Topic, id string) (outcome message.Cancellation, err error) {
+// Cancel is queue.Topic.Cancel, or Interrupt, for a cancel of an epoch. It may return ErrGivenUp.
+func (f *Fences) Cancel(e Epoch, t *queue.Topic, id string, interrupt bool) (outcome message.Cancellation, err error) {
+	cancel := t.Cancel
+	if interrupt {
+		cancel = t.Interrupt
+	}
 	if !e.AppliesUnder(t.Policy()) {
-		return t.Cancel(id)
+		return cancel(id)
 	}
 	err = f.pass(e, t.Name(), func() (err error) {
-		outcome, err = t.Cancel(id)
+		outcome, err = cancel(id)
 		return err
 	})
 	return outcome, err

@@ -33,6 +33,9 @@ func (p *Peers) AllKeepLongDelays() bool { return p.Protocol() >= durableDefault
 // AllKnowCreationTimes reports whether every member dates its channels, and keeps messages for late ones in its replicas.
 func (p *Peers) AllKnowCreationTimes() bool { return p.Protocol() >= durableDefaultProtocol }
 
+// AllHoldJobs reports whether every member takes reports about the jobs of polling workers, and interruptions.
+func (p *Peers) AllHoldJobs() bool { return p.Protocol() >= durableDefaultProtocol }
+
 // SafetyOn returns the safety that a topic with this node's limits l has on a member. To ask more of a
 // member would make it decline the topic's messages.
 func (p *Peers) SafetyOn(id string, l policy.Limits) policy.Safety {

@@ -197,7 +197,7 @@ func TestAnswersKeepTheirFormat(t *testing.T) {
 	receipt := Receipt{&origin{node: nodeID{1}, run: 2, worker: 3, topic: "t", channel: "c"}, delivery{4, 5}, ""}
 	receipt.text = string(receipt.append([]byte(receipt.origin.String())))
 	wiretest.Constants(t, map[string]string{"answer-receipts": answerCall.Name, text: receipt.text})
-	wiretest.Codec(t, passedAnswer{Answer{Fail, "e", "", new(time.Duration(6))}, []Receipt{receipt}}, encodeAnswer, decodeAnswer,
+	wiretest.Codec(t, passedAnswer{Answer{Verb: Fail, Error: "e", Delay: new(time.Duration(6))}, []Receipt{receipt}}, encodeAnswer, decodeAnswer,
 		`'{"verb":"fail","error":"e","delay":6}' 0a '`+text+`'`)
 	wiretest.Codec(t, passedAnswer{Answer{Verb: Reject, Trace: "t"}, []Receipt{receipt}}, encodeAnswer, decodeAnswer,
 		`'{"verb":"reject","trace":"t"}' 0a '`+text+`'`)

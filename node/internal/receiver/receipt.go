@@ -27,7 +27,7 @@ type origin struct {
 	// run identifies the start of the node (Service.run), so that a restart makes receipts stale.
 	run uint64
 
-	// worker is the worker's number within that run.
+	// worker is the worker's number within that run, above its timeout (timeoutBits).
 	worker uint64
 
 	topic, channel string
@@ -40,7 +40,7 @@ type nodeID [16]byte
 type delivery struct {
 	id message.ID
 
-	// number is unique among the deliveries since the node's start.
+	// number is unique among the deliveries since the node's start. It ends with the attempt (attemptBits).
 	number uint64
 }
 

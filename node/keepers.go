@@ -1,0 +1,200 @@
+package node
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/queue"
+)
+
+type reportQuestion struct {
+	Topic   string `json:"topic"`
+	Channel string `json:"channel"`
+	queue.Reports
+}
+
+type reportAnswer struct {
+	// Results has an entry for each job, or none if the node lacks the channel.
+	Results []queue.Reported `json:"results"`
+
+	// Journals names those for which the results hold.
+	Journals []string `json:"journals"`
+
+	Copies []Copy `json:"copies"`
+}
+
+type interruptQuestion struct {
+	Topic   string               `json:"topic"`
+	Channel string               `json:"channel"`
+	Jobs    []queue.Interruption `json:"jobs"`
+}
+
+var (
+	reportCall = peers.Call[reportQuestion, reportAnswer]{
+		Name: "report-jobs", Question: peers.JSON[reportQuestion](maxClaimBytes), Answer: peers.JSON[reportAnswer](maxClaimBytes),
+		CallOptions: peers.CallOptions{Timeout: 2 * time.Second, SkipSuspects: true},
+	}
+	interruptCall = peers.Call[interruptQuestion, bool]{
+		Name: "interrupt-jobs", Question: peers.JSON[interruptQuestion](maxClaimBytes), Answer: peers.JSON[bool](maxClaimBytes),
+		CallOptions: peers.CallOptions{Timeout: time.Second, SkipSuspects: true},
+	}
+)
+
+// maxKnownKeepers limits the channels for which keepers remembers whom to ask first.
+const maxKnownKeepers = 10_000
+
+// keepers passes reports about the jobs of polling workers to the nodes that store them, and takes those of other nodes.
+// It implements receiver.Keepers.
+type keepers struct {
+	node *Node
+
+	// mu guards latest.
+	mu sync.Mutex
+
+	// latest has the ids of the nodes that have lately had reported jobs, by queue name.
+	latest map[string][]string
+}
+
+func newKeepers(n *Node) *keepers {
+	k := &keepers{node: n, latest: map[string][]string{}}
+	reportCall.Handle(n.peers, k.takeReports)
+	interruptCall.Handle(n.peers, k.takeInterruptions)
+	return k
+}
+
+func (k *keepers) TakeReports() bool { return k.node.peers.AllHoldJobs() }
+
+func (k *keepers) IsDurable(topic string) bool {
+	limits := k.node.policies.For(topic)
+	return limits.Durable()
+}
+
+// Report first asks the nodes that have had the channel's jobs lately, and all that have the topic only about the rest.
+func (k *keepers) Report(topic, channel string, all queue.Reports) (results []queue.Reported, isComplete bool) {
+	n, name := k.node, queue.QueueName(topic, channel)
+	k.mu.Lock()
+	latest := k.latest[name]
+	k.mu.Unlock()
+	r := reporting{peers: n.peers, question: reportQuestion{topic, channel, all}, results: make([]queue.Reported, len(all.Jobs))}
+	holders := n.peers.Holders(topic)
+	r.ask(holders.Where(func(m peers.Member) bool { return slices.Contains(latest, m.ID) }), nil)
+	if !slices.ContainsFunc(r.results, isOpen) {
+		k.remember(name, r.keepers)
+		return r.results, true
+	}
+	covered := peers.Cover(context.Background(), time.Now(), func(c *peers.Coverage) bool {
+		r.ask(holders, c)
+		return false
+	})
+	k.remember(name, r.keepers)
+	if (r.isChannelKnown && covered.AwaitsLeader()) || !n.isSynced() {
+		for i := range r.results {
+			r.results[i] = max(r.results[i], queue.NotKnownYet)
+		}
+	}
+	mayHaveJobs := func(m peers.Absence) bool { return !covered.CanIgnore(m, n.policies.For(topic).Replicas) }
+	return r.results, (!r.isChannelKnown || len(covered.Unanswered()) == 0) && !slices.ContainsFunc(covered.Missing, mayHaveJobs)
+}
+
+func (k *keepers) remember(name string, nodes []string) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if len(k.latest) >= maxKnownKeepers {
+		clear(k.latest)
+	}
+	k.latest[name] = nodes
+}
+
+// reporting is the state of one Report.
+type reporting struct {
+	peers    *peers.Peers
+	question reportQuestion
+	results  []queue.Reported
+
+	// keepers has the ids of the nodes that have applied a report.
+	keepers []string
+
+	isChannelKnown bool
+}
+
+func isOpen(result queue.Reported) bool { return result < queue.Applied }
+
+// ask passes the reports that no node has applied yet to some members. c learns who has answered, unless it is nil.
+func (r *reporting) ask(members peers.Members, c *peers.Coverage) {
+	var positions []int
+	q := r.question
+	q.Jobs = nil
+	for i, result := range r.results {
+		if isOpen(result) {
+			positions, q.Jobs = append(positions, i), append(q.Jobs, r.question.Jobs[i])
+		}
+	}
+	answers, missing := reportCall.AskAll(context.Background(), r.peers, members, q)
+	for _, a := range answers {
+		if c != nil {
+			c.Add(a.From, a.Value.Journals, a.Value.Copies)
+		}
+		if len(a.Value.Results) != len(positions) {
+			continue
+		}
+		r.isChannelKnown = true
+		for i, at := range positions {
+			r.results[at] = max(r.results[at], a.Value.Results[i])
+		}
+		if !isOpen(slices.Max(a.Value.Results)) {
+			r.keepers = append(r.keepers, a.From.ID)
+		}
+	}
+	if c != nil {
+		c.Missing = missing
+	}
+}
+
+// takeReports handles reportCall.
+func (k *keepers) takeReports(_ context.Context, q reportQuestion) (reportAnswer, error) {
+	n := k.node
+	if !n.isSynced() { // it has yet to recover its deliveries
+		return reportAnswer{Results: slices.Repeat([]queue.Reported{queue.NotKnownYet}, len(q.Jobs))}, nil
+	}
+	if q.Node == n.registry.ID() {
+		q.Node = ""
+	}
+	a := reportAnswer{Copies: n.replicasOf(q.Topic)}
+	if c := k.findChannel(q.Topic, q.Channel); c != nil {
+		before := durable.LedFor(c)
+		a.Results = c.TakeReports(q.Reports)
+		a.Journals = slices.DeleteFunc(durable.LedFor(c), func(j string) bool { return !slices.Contains(before, j) })
+	}
+	return a, nil
+}
+
+// takeInterruptions handles interruptCall, and reports whether this node has the channel.
+func (k *keepers) takeInterruptions(_ context.Context, q interruptQuestion) (bool, error) {
+	c := k.findChannel(q.Topic, q.Channel)
+	if c != nil {
+		c.NoteInterruptions(q.Jobs)
+	}
+	return c != nil, nil
+}
+
+func (k *keepers) findChannel(topic, channel string) *queue.Channel {
+	if t := k.node.broker.FindTopic(topic); t != nil {
+		return t.FindChannel(channel)
+	}
+	return nil
+}
+
+// interrupted tells the nodes that have a topic of interruptions. One that misses this learns it from its next report.
+func (h *queueHooks) interrupted(topic, channel string, all []queue.Interruption) {
+	p := h.node.Load().peers
+	if !p.AllHoldJobs() {
+		return
+	}
+	for some := range slices.Chunk(all, claimsPerCall) {
+		interruptCall.AskAll(context.Background(), p, p.Holders(topic), interruptQuestion{topic, channel, some})
+	}
+}
