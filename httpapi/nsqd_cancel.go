@@ -26,6 +26,8 @@ func (a *Nsqd) cancelJob(req *http.Request, q *params) (any, error) {
 		return nil, errInvalidJobID
 	case a.isGivenUp(req, epoch):
 		return nil, errCancelHungUp
+	case len(q.all("field")) > 0:
+		return a.cancelByField(req, q)
 	}
 	result, err := cancel(req.Context(), epoch, topic, id)
 	if err != nil {

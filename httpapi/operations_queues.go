@@ -11,7 +11,8 @@ var (
 	channelArg = openapi.Text("channel", "name of the channel").Required()
 	scopeArg   = openapi.Text("scope", "local is this node alone; not in NSQ", "local", "mesh")
 	reportArg  = openapi.Switch("report", "answer with the counters that the queue had on each node; not in NSQ")
-	jobIDArg   = openapi.Text("id", "value of the field that replace or unique names, without JSON's quotes and escapes; several as in CSV; at most 4,096 bytes").Required()
+	jobIDArg   = openapi.Text("id", "value of the field that replace, unique or the argument field names, without JSON's quotes and escapes; several as in CSV; at most 4,096 bytes").Required()
+	fieldArg   = openapi.Text("field", "a JSON pointer such as /id: search any topic for the id in this field; it takes longer the deeper the topic is")
 	epochArg   = openapi.Text("producer_epoch", "HEX.NUMBER: a random id of up to 16 hex digits, and how many of its tries were given up; "+
 		"a topic with replace or unique then refuses its lower numbers; not in NSQ")
 
@@ -67,29 +68,29 @@ var (
 	opCancelJob = openapi.Operation{
 		ID: "cancelJob", Route: "POST /cancel", Tag: openapi.Publishing,
 		Summary: "Remove the unfinished job with an id from all channels",
-		Details: "The topic's policy must have replace or unique. Any node takes the request. A job in flight is not retried.",
-		Args:    []openapi.Arg{topicArg, jobIDArg, interruptArg, epochArg},
+		Details: "Without field, the topic's policy must have replace or unique. Any node takes the request. A job in flight is not retried.",
+		Args:    []openapi.Arg{topicArg, jobIDArg, fieldArg, interruptArg, epochArg},
 		Answer:  api.Cancellation{},
 		Errors: openapi.Errors{
-			400: "INVALID_TOPIC, INVALID_ID, INVALID_PRODUCER_EPOCH; MISSING_FIELD, if the id has another number of parts than the setting",
+			400: "INVALID_TOPIC, INVALID_ID, INVALID_FIELD, INVALID_PRODUCER_EPOCH; MISSING_FIELD, if the id has another number of parts than the setting",
 			404: "TOPIC_NOT_FOUND, by auto-create=false",
-			409: "NO_REPLACE, if the topic has neither setting; GIVEN_UP, after a later producer_epoch, or if a client that sends one has hung up",
-			503: "DRAINING, RESTORING, NO_QUORUM, EXITING; the job may be cancelled, even after your next publish of its id",
+			409: "NO_REPLACE, if the topic has neither setting; NEEDS_UPGRADE, for field beside a node of 1.2; GIVEN_UP, after a later producer_epoch, or if a client that sends one has hung up",
+			503: "DRAINING, RESTORING, NO_QUORUM, EXITING, INCOMPLETE; the job may be cancelled, even after your next publish of its id",
 		},
 	}
 	opFindJob = openapi.Operation{
 		ID: "findJob", Route: "POST /find", Tag: openapi.Publishing,
 		Summary: "Return the latest unfinished job with an id",
-		Details: "The topic's policy must have replace or unique. Any node takes the request, and its answer includes every acknowledged " +
+		Details: "Without field, the topic's policy must have replace or unique. Any node takes the request, and its answer includes every acknowledged " +
 			"publish and cancel. The job may be waiting, deferred or in flight, and stays so. No topic is created.",
-		Args:   []openapi.Arg{topicArg, jobIDArg},
+		Args:   []openapi.Arg{topicArg, jobIDArg, fieldArg},
 		Answer: api.FoundJob{},
 		Errors: openapi.Errors{
-			400: "INVALID_TOPIC, INVALID_ID; MISSING_FIELD, if the id has another number of parts than the setting",
+			400: "INVALID_TOPIC, INVALID_ID, INVALID_FIELD; MISSING_FIELD, if the id has another number of parts than the setting",
 			403: "FORBIDDEN, also for a dead letter from a channel that you may not consume",
 			404: opCancelJob.Errors[404],
 			409: "NO_REPLACE, if the topic has neither setting",
-			503: "RESTORING, NO_QUORUM, EXITING",
+			503: "RESTORING, NO_QUORUM, EXITING, INCOMPLETE",
 		},
 	}
 	opCreateTopic = openapi.Operation{

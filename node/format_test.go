@@ -17,7 +17,8 @@ func TestPurposesAndNotesKeepTheirFormat(t *testing.T) {
 		"publish-once": string(transfer.Deduped), "policy-trial": policies.TrialCall.Name,
 		"publish": string(transfer.Forwarded), "hand-over": string(transfer.Moved), "history": inspect.HistoryPurpose,
 		"empty": intents.EmptyCall.Name, "search": inspect.SearchPurpose, "census": inspect.CensusCall.Name,
-		"origins": transfer.TellOriginsPurpose, "origins-of": transfer.AskOriginsPurpose,
+		"drop-jobs": inspect.DropCall.Name,
+		"origins":   transfer.TellOriginsPurpose, "origins-of": transfer.AskOriginsPurpose,
 		"policy-losses": policies.LossCall.Name,
 		"registry-hash": hashCall.Name, "journal/server": journalPurpose("node/server"),
 	})

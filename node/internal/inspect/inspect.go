@@ -6,6 +6,7 @@
 //	find_job.go       the queries for the id of a job
 //	find_round.go     one round of a search, at the asking node and at those that answer
 //	find_attempts.go  who has had the messages of a page, and how that ended
+//	field.go          finds and cancels the jobs that have a value in a field
 //	census.go         counts a queue on all nodes
 //	replay.go         reads the history of a topic, or moves a channel in it
 //	replay_wire.go    the call for both
@@ -88,6 +89,7 @@ func New(o Options) *Inspector {
 	in := &Inspector{o: o, searchCall: newSearchCall(o.MaxMsgSize), historyCall: newHistoryCall(o.MaxMsgSize), searching: make(chan struct{}, 1)}
 	in.searchCall.Handle(o.Peers, in.searchHere)
 	in.historyCall.Handle(o.Peers, in.answerHistory)
+	DropCall.Handle(o.Peers, in.dropHere)
 	CensusCall.Handle(o.Peers, in.countHere)
 	return in
 }
