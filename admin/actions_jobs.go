@@ -82,10 +82,13 @@ func (a *Admin) onJob(ctx context.Context, mesh memberList, act Action, do nodeF
 func (a *Admin) cancelJob(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
 	return a.onJob(ctx, mesh, act, func(ctx context.Context, m *member, r *NodeResult) error {
 		var answer api.Cancellation
-		err := a.nsqd(m).post(ctx, act.requestURI("id", r.job), nil, &answer)
+		err := a.nsqd(m).post(ctx, act.requestURI("id", r.job, "interrupt", keepIf(act.Interrupt, "true")), nil, &answer)
 		switch answer.Result {
 		case "running":
 			r.Text = "a consumer has the job and may finish it; its retries are cancelled"
+			if act.Interrupt {
+				r.Text = "a consumer has the job, and is interrupted if it works over HTTP; its retries are cancelled"
+			}
 		case "unknown":
 			return errors.New("the topic's home has no unfinished job with this id")
 		}
@@ -122,7 +125,7 @@ func (p *planner) planJob(ctx context.Context) {
 	case runs && p.act.Kind == RescheduleJob:
 		p.refused = errJobRuns
 	case runs:
-		p.plan.Doubts = append(p.plan.Doubts, "this cannot stop the consumer that has the job, but the job will not be retried")
+		p.plan.Doubts = append(p.plan.Doubts, "this does not stop the consumer that has the job unless you interrupt it, but the job will not be retried")
 	}
 	t, err := p.a.Topic(ctx, p.act.Topic)
 	if err != nil {

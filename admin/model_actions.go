@@ -149,6 +149,9 @@ type Action struct {
 	// from the end does so.
 	Skip bool `json:"skip,omitempty"`
 
+	// Interrupt makes a cancel, or a drop by ids, also stop the workers that run the job over HTTP.
+	Interrupt bool `json:"interrupt,omitempty"`
+
 	// Client is the remote address of a connection.
 	Client string `json:"client,omitempty"`
 

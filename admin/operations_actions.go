@@ -25,11 +25,11 @@ var anyAction = openapi.OneOf{Of: Action{}, Field: "kind", Variants: []openapi.V
 	variant(Requeue, "topic channel", "ids client nodes", "Requeue messages in flight: `ids`, those of `client`, or all"),
 	variant(ReleaseMessage, "topic channel ids", "nodes", "Make deferred messages, or those in flight, wait for a consumer now"),
 	variant(Retry, "topic channel", "nodes", "End the delays of all messages that wait for a retry"),
-	variant(CancelJob, "topic ids", "", "Cancel the job in one message of a topic with `replace` or `unique`, in all channels"),
+	variant(CancelJob, "topic ids", "interrupt", "Cancel the job in one message of a topic with `replace` or `unique`, in all channels"),
 	variant(RescheduleJob, "topic ids due", "", "Give the job in one message of a topic with `replace` another due time, unless it has changed"),
 	variant(Move, "topic channel to", "ids client nodes", "Move messages in flight to another topic"),
 	variant(MoveWaiting, "topic to", "channel ids timestamps nodes", "Move waiting messages to another topic: `ids`, or all"),
-	variant(DropWaiting, "topic", "channel ids timestamps nodes", "Drop waiting messages: `ids`, or all"),
+	variant(DropWaiting, "topic", "channel ids timestamps nodes interrupt", "Drop waiting messages: `ids`, or all"),
 	variant(SendBack, "topic", "channel ids timestamps nodes", "Send dead letters back to where they failed: `ids`, or all"),
 	variant(Replay, "topic channel from", "skip", "Move a channel to a point in the retained messages; `skip` lets it drop older waiting ones"),
 	variant(SetPolicy, "pattern policy", "unset", "Replace a policy, except the settings that clients rely on"),
@@ -75,6 +75,7 @@ func (act *Action) clearUnused() {
 		Name:    keepIf(act.Kind.isOnJob(), act.Name),
 
 		Timestamps: keepIf(uses("timestamps"), act.Timestamps),
+		Interrupt:  keepIf(uses("interrupt"), act.Interrupt),
 	}
 }
 

@@ -22,8 +22,8 @@ import (
 func parseAction(req *http.Request) admin.Action {
 	a := admin.Action{
 		Kind: admin.Kind(req.PathValue("kind")), Topic: strings.TrimSpace(req.FormValue("topic")), Channel: strings.TrimSpace(req.FormValue("channel")),
-		Delete: req.FormValue("delete") != "",
-		To:     strings.TrimSpace(req.FormValue("to")), From: req.FormValue("from"), Client: req.FormValue("client"), Pattern: strings.TrimSpace(req.FormValue("pattern")),
+		Delete: req.FormValue("delete") != "", Interrupt: req.FormValue("interrupt") != "",
+		To: strings.TrimSpace(req.FormValue("to")), From: req.FormValue("from"), Client: req.FormValue("client"), Pattern: strings.TrimSpace(req.FormValue("pattern")),
 	}
 	// Empty values stay, because without them an action takes all.
 	a.IDs, a.Timestamps = parseChosen(req.Form["id"])
@@ -116,6 +116,14 @@ func (q confirmation) Chosen() []string {
 		all[i] = formatChosen(all[i], q.Timestamps[i])
 	}
 	return all
+}
+
+// MayInterrupt reports whether the action may remove a job that a worker is running.
+func (q confirmation) MayInterrupt() bool {
+	if q.Job != nil {
+		return q.Kind == admin.CancelJob && hasState(q.Job.FoundMessage, api.InFlight)
+	}
+	return q.Kind == admin.DropWaiting && len(q.IDs) > 0 && q.OfChannel != nil && q.OfChannel.InFlight > 0
 }
 
 // On returns the nodes that the action concerns.

@@ -38,14 +38,16 @@ reschedule a job on a topic with replace, publish it again with nsqmesh pub.
 // Message returns the command that changes single messages.
 func Message() cli.Command {
 	return cli.ToolCommand("message", "change single messages", messageManual, func(f *cli.Flags) cli.Run {
-		t := messageTool{queuearg.New(f), cli.NewReview(f)}
+		t := &messageTool{queues: queuearg.New(f), review: cli.NewReview(f)}
+		f.Add(&t.interrupt, "interrupt", "with drop: also stop the workers that run these messages over HTTP")
 		return cluster.NewFlags().WithTimeout(actionTimeout).Add(f).With(t.take)
 	})
 }
 
 type messageTool struct {
-	queues *queuearg.Names
-	review *cli.Review
+	queues    *queuearg.Names
+	review    *cli.Review
+	interrupt bool
 }
 
 // taken is the output of the commands for single messages.
@@ -65,13 +67,16 @@ var messageVerbs = map[string]struct {
 }
 
 // take drops, releases or moves the messages of a channel with the given ids, on whichever node they are.
-func (t messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
+func (t *messageTool) take(ctx context.Context, mesh *cluster.Cluster, words []string, std cli.Stdio) error {
 	verb, ids := messageVerbs[words[0]], t.queues.ReadChannel(t.queues.ReadTopic(words[1:]))
 	topic, channel, err := t.queues.OneValid()
 	if err != nil {
 		return err
 	}
-	act := admin.Action{Kind: verb.kinds[0], Topic: topic, Channel: channel}
+	if t.interrupt && words[0] != "drop" {
+		return cli.WrongUsage("--interrupt is only for drop")
+	}
+	act := admin.Action{Kind: verb.kinds[0], Topic: topic, Channel: channel, Interrupt: t.interrupt}
 	if words[0] == "move" && len(ids) > 0 {
 		act.To, ids = ids[0], ids[1:]
 	}
