@@ -31,14 +31,22 @@ const cancelResponse = "CANCEL "
 //
 // A cancel needs the right to publish, and takes effect after all publishes that p has begun before it. Like them it
 // is sent again if a node fails, and the result is UnknownJob if the first try has removed the job. After an error with
-// [ErrUnconfirmed], the job may be cancelled. With a stock nsqd or an nsqmesh 0.6 the error is [errors.ErrUnsupported].
-func (p *Producer) Cancel(topic, id string) (Cancellation, error) {
+// [ErrUnconfirmed], the job may be cancelled. With a stock nsqd the error is [errors.ErrUnsupported].
+func (p *Producer) Cancel(topic, id string) (Cancellation, error) { return p.cancel(topic, id, false) }
+
+// Interrupt is like [Producer.Cancel], and also stops a worker that is running the job over HTTP, as those of the packages
+// for Python and Node.js do. A consumer over TCP, such as [Worker], runs on. So does any while a node has release 1.2.
+func (p *Producer) Interrupt(topic, id string) (Cancellation, error) {
+	return p.cancel(topic, id, true)
+}
+
+func (p *Producer) cancel(topic, id string, interrupts bool) (Cancellation, error) {
 	if err := p.unordered.wait(p.ctx); err != nil {
 		return "", err
 	}
 	var result Cancellation
 	m := p.new(cancelJob, topic, 0, []byte(id))
-	m.cancellation = &result
+	m.cancellation, m.interrupts = &result, interrupts
 	if err := p.sendAndWait(m); err != nil {
 		return "", err
 	}

@@ -52,6 +52,9 @@ type publish struct {
 	// cancellation gets the result of a cancel, and is nil for other commands.
 	cancellation *Cancellation
 
+	// interrupts is set if a cancel also stops the job's worker.
+	interrupts bool
+
 	// onDuplicate is called for each message that dedupe has left out. It may be nil.
 	onDuplicate func(Duplicate)
 
@@ -206,7 +209,11 @@ func (c *commands) add(m *publish) {
 		c.body(m.body)
 	case cancelJob:
 		c.joinableTopic = ""
-		c.line("CANCEL ", m.topic)
+		if m.interrupts {
+			c.line("CANCEL ", m.topic+" interrupt")
+		} else {
+			c.line("CANCEL ", m.topic)
+		}
 		c.body(m.body)
 	case dpub:
 		c.joinableTopic = ""

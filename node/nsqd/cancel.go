@@ -12,7 +12,7 @@ import (
 
 // A client that sends "cancel" in IDENTIFY gets it back, and may then send "CANCEL topic", followed like a PUB by a size
 // and the id of a job. The response is "CANCEL cancelled", "CANCEL running" or "CANCEL unknown". An error ends the
-// connection, and only E_CANCEL_FAILED is worth another try.
+// connection, and only E_CANCEL_FAILED is worth another try. "CANCEL topic interrupt" also stops a worker over HTTP.
 
 // canceller is a Broker that can cancel jobs.
 type canceller interface {
@@ -26,13 +26,14 @@ const maxCancels = 256
 // cancellation is a gathered CANCEL.
 type cancellation struct {
 	topic, id string
+	interrupt bool
 	result    message.Cancellation
 	err       error
 }
 
 // gatherCancel reads and checks a CANCEL, and queues it to run together with those that follow. Once
 // maxCancels are queued, it executes and answers them.
-func (c *conn) gatherCancel(topic string) error {
+func (c *conn) gatherCancel(topic string, interrupt bool) error {
 	if !names.ValidTopic(topic) {
 		return invalidTopic("CANCEL", topic)
 	}
@@ -44,7 +45,7 @@ func (c *conn) gatherCancel(topic string) error {
 	if err != nil {
 		return readFailure(err, badBody, "CANCEL failed to read body")
 	}
-	one := cancellation{topic: topic, id: string(id)}
+	one := cancellation{topic: topic, id: string(id), interrupt: interrupt}
 	if err := c.checkPublisher("CANCEL", topic); err != nil {
 		return err
 	}
@@ -75,7 +76,7 @@ func (c *conn) cancelGathered() (first error) {
 	w.cancels = nil
 	for i := range all {
 		w.puts.Go(func() {
-			all[i].result, all[i].err = c.cancelJob(all[i].topic, all[i].id)
+			all[i].result, all[i].err = c.cancelJob(all[i].topic, all[i].id, all[i].interrupt)
 		})
 	}
 	w.puts.Wait()
@@ -93,8 +94,11 @@ func (c *conn) cancelGathered() (first error) {
 	return first
 }
 
-func (c *conn) cancelJob(topic, id string) (message.Cancellation, error) {
+func (c *conn) cancelJob(topic, id string, interrupt bool) (message.Cancellation, error) {
 	ctx := c.server.tcp.Context()
+	if interrupt && c.server.fencer != nil {
+		return c.server.fencer.Interrupt(ctx, c.epoch, topic, id)
+	}
 	if c.negotiated.epochs {
 		return c.server.fencer.CancelInEpoch(ctx, c.epoch, topic, id)
 	}

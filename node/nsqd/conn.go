@@ -261,7 +261,7 @@ func (c *conn) handleCommand(line []byte) error {
 	case fin, req, unhandled, touch:
 		return c.gatherResponse(k, first, second, rest)
 	case cancel:
-		return c.gatherCancel(string(first))
+		return c.gatherCancel(string(first), string(second) == "interrupt")
 	}
 	switch string(verb) {
 	case "NOP":

@@ -15,6 +15,7 @@ import (
 type fencer interface {
 	PublishInEpoch(e fence.Epoch, t *queue.Topic, batch []message.Message) error
 	CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error)
+	Interrupt(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error)
 }
 
 // setEpoch handles EPOCH, which names the producer and epoch of the publishes and cancels that

@@ -21,6 +21,10 @@ func (b realBroker) PublishInEpoch(e fence.Epoch, t *queue.Topic, batch []messag
 	return b.Publish(t, batch)
 }
 
+func (b realBroker) Interrupt(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error) {
+	return b.CancelInEpoch(ctx, e, topic, id)
+}
+
 func (b realBroker) CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error) {
 	if e == overEpoch {
 		return message.NotFound, fence.ErrGivenUp

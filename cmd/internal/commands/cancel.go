@@ -28,6 +28,9 @@ It prints one of these results:
     running     a consumer has it; it runs on, and is not retried (status 1)
     unknown     it is finished, was cancelled before or never existed (status 1)
 
+With --interrupt, a worker over HTTP ends a running job within seconds, and the
+status is 0. A consumer over TCP cannot be interrupted.
+
 ID is the field's value without JSON's quotes and escapes, at most 4,096 bytes.
 Several fields are written as in CSV, such as shop,7. Put -- before an id that
 begins with a dash. For the ids of 16 hex digits that nsqmesh message list
@@ -39,6 +42,7 @@ func Cancel() cli.Command {
 	return cli.ToolCommand("message cancel", "cancel a job, by the id in its body", cancelManual, func(f *cli.Flags) cli.Run {
 		t := &cancelTool{routeFlags: newRouteFlags(f, "TCP `address` of a node to ask; repeat for more")}
 		f.Add(&cli.Once{Text: &t.topic}, "topic", "`topic` of the job")
+		f.Add(&t.interrupt, "interrupt", "also stop a worker that is running the job over HTTP")
 		f.CountsWords = true // --topic takes the place of a word
 		return t.run
 	})
@@ -46,7 +50,8 @@ func Cancel() cli.Command {
 
 type cancelTool struct {
 	*routeFlags
-	topic string
+	topic     string
+	interrupt bool
 }
 
 // cancellation is the output of message cancel.
@@ -83,6 +88,9 @@ func (t *cancelTool) run(ctx context.Context, words []string, std cli.Stdio) err
 	case client.Cancelled:
 		return shown
 	case client.Running:
+		if t.interrupt {
+			return shown
+		}
 		return cmp.Or(shown, fmt.Errorf("a consumer already has the job %q; it runs on, and is not retried", id))
 	}
 	return cmp.Or(shown, cli.NotFound("no unfinished job of %s has the id %q", t.topic, id))
@@ -97,7 +105,9 @@ func (t *cancelTool) cancel(ctx context.Context, std cli.Stdio, id string) (resu
 	defer r.pool.close()
 	err = r.try(ctx, func(node string) error {
 		p, err := r.pool.producer(node)
-		if err == nil {
+		if err == nil && t.interrupt {
+			result, err = p.WithContext(ctx).Interrupt(t.topic, id)
+		} else if err == nil {
 			result, err = p.WithContext(ctx).Cancel(t.topic, id)
 		}
 		return explainLogin(err)
