@@ -39,7 +39,7 @@ func TestJobsAreCancelledByAFieldOnAnyTopic(t *testing.T) {
 		}
 		cancels(topic, "inner", 200, `"unknown"`)
 		cancels(topic, "runs", 200, `"running"`)
-		if left := o.found(topic); len(left) != 18 {
+		if left := o.found("message", "list", topic+"/audit", "-n=0"); len(left) != 18 {
 			t.Errorf("%s has %d messages left, want 18", topic, len(left))
 		}
 		worker.Close()
