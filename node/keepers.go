@@ -92,12 +92,10 @@ func (k *keepers) Report(topic, channel string, all queue.Reports) (results []qu
 	})
 	k.remember(name, r.keepers)
 	if (r.isChannelKnown && covered.AwaitsLeader()) || !n.isSynced() {
-		for i := range r.results {
-			r.results[i] = max(r.results[i], queue.NotKnownYet)
-		}
+		askAgain(r.results)
 	}
 	mayHaveJobs := func(m peers.Absence) bool { return !covered.CanIgnore(m, n.policies.For(topic).Replicas) }
-	return r.results, (!r.isChannelKnown || len(covered.Unanswered()) == 0) && !slices.ContainsFunc(covered.Missing, mayHaveJobs)
+	return r.results, r.isChannelKnown && len(covered.Unanswered()) == 0 && !slices.ContainsFunc(covered.Missing, mayHaveJobs)
 }
 
 func (k *keepers) remember(name string, nodes []string) {
@@ -164,12 +162,30 @@ func (k *keepers) takeReports(_ context.Context, q reportQuestion) (reportAnswer
 		q.Node = ""
 	}
 	a := reportAnswer{Copies: n.replicasOf(q.Topic)}
-	if c := k.findChannel(q.Topic, q.Channel); c != nil {
-		before := durable.LedFor(c)
-		a.Results = c.TakeReports(q.Reports)
-		a.Journals = slices.DeleteFunc(durable.LedFor(c), func(j string) bool { return !slices.Contains(before, j) })
+	c := k.findChannel(q.Topic, q.Channel)
+	if c == nil {
+		return a, nil
+	}
+	before, wasMoving := durable.LedFor(c), k.isMoving(q.Topic)
+	a.Results = c.TakeReports(q.Reports)
+	a.Journals = slices.DeleteFunc(durable.LedFor(c), func(j string) bool { return !slices.Contains(before, j) })
+	if wasMoving || k.isMoving(q.Topic) {
+		askAgain(a.Results)
 	}
 	return a, nil
+}
+
+// isMoving reports whether a topic's jobs may be on their way to another node, so that neither has them in flight.
+func (k *keepers) isMoving(topic string) bool {
+	t := k.node.broker.FindTopic(topic)
+	return t != nil && durable.Of(t).CheckShown() != nil
+}
+
+// askAgain replaces each queue.NotHere.
+func askAgain(results []queue.Reported) {
+	for i := range results {
+		results[i] = max(results[i], queue.NotKnownYet)
+	}
 }
 
 // takeInterruptions handles interruptCall, and reports whether this node has the channel.

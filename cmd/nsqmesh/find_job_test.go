@@ -62,9 +62,9 @@ func TestReceiveNamesTheChannelsMaxAttempts(t *testing.T) {
 	o.post(0, "/pub?topic=t", "x")
 	o.post(0, "/pub?topic=free", "x")
 	relayed := o.nodes[1].HTTP + "/receive?wait=30s&topic="
-	o.answers(relayed+"t&channel=usual", "", 200, `"body":"x"}],"max_attempts":5}`)
-	o.answers(relayed+"t&channel=brief", "", 200, `"body":"x"}],"max_attempts":2}`)
-	o.answers(relayed+"free&channel=c", "", 200, `"body":"x"}]}`)
+	o.answers(relayed+"t&channel=usual", "", 200, `"body":"x"}],"max_attempts":5,`)
+	o.answers(relayed+"t&channel=brief", "", 200, `"body":"x"}],"max_attempts":2,`)
+	o.answers(relayed+"free&channel=c", "", 200, `"body":"x"}],"max_timeout_ms":900000}`)
 }
 
 func TestTheExpiryOfResultsIsNoLoss(t *testing.T) {

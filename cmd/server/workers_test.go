@@ -96,9 +96,9 @@ func TestReceiptsWorkAtAnotherNodeAlsoWhileTheirsStops(t *testing.T) {
 	}
 	<-stopped
 	awaitWords(t, "", atA+"/stats?format=json", `"in_flight_count":0`)
-	testkit.Wait(t, "the receipt's node to be gone", func() bool {
-		_, text := call(t, "", "POST", atA+"/touch?receipt="+second.Receipt, "")
-		return strings.Contains(text, "node_gone")
+	testkit.Wait(t, "the receipt to be stale without its node", func() bool {
+		status, _ := call(t, "", "POST", atA+"/touch?receipt="+second.Receipt, "")
+		return status == http.StatusGone
 	})
 }
 

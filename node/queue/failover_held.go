@@ -95,7 +95,7 @@ func (c *Channel) TakeReports(all Reports) []Reported {
 	for i, r := range all.Jobs {
 		f, slot := c.reportedFlight(&all, r)
 		switch {
-		case f == nil && !isFinal && c.recovery.interruptions.names(r, now):
+		case f == nil && !isFinal && c.recovery.interruptions().names(r, now):
 			results[i] = WasInterrupted
 		case c.exiting, f == nil && isRecovering, f != nil && slices.Contains(inDoubt, f.message.Origin):
 			results[i] = NotKnownYet

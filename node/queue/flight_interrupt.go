@@ -47,7 +47,7 @@ func (all interruptions) names(r Report, now int64) bool {
 // isInterrupted reports whether the worker of a delivery should end it. c.mu is held.
 func (c *Channel) isInterrupted(f *flight, now int64) bool {
 	m := &f.message
-	one, found := c.recovery.interruptions[m.ID]
+	one, found := c.recovery.interruptions()[m.ID]
 	isNamed := found && now < one.until && one.Attempt == m.Attempts && one.Timestamp == m.Timestamp
 	return isNamed && (!f.isOwn() || c.isRevoked(m)) // a drop that has failed leaves the job as it was
 }
@@ -85,10 +85,7 @@ func (c *Channel) NoteInterruptions(all []Interruption) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r, now := &c.recovery, c.contents.monotonic()
-	if r.interruptions == nil {
-		r.interruptions = interruptions{}
-	}
+	r, now := c.recovery.rareState(), c.contents.monotonic()
 	maps.DeleteFunc(r.interruptions, func(_ message.ID, one Interruption) bool { return one.until <= now })
 	if len(r.interruptions)+len(all) > maxInterruptions { // the workers of most have been told long ago
 		clear(r.interruptions)
@@ -105,14 +102,14 @@ func (s *Subscription) IsInterrupted(r Report) bool {
 	c := s.channel
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if len(c.recovery.interruptions) == 0 {
+	if len(c.recovery.interruptions()) == 0 {
 		return false
 	}
 	now := c.contents.monotonic()
 	if f, _, err := s.flightOf(r.ID); err == nil {
 		return c.isInterrupted(f, now)
 	}
-	return c.recovery.interruptions.names(r, now)
+	return c.recovery.interruptions().names(r, now)
 }
 
 // awaitRecovery waits for a short time until the channel knows which of its jobs are running.

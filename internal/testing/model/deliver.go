@@ -77,6 +77,7 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 	if promise, why := m.objection(c, msg, d, attempts); promise != "" {
 		m.Broken(promise, "%s/%s delivered %s on node %d, attempt %d, although %s", c.Topic, c.Channel, msg, c.Node, attempts, why)
 	}
+	m.checkHeld(c, msg, d)
 	m.checkTwins(c, msg)
 	m.checkCopies(c, msg, d, attempts)
 	m.noteSuspectInGroup(c, msg, d)

@@ -167,6 +167,9 @@ type debt struct {
 	// attempts is the highest number that a consumer has seen, and deliveries how often one got it.
 	attempts, deliveries int
 
+	// heldBy is the receipt of the latest delivery that was surely held, or nil.
+	heldBy *Receipt
+
 	// firstAttempts counts the deliveries with the attempt 1, on disks that have a size.
 	firstAttempts int
 

@@ -22,7 +22,9 @@ import (
 // those of one poll together. A poll lasts as long as wait says, unless the worker leaves it after hang-up. With at=any
 // it answers at each node in turn, and with stale=yes it also sends receipts that it has used.
 //
-// Only this worker has the answers reject, postpone and late, of which the last finishes a job after its timeout.
+// Only this worker has the answers reject, postpone late and keep. Late finishes a job after its timeout. Keep treats
+// a long job as the packages do: it touches at any node that works, and ends early if it is interrupted. A script with keep
+// must not take jobs back or lose disks, because the model expects each job to stay with its worker.
 const pollArgs = " by=http wait=D hang-up=D at=any stale=yes"
 
 // poller is a consumer that uses HTTP.
@@ -37,9 +39,10 @@ type poller struct {
 	jobs sync.WaitGroup
 
 	// The world's lock guards these.
-	requests int             // with receipts
-	seen     map[string]bool // bodies that have had the answer postpone or late
-	spent    []polledJob     // the last one that was answered, if any
+	interrupted map[string]bool // receipts that a touch has listed as cancelled
+	requests    int             // with receipts
+	seen        map[string]bool // bodies that have had the answer postpone or late
+	spent       []polledJob     // the last one that was answered, if any
 }
 
 // polledJob is a delivery to a poller.
@@ -55,7 +58,7 @@ func newPoller(c *consumer, s Step) *poller {
 	return &poller{
 		consumer: c, name: fmt.Sprint("worker", s.number("id", 1)), wait: s.duration("wait", 4*time.Second),
 		hangUp: s.duration("hang-up", 0), atAnyNode: s.text("at", "") != "", sendsStale: s.text("stale", "") != "",
-		busy: make(chan struct{}, max(c.ready, 1)), seen: map[string]bool{},
+		busy: make(chan struct{}, max(c.ready, 1)), seen: map[string]bool{}, interrupted: map[string]bool{},
 	}
 }
 
@@ -243,7 +246,7 @@ func (p *poller) answerFor(j polledJob) string {
 }
 
 var verdicts = map[string]model.Verdict{
-	"finish": model.Finish, "touch": model.Finish, "late": model.Finish,
+	"finish": model.Finish, "touch": model.Finish, "late": model.Finish, "keep": model.Finish,
 	"requeue": model.Fail, "reject": model.Reject, "postpone": model.Postpone,
 }
 
@@ -252,6 +255,8 @@ func (p *poller) handle(working context.Context, answer string, jobs []polledJob
 	switch answer {
 	case "touch":
 		workLong(working, p.work, func() { p.submit(working, model.Touch, jobs) })
+	case "keep":
+		return p.keep(working, jobs)
 	case "late":
 		sleep.For(working, msgTimeout+2*time.Second)
 	default:
@@ -274,6 +279,24 @@ func (p *poller) handle(working context.Context, answer string, jobs []polledJob
 		})
 	}
 	return accepted && verdicts[answer] == model.Finish
+}
+
+// keep touches some jobs until their work is done or all are interrupted, and then finishes them.
+func (p *poller) keep(working context.Context, jobs []polledJob) (finished bool) {
+	end, goesOn := time.Now().Add(p.work), true
+	sleep.For(working, model.HoldTime)
+	p.w.tell(func(*model.Model) {
+		for _, j := range jobs {
+			j.known.ExpectHeld()
+		}
+	})
+	for goesOn && time.Now().Before(end) && sleep.For(working, time.Second) {
+		p.submit(working, model.Touch, jobs)
+		p.w.tell(func(*model.Model) {
+			goesOn = slices.ContainsFunc(jobs, func(j polledJob) bool { return !p.interrupted[j.receipt] })
+		})
+	}
+	return working.Err() == nil && p.submit(working, model.Finish, jobs)
 }
 
 // submit sends a verdict, and once more to the worker's own node if the outcome is unknown. It reports whether a node
@@ -315,20 +338,30 @@ func (p *poller) submitOver(conn net.Conn, v model.Verdict, jobs []polledJob) (k
 	if v == model.Fail || v == model.Postpone {
 		query.Set("delay", p.delay.String())
 	}
+	if v == model.Touch && p.answer == "keep" {
+		query.Set("renew", "true")
+	}
 	p.w.say("  %v answers %v at %v: %s", p, names, conn.RemoteAddr(), v)
 	status, text := p.w.request(conn, "/"+string(v), query, strings.Join(receipts[1:], "\n"), model.AnswerTime)()
 	p.w.say("  %v is told of %v: %d %.300s", p, names, status, text)
 
 	type refusal struct{ Receipt string }
 	var got struct {
-		Accepted int
-		Stale    []refusal
+		Accepted  int
+		Stale     []refusal
+		Cancelled []string
 	}
 	known = (status == http.StatusOK || status == http.StatusGone) && json.Unmarshal([]byte(text), &got) == nil
 	if known && (got.Accepted+len(got.Stale) != len(jobs) || (status == http.StatusGone) != (got.Accepted == 0)) {
 		p.w.broken("receipt", "a %s of %d jobs is answered with %d %s", v, len(jobs), status, text)
 	}
+	if len(got.Cancelled) > 0 && !strings.Contains(p.w.script.String(), "by=interrupt") {
+		p.w.broken("receipt", "a %s is answered with %s, although nobody has asked for an interruption", v, text)
+	}
 	p.w.tell(func(*model.Model) {
+		for _, receipt := range got.Cancelled {
+			p.interrupted[receipt] = true
+		}
 		for i, end := range ends {
 			switch {
 			case !known:

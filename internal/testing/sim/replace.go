@@ -34,8 +34,12 @@ func (w *world) cancel(s Step) {
 
 // sendCancel makes one call. The text of an OK is the result alone.
 func (w *world) sendCancel(s Step, job string) answer {
-	if s.text("by", "http") == "http" {
-		a := w.call(s.node(), nsqdPort, "POST /cancel", "", "topic", s.topic(), "id", job)
+	if by := s.text("by", "http"); by != "tcp" {
+		args := []string{"topic", s.topic(), "id", job}
+		if by == "interrupt" {
+			args = append(args, "interrupt", "true")
+		}
+		a := w.call(s.node(), nsqdPort, "POST /cancel", "", args...)
 		var document struct{ Result string }
 		if a.into(&document) {
 			a.text = document.Result

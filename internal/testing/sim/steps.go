@@ -25,7 +25,7 @@ const (
 		"durability=memory"
 	queueArgs   = "node=N topic=S channel=S " // without a channel the step is about the topic
 	crashArgs   = "crash=N how=kill|power-cut skip=N down=D"
-	consumeArgs = "id=N ready=N work=D answer=finish|requeue|ignore|touch|reject|postpone|late every=N delay=D until=subscribed"
+	consumeArgs = "id=N ready=N work=D answer=finish|requeue|ignore|touch|reject|postpone|late|keep every=N delay=D until=subscribed"
 	publishArgs = "node=N topic=S count=N size=N defer=D by=client|tcp|tcp-batch|tcp-pipeline|tcp-burst|http|http-lines|http-batch "
 )
 
@@ -39,7 +39,7 @@ var verbs = map[string]verb{
 	"traffic": {(*world).startTraffic, publishArgs + "every=D"},
 	"hum":     {(*world).hum, "node=N every=D"},
 	"repeat":  {(*world).repeat, "node=N"},
-	"cancel":  {(*world).cancel, "node=N topic=S count=N by=http|tcp"},
+	"cancel":  {(*world).cancel, "node=N topic=S count=N by=http|tcp|interrupt"},
 	"find":    {(*world).find, "node=N topic=S count=N every=D"},
 	"race":    {(*world).race, "node=N also=N topic=S after=D"},
 	"fill":    {(*world).fill, "node=N topic=S bytes=N"},
