@@ -58,6 +58,9 @@ type serverInfo struct {
 	// MsgTimeout is the message timeout in milliseconds, or 0 if the server does not say.
 	MsgTimeout int64 `json:"msg_timeout"`
 
+	// MaxMsgTimeout is for how many milliseconds touches can keep a message, or 0 if the server does not say.
+	MaxMsgTimeout int64 `json:"max_msg_timeout"`
+
 	// RequeueErrors is set if a REQ may say why its message has failed.
 	RequeueErrors bool `json:"requeue_errors"`
 

@@ -39,6 +39,9 @@ const (
 
 // fakeNode is an nsqd with one channel. It needs no network, so it runs on virtual time.
 type fakeNode struct {
+	// maxMsgTimeout is only reported.
+	maxMsgTimeout time.Duration
+
 	name string
 
 	mu       sync.Mutex
@@ -277,8 +280,8 @@ func (n *fakeNode) execute(c *fakeConn, x fakeCommand) {
 	}
 	switch x.words[0] {
 	case "IDENTIFY":
-		c.send(nsq.FrameTypeResponse, fmt.Sprintf(`{"max_rdy_count":500,"msg_timeout":%d,"requeue_errors":%t}`,
-			fakeMsgTimeout.Milliseconds(), n.policy != ""))
+		c.send(nsq.FrameTypeResponse, fmt.Sprintf(`{"max_rdy_count":500,"msg_timeout":%d,"max_msg_timeout":%d,"requeue_errors":%t}`,
+			fakeMsgTimeout.Milliseconds(), n.maxMsgTimeout.Milliseconds(), n.policy != ""))
 	case "SUB":
 		n.deleted = false
 		c.send(nsq.FrameTypeResponse, "OK")

@@ -122,6 +122,7 @@ func (c *Consumer) subscribe(l *link) (*subscription, error) {
 		if old := c.shortestTimeout.Load(); timeout > 0 && (old == 0 || timeout < old) {
 			c.shortestTimeout.Store(timeout)
 		}
+		c.longestMaxTimeout.Store(max(c.longestMaxTimeout.Load(), conn.server.MaxMsgTimeout*int64(time.Millisecond)))
 		c.takenSince = time.Now()
 		c.subscriptions, c.active = append(c.subscriptions, s), append(c.active, s)
 	})

@@ -150,3 +150,26 @@ func TestAnOutageDoesNotUseUpAWorkersOwnAttempts(t *testing.T) {
 		}
 	})
 }
+
+func TestAJobFailsAfterAnHourOrTheMaximumOfItsNode(t *testing.T) {
+	for maximum, want := range map[time.Duration]time.Duration{0: time.Hour, 15 * time.Minute: time.Hour, 2 * time.Hour: 2 * time.Hour} {
+		synctest.Test(t, func(t *testing.T) {
+			m := startFakeMesh(t, 1)
+			n := m.nodes[0]
+			n.policy, n.maxMsgTimeout = "retry-delay", maximum
+			n.fill(1)
+			var took time.Duration
+			err := m.worker().Run(endsAfter(t, want+time.Minute), 1, func(ctx context.Context, m *nsq.Message) error {
+				if began := time.Now(); m.Attempts == 1 {
+					<-ctx.Done()
+					took = time.Since(began)
+				}
+				return nil
+			})
+			failed := n.countRequeues("0 error the job ran longer than its time limit of " + want.String() + ": context deadline exceeded")
+			if err != nil || took != want || failed != 1 {
+				t.Errorf("maximum %v: got %v and %d failures after %v, want one failure after %v", maximum, err, failed, took, want)
+			}
+		})
+	}
+}
