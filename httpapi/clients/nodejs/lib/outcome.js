@@ -12,15 +12,15 @@
 /**
  * What has brought that about. `exit` is the end of the program, whose signal has also reached the handler's
  * child process. A stop alone is no cause, or a program that stops after each failure would never give up a
- * bad job.
- * @typedef {'job' | 'exit'} Cause
+ * bad job. After a `cancel` or a drop with `interrupt`, the mesh no longer wants the job.
+ * @typedef {'job' | 'exit' | 'cancel'} Cause
  */
 
 /**
  * With `postpone` and `give back` the job keeps its attempt. With `time out` the mesh treats it as after a
  * crash. With `nothing` it is already answered.
  * @typedef {'finish' | 'fail' | 'fail for limit' | 'fail as lost' | 'reject' | 'postpone' | 'give back'
- *   | 'time out' | 'nothing'} Outcome
+ *   | 'time out' | 'end as cancelled' | 'nothing'} Outcome
  */
 
 /**
@@ -32,6 +32,7 @@
  */
 function outcomeOf(state, ending, cause) {
   if (state === 'stuck' || state === 'ended') return 'nothing'
+  if (cause === 'cancel') return 'end as cancelled'
   if (state === 'waiting') return 'give back'
   if (ending === 'return') return 'finish'
   // The mesh might accept a finish. A failure uses up an attempt, so max-attempts holds.

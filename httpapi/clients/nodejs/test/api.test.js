@@ -41,6 +41,7 @@ test('the classes keep their members', () => {
 test('the options keep their names, and others are refused', async () => {
   assert.throws(() => new Client('mq1', {ca: ''}), /are token, caFile, tls, timeoutMs, retryForMs, logger$/)
   await assert.rejects(new Client().publish(null, 'x', {delay: 5}), /are delayMs$/)
+  await assert.rejects(new Client().cancel('t', 1, {kill: true}), /are field, interrupt$/)
   await assert.rejects(new Client().jobs('t', 'c', {max: 5}), /are state, limit$/)
   await assert.rejects(
     new Client().work('t', 'c', null, {x: 1}),

@@ -10,15 +10,15 @@ const {Rig, wait} = require('./harness.js')
 
 const SKIPPED = 'the handler returned after it had read job.lost as true'
 
-/** Calls a handler for one job until that is finished. In its first run, a touch hears that its node is gone. */
+/** Calls a handler for one job until that is finished. In its first run, a touch hears that it has ended. */
 async function workWithFalseAlarm(t, handler, policy = {'max-attempts': '5'}) {
   const rig = await Rig.withNode(t)
   const proxy = await rig.proxy()
   proxy.faults['/touch'] = ({body, respond}) =>
-    respond(410, JSON.stringify({stale: [{receipt: `${body}`, cause: 'node_gone'}]}))
+    respond(410, JSON.stringify({stale: [{receipt: `${body}`, cause: 'ended'}]}))
   await rig.setPolicy(policy)
   await rig.put('x')
-  const alarmed = job => rig.awaitLog('its node is gone').then(() => handler(job))
+  const alarmed = job => rig.awaitLog('has taken it back').then(() => handler(job))
   await rig.client(proxy.address).work('t', 'c', alarmed, {msgTimeoutMs: 6000})
   await rig.awaitCount('finish', 1)
   return rig

@@ -26,7 +26,7 @@ test('each outcome is that of the table', () => {
       'quit',
       ...(state === 'waiting' ? [] : ['error', 'reject', 'postpone']),
     ]) {
-      for (const cause of ['job', 'exit']) {
+      for (const cause of ['job', 'exit', 'cancel']) {
         assert.equal(outcomeOf(state, ending, cause), expectedFor(state, ending, cause), [
           state,
           ending,

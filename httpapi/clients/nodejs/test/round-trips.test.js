@@ -82,7 +82,7 @@ test('no handler begins until a touch that is due has been answered', async t =>
   const now = performance.now.bind(performance)
   t.mock.method(performance, 'now', () => now() + 200_000)
   const held = new Promise(resolve => Object.assign(proxy.faults, {'/touch': resolve}))
-  timers.mock.calls.find(call => call.arguments[1] === 150_000).arguments[0]()
+  timers.mock.calls.find(call => call.arguments[1] === 5000).arguments[0]()
   const touch = await held
   await rig.put('next')
   await rig.awaitCount('in_flight', 2)

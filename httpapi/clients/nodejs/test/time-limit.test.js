@@ -122,8 +122,12 @@ test('a signal ends a process that one stuck handler would keep alive', async t 
   await wait(() => child.exitCode === 1)
 })
 
-test("a job beyond the node's limit is told, but not interrupted", async t => {
-  const rig = await Rig.withNode(t, ['--msg-timeout=1s', '--max-msg-timeout=3s'])
+test('a job beyond the limit of a node of the last release is told, but not interrupted', async t => {
+  const rig = await Rig.withNode(
+    t,
+    ['--msg-timeout=1s', '--max-msg-timeout=3s'],
+    process.env.NSQMESH_TEST_LAST_RELEASE,
+  )
   const jobs = []
   await rig.put('x') // On a busy machine, its first attempt may be lost by late touches.
   await rig.client().work('t', 'c', job => jobs.push(job) && wait(() => job.lost), {msgTimeoutMs: 2000})

@@ -47,9 +47,9 @@ declare class Job {
      */
     json(): any;
     /**
-     * Is aborted when a stop has waited `stopTimeoutMs` for the job, or when `timeLimitMs` has passed. If
+     * Is aborted after `timeLimitMs`, a stop's `stopTimeoutMs`, or a cancel with `interrupt`. If
      * the handler has read this property, returning then no longer finishes the job. In a stop the job goes
-     * back, and after the limit it fails.
+     * back, after the limit it fails, and after a cancel it just ends.
      * @returns {AbortSignal}
      */
     get signal(): AbortSignal;

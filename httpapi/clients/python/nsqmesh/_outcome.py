@@ -13,13 +13,14 @@ Ending: TypeAlias = Literal["none", "return", "skip", "quit", "error", "reject",
 # What has brought that about:
 #
 #     job        nothing but the job itself, as far as the worker knows
+#     cancel     a cancel or a drop with `interrupt`, after which the mesh no longer wants the job
 #     exit       the end of the program, such as a signal that has also reached the handler's child process
 #     shutdown   the interpreter, which refuses new threads once the main thread has ended
 #     neighbour  other code, which blocks the event loop
 #     unknown    code that blocks the event loop, and that the job may have started
 #
 # A stop alone is no cause, or a program that stops after each failure would never give up a bad job.
-Cause: TypeAlias = Literal["job", "exit", "shutdown", "neighbour", "unknown"]
+Cause: TypeAlias = Literal["job", "cancel", "exit", "shutdown", "neighbour", "unknown"]
 
 # With "postpone", "give back" and "give back later" the job keeps its attempt. With "time out" the worker
 # stops touching it, so that the mesh treats it as after a crash. With "nothing" it is already answered.
@@ -33,6 +34,7 @@ Outcome: TypeAlias = Literal[
     "give back",
     "give back later",
     "time out",
+    "end as cancelled",
     "nothing",
 ]
 
@@ -41,6 +43,8 @@ def outcome_of(state: State, ending: Ending, cause: Cause) -> Outcome:
     """Return what becomes of a job that was in `state` when its handler ended, or was left behind."""
     if state in ("stuck", "ended"):
         return "nothing"
+    if cause == "cancel":
+        return "end as cancelled"
     if state == "waiting" and ending in ("none", "return", "skip", "quit"):
         return "give back"
     if ending == "return":

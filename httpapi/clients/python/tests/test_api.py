@@ -46,7 +46,7 @@ def test_methods_of_clients(kind):
     assert {name: signature(getattr(client, name)) for name in public(client)} == {
         "publish": "(topic, body, *, delay=None)",
         "publish_many": "(topic, bodies)",
-        "cancel": "(topic, id)",
+        "cancel": "(topic, id, *, field=None, interrupt=False)",
         "find": "(topic, id)",
         "counts": "(topic, channel=None)",
         "count_letters": "(topic, channel=None)",
@@ -92,7 +92,7 @@ def test_names_for_django():
 
     assert nsqmesh.django.__all__ == ["Backend", "retries"]
     assert signature(nsqmesh.django.retries) == "(*, max_attempts=None, delay=None, max_delay=None)"
-    assert public(Backend) - public(Backend.__base__) == set()
+    assert public(Backend) - public(Backend.__base__) == {"cancel"}
     options = {"nodes": "mq1", "token": "", "ca_file": None, "tls": None, "timeout": 5, "retry_for": 15}
     Backend("default", {"OPTIONS": options | {"prefix": "shop", "results": True, "on_commit": True}})
 

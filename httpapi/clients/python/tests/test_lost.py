@@ -14,13 +14,13 @@ SKIPPED = "the handler returned after it had read job.lost as true"
 
 
 def work_with_false_alarm(proxy, queue, caplog, handler, until, *, is_async=False, **options):
-    """Call a handler for one job, once a touch has been told that its node is gone."""
+    """Call a handler for one job, once a touch has been told that it has ended."""
 
     def alarmed(job):
         if proxy.requests("/postpone") or job.attempts > 1:
             return handler(job)
-        proxy.faults["/touch"] = lambda exchange: exchange.call_stale("node_gone")
-        wait(lambda: "its node is gone" in caplog.text)
+        proxy.faults["/touch"] = lambda exchange: exchange.call_stale("ended")
+        wait(lambda: "has taken it back" in caplog.text)
         return handler(job)
 
     async def awaited(job):

@@ -222,7 +222,7 @@ def test_no_child_outlives_its_parent_even_if_that_has_forked(queue, notes):
 
 
 def test_a_return_after_reading_the_flag_fails_the_attempt(proxied, proxy, queue, notes):
-    proxy.faults["/touch"] = lambda exchange: exchange.call_stale("node_gone")
+    proxy.faults["/touch"] = lambda exchange: exchange.call_stale("ended")
     queue.put("skips")
     proxied.work(queue.topic, "c", handlers.handle, processes=1, msg_timeout=6)
     queue.await_count("finish", 1)

@@ -5,7 +5,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from harness import PATIENCE, Queue, await_interruption_unseen, start_node, wait
+from harness import LAST_RELEASE, PATIENCE, Queue, await_interruption_unseen, start_node, wait
 
 from nsqmesh import AsyncClient, Client, Postpone, _time_limit
 
@@ -449,7 +449,7 @@ def test_a_job_beyond_the_limit_of_the_node_is_told_but_not_interrupted(tmp_path
 
     interrupted = []
     with (
-        start_node(tmp_path, "--msg-timeout=1s", "--max-msg-timeout=3s") as node,
+        start_node(tmp_path, "--msg-timeout=1s", "--max-msg-timeout=3s", program=LAST_RELEASE) as node,
         Client(node.address, timeout=600) as mesh,
     ):
         Queue(node, "t").put("x")  # On a busy machine, its first attempt may be lost by late touches.

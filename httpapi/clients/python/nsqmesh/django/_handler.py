@@ -24,9 +24,16 @@ class Handler(Framework):
     """`report` gets a line about each task's outcome. `has_checked` says that Django's checks have run."""
 
     def __init__(
-        self, backend: Backend, queue: str, report: Callable[[str], object] | None, *, has_checked: bool
+        self,
+        backend: Backend,
+        queue: str,
+        report: Callable[[str], object] | None,
+        *,
+        has_checked: bool,
+        time_limit: float | None = None,
     ) -> None:
         self._has_checked = has_checked
+        self._time_limit = time_limit
         self._report = report
         self._backend = backend
         self._queue = queue
@@ -36,7 +43,7 @@ class Handler(Framework):
         db.close_old_connections()
         _use_defaults()
         try:
-            Attempt(self._backend, self._queue, job, decide, self._report).run()
+            self._attempt(job, decide).run()
         finally:
             db.reset_queries()
             db.close_old_connections()
@@ -50,15 +57,21 @@ class Handler(Framework):
 
     def record_death(self, job: Job, death: Death, decide: Decide) -> bool:
         try:
-            return Attempt(self._backend, self._queue, job, decide, self._report).record_death(death)
+            return self._attempt(job, decide).record_death(death)
         finally:
             db.connections.close_all()  # A receiver may have opened one, which the parent rarely needs.
 
     def __reduce__(self) -> tuple[Any, ...]:
-        return _set_up_child, (self._backend.alias, self._queue, bool(self._report), self._has_checked)
+        settings = bool(self._report), self._has_checked, self._time_limit
+        return _set_up_child, (self._backend.alias, self._queue, *settings)
+
+    def _attempt(self, job: Job, decide: Decide) -> Attempt:
+        return Attempt(self._backend, self._queue, job, decide, self._report, self._time_limit)
 
 
-def _set_up_child(alias: str, queue: str, is_verbose: bool, has_checked: bool) -> Handler:
+def _set_up_child(
+    alias: str, queue: str, is_verbose: bool, has_checked: bool, time_limit: float | None
+) -> Handler:
     django.setup()
     if has_checked:  # They import the URLs, and with them the tasks and receivers that only views import.
         checks.run_checks(databases=[])  # Otherwise Django 6.1 connects to each one.
@@ -67,7 +80,7 @@ def _set_up_child(alias: str, queue: str, is_verbose: bool, has_checked: bool) -
     if backend._results:
         backend._results.find_working_node()
     report = partial(print, flush=True) if is_verbose else None
-    return Handler(backend, queue, report, has_checked=has_checked)
+    return Handler(backend, queue, report, has_checked=has_checked, time_limit=time_limit)
 
 
 def _use_defaults() -> None:

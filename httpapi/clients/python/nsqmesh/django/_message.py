@@ -2,11 +2,14 @@
 
 import re
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Final
 
 from .. import Job, Reject
 from ._record import Record, to_json
 from ._tasks import normalize_json
+
+# Where a message has the id of its result.
+ID_FIELD: Final = "/id"
 
 
 def is_result_id(value: object) -> bool:

@@ -1,0 +1,62 @@
+"""Finds out whether a task whose result is overdue is still in its queue."""
+
+import time
+from collections import OrderedDict
+from contextlib import suppress
+from typing import Final, NamedTuple
+
+from .. import Client, RequestError
+from ._message import ID_FIELD
+from ._record import Record
+
+# A search reads the whole queue, and pages poll. So these seconds pass between two checks of a task.
+_CHECK_INTERVAL: Final = 60
+_MAX_CHECKS: Final = 10_000
+
+# The seconds that an attempt may take if its record names no time limit.
+_USUAL_LIMIT: Final = 3600
+
+
+class _Check(NamedTuple):
+    """`made_at` is on the monotonic clock. The finding holds only for the record of `written_at`."""
+
+    made_at: float
+    written_at: float
+    vanished_at: float | None
+
+
+# By topic and id, the oldest first. All backends share it, because Django makes one for each thread.
+_checks: Final[OrderedDict[tuple[str, str], _Check]] = OrderedDict()
+
+
+def time_of_vanishing(mesh: Client, topic: str, record: Record, written_at: float) -> float | None:
+    """Return when this process found an unfinished task gone. None means that it may still run."""
+    if time.time() < _expected_until(record, written_at) + mesh._longest_publish():
+        return None
+    key, now = (topic, record.id), time.monotonic()
+    last = _checks.get(key)
+    vanished_at = last.vanished_at if last and last.written_at == written_at else None
+    if last and now < last.made_at + _CHECK_INTERVAL:
+        return vanished_at
+    _remember(key, _Check(now, written_at, vanished_at))  # Other threads need not search meanwhile.
+    with suppress(RequestError):  # An incomplete search proves nothing.
+        # One search can miss a message that moves, as from a worker back into its queue.
+        is_there = any(mesh._search(topic, ID_FIELD, record.id) for _ in range(2))
+        vanished_at = None if is_there else vanished_at or time.time()
+        _remember(key, _Check(now, written_at, vanished_at))
+    return vanished_at
+
+
+def _expected_until(record: Record, written_at: float) -> float:
+    """A cancelled task that still runs is in no queue, and may yet succeed."""
+    if record.status == "RUNNING":
+        return max(written_at, record.overdue_at or written_at + _USUAL_LIMIT)
+    return max(written_at, record.run_after or 0)
+
+
+def _remember(key: tuple[str, str], check: _Check) -> None:
+    _checks[key] = check
+    with suppress(KeyError):  # Another thread has removed it.
+        _checks.move_to_end(key)
+        if len(_checks) > _MAX_CHECKS:
+            _checks.popitem(last=False)
