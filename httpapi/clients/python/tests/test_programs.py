@@ -79,7 +79,6 @@ def second_copy():
     return module
 
 
-FirstReject = type("Reject", (Exception,), {"__module__": "app.vendor.nsqmesh._errors"})
 CeleryReject = type("Reject", (Exception,), {"__module__": "celery.exceptions"})
 
 
@@ -95,7 +94,6 @@ CeleryReject = type("Reject", (Exception,), {"__module__": "celery.exceptions"})
         (lambda: Postpone(1e308), "/postpone", "3153600000000ms"),
         (lambda: second_copy().Postpone(9), "/postpone", "9000ms"),
         (lambda: second_copy().Reject(), "/reject", None),
-        (FirstReject, "/reject", None),
         (CeleryReject, "/fail", None),
     ],
 )

@@ -5,6 +5,7 @@ package recipes
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -21,9 +22,11 @@ import (
 
 	"github.com/nsqio/go-nsq"
 
-	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 	"github.com/nsqmesh/nsqmesh/node/client"
 )
+
+// This file runs outside the module, and so cannot import testkit.
+const patience = time.Minute
 
 var (
 	node     = flag.String("node", "", "TCP address of a node with the policies of the page")
@@ -186,8 +189,8 @@ func receive[T any](t *testing.T, c <-chan T) (value T) {
 	t.Helper()
 	select {
 	case value = <-c:
-	case <-time.After(testkit.Patience):
-		t.Fatalf("received nothing in %v", testkit.Patience)
+	case <-time.After(patience):
+		t.Fatalf("received nothing in %v", patience)
 	}
 	return value
 }
