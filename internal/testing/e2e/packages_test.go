@@ -117,7 +117,7 @@ func (s *packageShop) awaitAllJobs(event string, workers []*toolProcess) {
 func TestPackagesLoseNoJobInFaultsAndRepeatNoneInDeploys(t *testing.T) {
 	long(t)
 	m := newSecuredMesh(t, certtest.New(t))
-	token := m.editUsers("add", "--token", "shop", "--publish=orders", "--consume=orders:billing")
+	token := m.editUsers("create", "--token", "shop", "--publish=orders", "--consume=orders:billing")
 	var addresses []string
 	for range 3 {
 		https := freeAddress(t)

@@ -27,7 +27,7 @@ func newSecuredMesh(t *testing.T, ca *certtest.Authority) *securedMesh {
 	ca.Renew(m.file("cert"), m.file("key"), "first")
 	certtest.Copy(t, m.file("ca.pem"), ca.File)
 	m.run("", "keyring", "generate", "--file="+m.file("keys"))
-	m.root = m.editUsers("add", "--token", "root", "admin")
+	m.root = m.editUsers("create", "--token", "root", "admin")
 	return m
 }
 
@@ -146,7 +146,7 @@ func TestAMeshIsSecuredAndChangesAllSecretsUnderTraffic(t *testing.T) {
 	post(t, m.nodes[0].nsqd("/policy/set?pattern=payments"), `{"replicas":3}`)
 	traffic := newTeamTraffic(t, m.nodes, &tls.Config{RootCAs: certtest.Pool(old, next)}, "clicks", "payments")
 	stranger := traffic.join("stranger", "")
-	app := traffic.join(owedChannel, m.editUsers("add", "--token", "app", "operator"))
+	app := traffic.join(owedChannel, m.editUsers("create", "--token", "app", "operator"))
 
 	for _, n := range m.nodes {
 		n.stop()
@@ -160,8 +160,8 @@ func TestAMeshIsSecuredAndChangesAllSecretsUnderTraffic(t *testing.T) {
 	app.awaitMessages()
 	m.changeAuthority(old, next)
 	renewed := traffic.join(owedChannel, m.asRoot("user", "create", "--token", "app2", "operator"))
-	m.editUsers("remove", "app")
-	m.root = m.editUsers("add", "--token", "--replace", "root", "admin")
+	m.editUsers("delete", "app")
+	m.root = m.editUsers("create", "--token", "--replace", "root", "admin")
 	m.reload(m.nodes...)
 	app.forbid()
 
@@ -180,7 +180,7 @@ func TestAMeshIsSecuredAndChangesAllSecretsUnderTraffic(t *testing.T) {
 func TestStockNsqadminLogsInWithACertificate(t *testing.T) {
 	long(t)
 	m, clients := newSecuredMesh(t, certtest.New(t)), certtest.New(t)
-	m.editUsers("add", "--no-password", "nsqadmin", "admin")
+	m.editUsers("create", "--no-password", "nsqadmin", "admin")
 	m.nodes = startMesh(t, 2, append(m.flags(), "--auth-client-ca-file="+clients.File)...)
 	m.run("hello", m.withLogin("pub", "orders")...)
 	start := func(ca *certtest.Authority) *process {

@@ -21,7 +21,7 @@ func TestStatusAndTheChecksAgreeOnRefusedPublishes(t *testing.T) {
 	const refused = "publishes are refused on anna: full: channel billing"
 	o.await(exitFault, "status", "problem topic orders: "+refused, "raise the limit")
 	o.await(exitFault, "status --json", `"full"`)
-	for command := range strings.SplitSeq("lag,risk,topic info orders", ",") {
+	for command := range strings.SplitSeq("channel lag,node risk,topic info orders", ",") {
 		o.await(exitOK, command, refused)
 	}
 	o.must("mesh --check") // a backlog holds up no upgrade
