@@ -263,6 +263,9 @@ def test_one_long_blockage_by_another_job_fails_no_job(node, queue, long_grace):
 def test_a_job_may_block_a_shared_loop_within_its_own_limit(
     node, queue, short_grace, release, caplog, monkeypatch, is_blocker_known, limit
 ):
+    # Only with nodes of 1.2, which tell no maximum, can a worker have no limit.
+    monkeypatch.setattr(_time_limit.TimeLimit, "note_max_timeout", lambda *_: None)
+
     mails, ended_runs = Queue(node, f"{queue.topic}-mails"), []
 
     async def block():
