@@ -136,9 +136,10 @@ func TestTheReferenceOffersNothingThatARouteLacks(t *testing.T) {
 		name := regexp.MustCompile(`schemas/(\w+)`).FindSubmatch(document.Paths[path].Post)[1]
 		return slices.Sorted(maps.Keys(document.Components.Schemas[string(name)].Properties))
 	}
-	want := slices.DeleteFunc(answerOf("/finish"), func(field string) bool { return field == "messages" || field == "max_attempts" })
+	want := slices.DeleteFunc(answerOf("/finish"), func(field string) bool { return field == "messages" || strings.HasPrefix(field, "max_") })
 	for _, path := range []string{"/touch", "/fail", "/reject", "/postpone"} {
-		if got := answerOf(path); !slices.Equal(got, want) || !slices.Contains(answerOf("/finish"), "messages") {
+		got := slices.DeleteFunc(answerOf(path), func(field string) bool { return field == "cancelled" && path == "/touch" })
+		if !slices.Equal(got, want) || !slices.Contains(answerOf("/finish"), "messages") {
 			t.Errorf("%s answers with %q, and /finish with %q", path, got, answerOf("/finish"))
 		}
 	}

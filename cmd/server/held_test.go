@@ -37,7 +37,7 @@ func beginLongJob(store, poll virtualNode, settings string) api.ReceivedMessage 
 }
 
 // answerFirmly repeats an answer while it gets 503, or its job is out of reach.
-func (n virtualNode) answerFirmly(request string, job api.ReceivedMessage) (got api.Receipts) {
+func (n virtualNode) answerFirmly(request string, job api.ReceivedMessage) (got api.TouchedReceipts) {
 	n.t.Helper()
 	for range 30 {
 		status, text := n.call("POST", request+"receipt="+job.Receipt, "")
