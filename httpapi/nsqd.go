@@ -253,7 +253,7 @@ func NewNsqd(o NsqdOptions) *Nsqd {
 	r.raw(opGetMetrics, viewsAll, func(w http.ResponseWriter, req *http.Request) { a.Metrics.ServeHTTP(w, req) })
 	r.quiet(opPublish, ofTopic(access.Publish), a.countingRefusals(a.pub))
 	r.quiet(opPublishBatch, ofTopic(access.Publish), a.countingRefusals(a.mpub))
-	r.quiet(opCancelJob, needsOfCancel, a.cancelJob)
+	r.quiet(opCancelJob, a.needsOfCancel, a.cancelJob)
 	r.quiet(opFindJob, ofTopic(access.Consume), a.findJob)
 	a.addWorkers(r)
 	a.addTopics(r)

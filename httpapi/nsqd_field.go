@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"net/http"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node"
@@ -11,12 +12,22 @@ import (
 
 // With the argument field, /cancel and /find search a topic for a job, whatever its policy.
 
-// needsOfCancel adds the right to consume for a cancel by a field, whose answers would let a publisher probe any part of
-// the bodies.
-func needsOfCancel(req *http.Request, q *params) []access.Need {
-	needs := ofTopic(access.Publish)(req, q)
-	if len(q.all("field")) > 0 {
-		needs = append(needs, ofTopic(access.Consume)(req, q)...)
+// needsOfCancel asks more of a cancel by a field, which can match a whole backlog. Its sender must be able to remove the
+// messages anyway: by consuming each channel or, for dead letters, by dropping them.
+func (a *Nsqd) needsOfCancel(req *http.Request, q *params) []access.Need {
+	needs, topic := ofTopic(access.Publish)(req, q), q.Get("topic")
+	if len(q.all("field")) == 0 {
+		return needs
+	}
+	needs = append(needs, access.Need{Rights: access.Consume, Topic: topic})
+	if a.Node == nil {
+		return needs
+	}
+	for _, channel := range a.Node.KnownChannels(topic) {
+		needs = append(needs, access.Need{Rights: access.Consume, Topic: topic, Channel: channel})
+	}
+	if slices.Contains(a.Node.Policies().DeadLetterTopics(), topic) {
+		needs = append(needs, access.Need{Rights: access.Move, Topic: topic})
 	}
 	return needs
 }
