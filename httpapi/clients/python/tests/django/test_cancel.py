@@ -129,6 +129,22 @@ def test_a_task_is_searched_once_a_minute_and_only_a_whole_search_counts(project
         patch.setattr(Client, "_search", fail)
         assert status_of(result) == "READY"
     _overdue._checks.clear()
-    assert (status_of(result), status_of(result), len(searches)) == ("FAILED", "FAILED", 3)
+    searches.clear()
+    assert (status_of(result), status_of(result)) == ("FAILED", "FAILED")
+    assert len(searches) == len(backend.queues) + 1
     backend._results.write(backend._results.read(result.id))  # The finding was about the earlier record.
     assert status_of(result) == "READY"
+
+
+def test_a_task_that_was_moved_to_another_queue_still_waits(project, searches):
+    result = tasks.echo.enqueue()
+    job = project.mesh._search(f"{project.prefix}.default", "/id", result.id)
+    project.mesh.publish(f"{project.prefix}.mail", job.body)
+    project.mesh.cancel(f"{project.prefix}.default", result.id, field="/id")
+    assert (status_of(result), backend.cancel(result.id)) == ("READY", "cancelled")
+
+
+def test_searches_of_a_backlog_get_only_a_share_of_the_time(project, searches, monkeypatch):
+    monkeypatch.setattr(_overdue, "_SEARCH_SHARE", 1e-9)
+    results = [tasks.echo.enqueue() for _ in range(3)]
+    assert (list(map(status_of, results)), len(searches)) == (["READY"] * 3, 1)
