@@ -27,6 +27,16 @@ func (m *Mutex) LockContext(ctx context.Context) error {
 	}
 }
 
+// TryLock locks m unless it is held, and reports whether it has.
+func (m *Mutex) TryLock() bool {
+	select {
+	case m.slot() <- struct{}{}:
+		return true
+	default:
+		return false
+	}
+}
+
 func (m *Mutex) slot() chan<- struct{} {
 	invariants.Lag()
 	m.once.Do(func() { m.held = make(chan struct{}, 1) })
