@@ -1,5 +1,7 @@
 package seeded
 
+import "slices"
+
 // Faults of deletes. Each switches off one rule of package intents.
 const (
 	ForgetDeletes  Fault = "forget-deletes"   // only the node that makes a delete saves it
@@ -12,3 +14,13 @@ const (
 )
 
 var ofDeletes = []Fault{ForgetDeletes, SendToDeleted, RestampInMoves, DeleteNewerLog, GuessOldStamp, ForgetDrained, SkipEcho}
+
+// RemovesSafetyNets reports whether the chosen fault lets a create or delete come late. Dead letters and the messages that
+// a node keeps would make up for it, so that nothing would show whether the model notices the loss.
+func RemovesSafetyNets() bool {
+	return slices.ContainsFunc([]Fault{SkipEcho, ForgetDeletes, ForgetDrained, GuessOldStamp, DeleteNewerLog, KeepStamps, MissChannel, StartUnaware},
+		func(f Fault) bool { return Sometimes(f, 1) })
+}
+
+// StartUnaware is made by the simulation, which starts a node without its mesh.
+const StartUnaware Fault = "start-unaware"

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/internal/sleep"
 )
 
@@ -93,6 +94,9 @@ func (ps *Policies) OvertakenEdits() []string {
 
 // noteOvertaken is called when a version or an edit of a pattern arrives, which may happen in either order. r.mu is held.
 func (ps *Policies) noteOvertaken(pattern string) {
+	if seeded.Sometimes(seeded.SkipPolicyLock, 1) { // making the edit again would hide that fault
+		return
+	}
 	latest := ps.latest[pattern]
 	if own, has := ps.r.ownValue(key(kindEdit, pattern)); has && (own.stamp.Less(latest.stamp) || latest.text == "") {
 		ps.overtaken[strings.Clone(pattern)] = true

@@ -45,7 +45,7 @@ func literals(t *testing.T, pattern string, dirs ...string) (all []string) {
 
 // expectedEvents returns what a search has to bring about: each call of invariants.Sometimes, and the listed error paths.
 func expectedEvents(t *testing.T) []string {
-	all := literals(t, `invariants\.Sometimes\("([^"]+)"\)`, "cmd", "gossip", "httpapi", "internal/files", "node", "raftstore")
+	all := literals(t, `invariants\.Sometimes\("([^"]+)"\)`, "cmd", "gossip", "httpapi", "internal", "node", "raftstore")
 	required, _ := errorPaths(t)
 	for _, path := range required {
 		all = append(all, errorPath+path)

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
@@ -58,7 +59,7 @@ func (l *LateChannels) MayExist() bool {
 }
 
 func (l *LateChannels) look() (inDoubt bool) {
-	if !l.peers.AllKnowCreationTimes() {
+	if !l.peers.AllKnowCreationTimes() || seeded.RemovesSafetyNets() {
 		return false
 	}
 	since, isInTouch := l.inTouchSince()

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/internal/names"
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 )
@@ -19,6 +20,9 @@ const gossipTime = time.Minute
 // topic without the channel.
 func (in *Intents) Share(topic, channel string, isFirst bool) {
 	if names.Ephemeral(topic) || names.Ephemeral(channel) || in.policies.For(topic).NoRelay {
+		return
+	}
+	if seeded.Sometimes(seeded.GuessOldStamp, 1) { // the calls would bring the stamp, so that no node has to guess it
 		return
 	}
 	var audience peers.Members
