@@ -76,10 +76,10 @@ func (c *Channel) checkCopies() {
 	for _, s := range c.contents.stores[1:] { // the journals, which follow the disk queue
 		lent := s.Count().Lent
 		if copies[s.origin] == lent || c.exiting {
-			*s.mismatchSince = time.Time{}
-		} else if s.mismatchSince.IsZero() {
-			*s.mismatchSince = time.Now()
-		} else if time.Since(*s.mismatchSince) > maxDisagreement {
+			s.journal.mismatchSince = time.Time{}
+		} else if s.journal.mismatchSince.IsZero() {
+			s.journal.mismatchSince = time.Now()
+		} else if time.Since(s.journal.mismatchSince) > maxDisagreement {
 			invariants.Broken("channel %s of %s has %d copies of a journal's messages, which has lent it %d", c.name, c.topic, copies[s.origin], lent)
 		}
 	}

@@ -147,7 +147,10 @@ func (h keyHost) TakeDeferred(wants keyed.Filter) []message.Message {
 // the journals up to date with the finishes and requeues that the channel has buffered.
 func (h keyHost) Shelf(origin message.Origin) keyed.Shelf {
 	h.q.sendAnswers()
-	return h.q.storeOf(origin).journal
+	if j := h.q.storeOf(origin).journal; j != nil {
+		return j.JournalStore
+	}
+	return nil
 }
 
 // WithBodies returns a copy of a batch with its missing bodies read from the journals, without the

@@ -16,7 +16,7 @@ type store struct {
 	Store
 
 	// journal is the same store if it is in a journal, and otherwise nil.
-	journal JournalStore
+	journal *inJournal
 
 	origin message.Origin
 
@@ -27,11 +27,15 @@ type store struct {
 	// recovering is set while the nodes are asked which of its messages their consumers still hold.
 	// The store is not read meanwhile.
 	recovering bool
+}
+
+// inJournal has what only a store in a journal needs, which keeps idle channels small.
+type inJournal struct {
+	JournalStore
 
 	// mismatchSince is since when the channel and the journal have disagreed on how many of its
-	// messages the channel holds, or the zero time. Only the invariant check uses it. It is nil for
-	// the disk queue.
-	mismatchSince *time.Time
+	// messages the channel holds, or the zero time. Only the invariant check uses it.
+	mismatchSince time.Time
 }
 
 // AddStore makes the channel read from one more journal, which calls Deliver from now on. Its
@@ -51,7 +55,7 @@ func (c *Channel) AddStore(s JournalStore) {
 			break
 		}
 	}
-	added := store{Store: s, journal: s, origin: q.lastOrigin, replicated: isReplicated(s), mismatchSince: new(time.Time)}
+	added := store{Store: s, journal: &inJournal{JournalStore: s}, origin: q.lastOrigin, replicated: isReplicated(s)}
 	q.stores = append(slices.Clip(q.stores), added)
 	n := s.Count()
 	// The store's backlog counts as handed over to this node, except for the part that already
