@@ -2,7 +2,6 @@ package pages
 
 import (
 	"encoding/json"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -12,13 +11,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 )
 
-const (
-	// previewBytes is how much of a body its row shows.
-	previewBytes = 200
-
-	// bodyShown is how many bytes an expanded row shows. The page of one message shows all.
-	bodyShown = 64 << 10
-)
+// bodyShown is how many bytes an expanded row shows. The page of one message shows all.
+const bodyShown = 64 << 10
 
 // foundMessage is a row of the list of messages, with the details that appear when it is expanded.
 type foundMessage struct {
@@ -27,8 +21,7 @@ type foundMessage struct {
 	// Size is that of the whole body, in bytes.
 	Size int
 
-	// Preview is the beginning of the body, on one line.
-	Preview string
+	Excerpt excerpt
 
 	// Shown is the formatted body, for the expanded row.
 	Shown string
@@ -71,7 +64,7 @@ func (p *Pages) foundMessage(v *visit, m api.FoundMessage, replayable []string) 
 	body := m.Bytes()
 	which := admin.Query("topic", admin.TopicToSearch(&m), "id", m.ID)
 	f := foundMessage{
-		FoundMessage: m, Size: len(body), Preview: preview(body), Cut: len(body) > bodyShown && v.param("id") == "",
+		FoundMessage: m, Size: len(body), Excerpt: excerptOf(body), Cut: len(body) > bodyShown && v.param("id") == "",
 		Link: p.BasePath + "/messages" + which, Download: p.BasePath + "/messages/body" + which,
 	}
 	if f.Cut {
@@ -112,19 +105,6 @@ func truncate(body []byte, n int) []byte {
 		end--
 	}
 	return body[:end]
-}
-
-// preview returns the beginning of a body on one line, in hex if it is binary.
-func preview(body []byte) string {
-	start := truncate(body, previewBytes)
-	text := fmt.Sprintf("binary: % x", start)
-	if admin.IsText(body) {
-		text = admin.OneLine(string(start))
-	}
-	if len(start) < len(body) {
-		text += "…"
-	}
-	return text
 }
 
 // State returns the tag for the message's most active state. A message may have a different state in each channel.

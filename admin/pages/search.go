@@ -167,7 +167,7 @@ func (p *Pages) findMessages(v *visit, body *search) error {
 // messageMatch is a message among the results of the search box.
 type messageMatch struct {
 	link
-	Preview string
+	Excerpt excerpt
 
 	// Due is zero unless the message is deferred.
 	Due time.Time
@@ -186,6 +186,6 @@ func (p *Pages) messageMatch(m api.FoundMessage) messageMatch {
 			Label: name + ": " + strings.Join(mapSlice(m.Places, admin.DescribePlace), "; "),
 			Path:  p.BasePath + "/messages" + admin.Query("topic", admin.TopicToSearch(&m), "id", m.ID),
 		},
-		Preview: preview(m.Bytes()), Due: soonestDue(m, time.Now()),
+		Excerpt: excerptOf(m.Bytes()), Due: soonestDue(m, time.Now()),
 	}
 }
