@@ -55,6 +55,9 @@ func (n *Node) topicForCancel(name string) (*queue.Topic, error) {
 	if n.policies.For(name).JobField().IsZero() || names.Ephemeral(name) {
 		return nil, queue.ErrNoReplace
 	}
+	if err := n.peers.CheckReserved(name); err != nil {
+		return nil, err
+	}
 	t, err := n.Topic(name)
 	if err != nil {
 		return nil, err

@@ -15,6 +15,9 @@ import (
 
 // CreateTopic creates a topic on this node. Lookups know it when this returns.
 func (n *Node) CreateTopic(_ context.Context, topic string) error {
+	if err := n.peers.CheckReserved(topic); err != nil {
+		return err
+	}
 	return n.intents.CreateTopic(topic)
 }
 

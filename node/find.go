@@ -20,6 +20,9 @@ func (n *Node) FindJob(ctx context.Context, topic, id string) (_ *message.Messag
 	if !n.broker.SyncedBefore(ctx.Done()) {
 		return nil, nil, ctx.Err()
 	}
+	if err := n.peers.CheckReserved(topic); err != nil {
+		return nil, nil, err
+	}
 	job, err := n.sender.Find(ctx, n.finder(), topic, id)
 	switch {
 	case err != nil:

@@ -1,10 +1,12 @@
 package node
 
 import (
+	"errors"
 	"testing"
 	"testing/synctest"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
+	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
@@ -68,4 +70,34 @@ func TestHomeOnTheLastReleaseHasItsDurability(t *testing.T) {
 			t.Errorf("the home has %v, and the topic waits for the move %+v", p.HomeSafety, move)
 		}
 	})
+}
+
+func TestReservedNamesAreRefusedBesideTheLastRelease(t *testing.T) {
+	for _, name := range []string{"shop-nsqmesh-results", "shop.nsqmesh-unique"} {
+		runInBubble(t, name, func(t *testing.T) {
+			all := meshOf(t, nil, with("a"), with("a"))
+			n, old := all[0], all[1]
+			existing, err := n.Topic("old" + name)
+			if err != nil {
+				t.Fatal(err)
+			}
+			n.actAsLastRelease(old)
+			n.mesh.lowestProtocol.Store(gossip.OldestProtocol)
+			errs := map[string]error{
+				"topic create": n.CreateTopic(t.Context(), name),
+				"a publish":    n.Publish(existing, []message.Message{{Body: `{"id":1,"name":1}`}}),
+			}
+			_, errs["a first publish"] = n.Topic(name)
+			_, _, errs["a find"] = n.FindJob(t.Context(), name, "1")
+			_, errs["a cancel"] = n.Cancel(t.Context(), existing.Name(), "1")
+			for what, err := range errs {
+				if !errors.Is(err, queue.ErrNeedsUpgrade) {
+					t.Errorf("%s is answered with %v", what, err)
+				}
+			}
+			if n.broker.FindTopic(name) != nil || existing.Holding() != 0 {
+				t.Error("a refused request has left something behind")
+			}
+		})
+	}
 }

@@ -43,14 +43,17 @@ func (n *Node) Schedules(topic string) map[string]ScheduleStatus { return n.sche
 // ScheduleEntries describes the entries of a topic's schedule. It returns nil if the topic has none.
 func (n *Node) ScheduleEntries(topic string) []ScheduleEntry { return n.scheduler.Entries(topic) }
 
-// mayCreate returns an error if a topic is being restored, or if no node has it and auto-create or max-topics forbids
-// it. It waits until this node has the policies of the mesh.
+// mayCreate returns an error if a topic is being restored, or if no node has it and auto-create, max-topics or an
+// older member forbids it. It waits until this node has the policies of the mesh.
 func (n *Node) mayCreate(topic string) error {
 	n.broker.AwaitSync()
 	if err := n.policies.CheckOpen(topic); err != nil {
 		return err
 	}
 	if err := n.checkAutoCreate(topic); err != nil {
+		return err
+	}
+	if err := n.peers.CheckReserved(topic); err != nil && !n.registry.Lookups.Known(topic, "") { // workers may finish its calls
 		return err
 	}
 	return n.policies.CheckTopicLimit(topic)

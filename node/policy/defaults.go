@@ -1,41 +1,68 @@
 package policy
 
-import "github.com/nsqmesh/nsqmesh/internal/names"
+import (
+	"github.com/nsqmesh/nsqmesh/internal/names"
+	"github.com/nsqmesh/nsqmesh/internal/typed"
+)
 
 // DefaultDeadLetters is the topic for the messages that are given up where no policy names another. All
 // topics share it, so nobody may subscribe to it, and no pattern with a star applies to it.
 const DefaultDeadLetters = "nsqmesh_dead"
 
-// These settings are in force where no policy names them. They are in no list of rules, so nothing
-// stores, exports or backs them up.
-var (
-	defaults          = Policy{durability: Synced.String(), DeadLetter: DefaultDeadLetters}
-	defaultsOfLetters = Policy{durability: Synced.String()}
+// topicKind tells apart the topics that have different defaults.
+type topicKind byte
+
+const (
+	ordinaryTopic topicKind = iota
+	ephemeralTopic
+	lettersTopic
+	resultsTopic
+	uniqueTopic
 )
 
-// DefaultsOf returns the settings that a topic has before any rule applies. An ephemeral topic keeps
-// nothing on disk, so it has none. The caller must not change them.
-func DefaultsOf(topic string) Policy {
+// defaults has the settings that are in force where no policy names them. They are in no list of rules, so
+// nothing stores, exports or backs them up. An ephemeral topic keeps nothing on disk, so it has none.
+var defaults = [...]Policy{
+	ordinaryTopic: {durability: Synced.String(), DeadLetter: DefaultDeadLetters},
+	lettersTopic:  {durability: Synced.String()},
+	resultsTopic:  {durability: Synced.String(), ReplaceSetting: "/id", MessageTTL: typed.FormatDuration(ResultTTL), AlertDepth: "0"},
+	uniqueTopic:   {durability: Synced.String(), DeadLetter: DefaultDeadLetters, UniqueSetting: "/name"},
+}
+
+// kindOf returns the kind of a topic, or of all topics of a pattern.
+func kindOf(topic string) topicKind {
 	switch {
 	case names.Ephemeral(topic):
-		return nil
+		return ephemeralTopic
 	case topic == DefaultDeadLetters:
-		return defaultsOfLetters
+		return lettersTopic
+	case IsResults(topic):
+		return resultsTopic
+	case isUniqueQueue(topic):
+		return uniqueTopic
 	}
-	return defaults
+	return ordinaryTopic
 }
+
+// DefaultsOf returns the settings that a topic has before any rule applies. The caller must not change them.
+func DefaultsOf(topic string) Policy { return defaults[kindOf(topic)] }
 
 // addDefaults adds the defaults of a topic for the settings that f lacks.
 func (f inForce) addDefaults(topic string) {
 	for name, value := range DefaultsOf(topic) {
-		if _, isNamed := f[name]; !isNamed {
-			f[name] = Effective{name, value, "*", Default}
+		if _, isNamed := f[name]; isNamed {
+			continue
 		}
+		pattern := "*"
+		if defaults[ordinaryTopic][name] != value {
+			pattern = reservedPattern(topic)
+		}
+		f[name] = Effective{name, value, pattern, Default}
 	}
 }
 
 // defaultsKey is equal for two topics only if they have the same defaults.
-func defaultsKey(topic string) byte { return byte(len(DefaultsOf(topic))) }
+func defaultsKey(topic string) byte { return byte(kindOf(topic)) }
 
 // WithoutDefault returns the limits with only the dead-letter topic and the durability that policies ask
 // for, by name or by a setting that needs a journal. That is what a node of release 1.2 gives the topic.

@@ -49,7 +49,8 @@ func checkNewSetting(pattern, name, text string) error {
 	if err := s.checkSlip(text); err != nil {
 		return fmt.Errorf("%s: %q %w", name, text, err)
 	}
-	return nil
+	normal, _ := s.set(&Limits{}, text) // checkSetting has accepted it
+	return checkReserved(pattern, name, normal)
 }
 
 // WithoutSlips returns a stored policy with the same meaning, in a spelling that Check accepts.

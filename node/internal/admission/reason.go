@@ -26,6 +26,7 @@ var reasons = []struct {
 	{queue.ErrTooLate, api.RefusedInvalid},
 	{queue.ErrTooLarge, api.RefusedInvalid},
 	{queue.ErrNameConflict, api.RefusedInvalid},
+	{queue.ErrNeedsUpgrade, api.RefusedInvalid},
 	{queue.ErrNoAutoCreate, api.RefusedUnknownTopic},
 	{queue.ErrTooMany, api.RefusedTooManyTopics},
 	{journal.ErrFull, api.RefusedDiskFull},

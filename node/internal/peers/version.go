@@ -1,10 +1,12 @@
 package peers
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/gossip"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -35,6 +37,19 @@ func (p *Peers) AllKnowCreationTimes() bool { return p.Protocol() >= durableDefa
 
 // AllHoldJobs reports whether every member takes reports about the jobs of polling workers, and interruptions.
 func (p *Peers) AllHoldJobs() bool { return p.Protocol() >= durableDefaultProtocol }
+
+// CheckReserved returns a queue.ErrNeedsUpgrade for a topic with a reserved name while some member would take it for an
+// ordinary one, and so would store a unique call twice, or keep outdated results.
+func (p *Peers) CheckReserved(topic string) error {
+	if !policy.IsReserved(topic) || p.Protocol() >= durableDefaultProtocol {
+		return nil
+	}
+	older := "some nodes"
+	if all := p.Members().Where(func(m Member) bool { return p.LacksDurableDefault(m.ID) }); len(all) > 0 {
+		older = "node " + all[0].Name + ", and any other with an older release"
+	}
+	return fmt.Errorf("the topic %s %w, also those that are down: upgrade or forget %s", topic, queue.ErrNeedsUpgrade, older)
+}
 
 // SafetyOn returns the safety that a topic with this node's limits l has on a member. To ask more of a
 // member would make it decline the topic's messages.

@@ -13,6 +13,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/internal/names"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/policy"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // Definitions describes the mesh as a file does, and compares it with one. It changes nothing.
@@ -33,6 +34,7 @@ func (d Definitions) Export(ctx context.Context) (api.Export, error) {
 		return api.Export{}, err
 	}
 	e := api.Export{Definition: api.Definition{Policies: map[string]map[string]string{}, Topics: d.topics()}, Gaps: gaps}
+	maps.DeleteFunc(e.Topics, func(name string, _ []string) bool { return policy.IsResults(name) }) // it is no part of a set-up
 	for _, rule := range rules.Portable() {
 		if rule.Source == policy.Mesh {
 			e.Policies[rule.Pattern] = rule.Policy
@@ -137,6 +139,8 @@ func checkNames(topics map[string][]string) (problems []api.Problem) {
 			problems = append(problems, api.Problem{Key: q.Key(), Text: fmt.Sprintf("%.100q is no name: use 1 to 64 letters, digits, '.', '_' and '-'", name)})
 		} else if names.Ephemeral(name) {
 			problems = append(problems, api.Problem{Key: q.Key(), Text: name + " exists only while it has consumers, so it cannot be created"})
+		} else if err := queue.CheckConsumable(q.Topic); err != nil && q.Channel != "" {
+			problems = append(problems, api.Problem{Key: q.Key(), Text: err.Error()})
 		}
 	}
 	for _, topic := range slices.Sorted(maps.Keys(topics)) {
@@ -176,13 +180,13 @@ func impliedTopics(rules policy.Rules) []string {
 	return all
 }
 
-// extraNames returns the queues that are present and not wanted. An implied topic counts as wanted even if it is not
-// listed.
+// extraNames returns the queues that are present and not wanted. An implied topic, or one for results, counts as wanted
+// even if it is not listed.
 func extraNames(present, wanted map[string][]string, implied []string) (all []api.QueueName) {
 	for _, topic := range slices.Sorted(maps.Keys(present)) {
 		if channels, listed := wanted[topic]; listed {
 			all = append(all, channelsBeyond(topic, present[topic], channels)...)
-		} else if !slices.Contains(implied, topic) {
+		} else if !slices.Contains(implied, topic) && !policy.IsResults(topic) {
 			all = append(all, api.QueueName{Topic: topic})
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // reader is a loop that waits for changes of some settings, or for all changes if it names none.
@@ -20,8 +21,8 @@ type reader struct {
 // Changes returns a channel that receives after each change of one of the settings in any policy.
 // Without settings, it receives after every change. Changes may coalesce.
 func (p *Store) Changes(settings ...string) <-chan struct{} {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.wakeMu.Lock()
+	defer p.wakeMu.Unlock()
 	r := reader{settings, make(chan struct{}, 1)}
 	p.readers = append(p.readers, r)
 	return r.wake
@@ -30,8 +31,8 @@ func (p *Store) Changes(settings ...string) <-chan struct{} {
 // Watch returns a set that collects, from now on, the topics that changes of policies may affect.
 // Those topics need not exist, and a change may add none.
 func (p *Store) Watch() *dirty.Topics {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+	p.wakeMu.Lock()
+	defer p.wakeMu.Unlock()
 	w := dirty.NewTopics()
 	p.watchers = append(p.watchers, w)
 	return w
@@ -96,17 +97,41 @@ func (p *Store) announce(before, after *snapshot, patterns []string, newFile boo
 	p.o.Broker.PoliciesChanged()
 	topics := p.concerned(before.Index, after.Index, patterns)
 	queue.EnforceAll(p.localTopics(topics))
+	p.wake(topics, func(setting string) bool {
+		return newFile || slices.ContainsFunc(patterns, func(pattern string) bool { return before.Of(pattern)[setting] != after.Of(pattern)[setting] })
+	})
+}
+
+// wake tells the callers of Watch about some topics, and wakes those of Changes that wait for a setting that differs.
+func (p *Store) wake(topics []string, differs func(setting string) bool) {
+	p.wakeMu.Lock()
+	defer p.wakeMu.Unlock()
 	for _, w := range p.watchers {
 		w.Add(topics...)
 	}
-	differs := func(setting string) bool {
-		return slices.ContainsFunc(patterns, func(pattern string) bool { return before.Of(pattern)[setting] != after.Of(pattern)[setting] })
-	}
 	for _, r := range p.readers {
-		if newFile || len(r.settings) == 0 || slices.ContainsFunc(r.settings, differs) {
+		if len(r.settings) == 0 || slices.ContainsFunc(r.settings, differs) {
 			sleep.Signal(r.wake)
 		}
 	}
+}
+
+// Notice tells the store that some topics exist. The loops for homes and expiry sleep while no policy needs them, so the
+// first topic with a reserved name wakes them, as a new policy would.
+func (p *Store) Notice(topics ...string) {
+	if !p.hasReserved.Load() && slices.ContainsFunc(topics, policy.IsReserved) && !p.hasReserved.Swap(true) {
+		p.wake(topics, func(string) bool { return true })
+	}
+}
+
+// NoticeSince calls Notice for the topics that have changed since a view of the mesh, and returns the present view.
+func (p *Store) NoticeSince(last *registry.View) *registry.View {
+	changes := p.o.Registry.Lookups.Since(last.Revision())
+	if changes.All {
+		changes.Topics = changes.View.Topics()
+	}
+	p.Notice(changes.Topics...)
+	return changes.View
 }
 
 // decode parses and logs the mesh policies whose texts differ from p.applied, and records the new

@@ -24,6 +24,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -76,7 +77,10 @@ type Store struct {
 
 	schedules *schedules
 
-	// mu is held while policies are put into force, and guards the fields below.
+	// hasReserved is set once this node has heard of a topic with a reserved name.
+	hasReserved atomic.Bool
+
+	// mu is held while policies are put into force, and guards the fields up to wakeMu.
 	mu sleep.Mutex
 
 	// started is set once policies have been put into force. Until then, Apply also applies file.
@@ -88,6 +92,9 @@ type Store struct {
 	// applied holds the encoded mesh policies in force by pattern, so that an unchanged text is not
 	// logged and decoded again.
 	applied map[string]string
+
+	// wakeMu guards the fields below. It is apart from mu, under which the queues call Notice.
+	wakeMu sync.Mutex
 
 	// readers has an item for each call of Changes, to be woken when its settings change.
 	readers []reader
@@ -122,8 +129,8 @@ func (p *Store) ForChannel(topic, channel string) policy.Limits {
 // Replicas returns the distinct replica counts above 1 that the policies ask for.
 func (p *Store) Replicas() []int { return slices.Sorted(maps.Keys(p.now.Load().replicas)) }
 
-// Homed reports whether any policy may give a topic a home.
-func (p *Store) Homed() bool { return p.now.Load().homed > 0 }
+// Homed reports whether any topic may have a home, by a policy or by its reserved name.
+func (p *Store) Homed() bool { return p.now.Load().homed > 0 || p.hasReserved.Load() }
 
 // store commits the encoded policy of a pattern by Raft, or gossips it if there is no catalog group.
 // An empty text removes the policy. The caller must then apply the change, and persist the registry.
@@ -195,7 +202,7 @@ func checkPatternLimit(rules policy.Rules, topic string, others []string) error 
 
 // JudgesByAge reports whether any policy has retain, message-ttl or dedupe, which go by the age of
 // messages and so depend on the clock.
-func (p *Store) JudgesByAge() bool { return p.now.Load().byAge > 0 }
+func (p *Store) JudgesByAge() bool { return p.now.Load().byAge > 0 || p.hasReserved.Load() }
 
 // KeepsMessages reports whether any policy keeps messages or their ids, as retain, dedupe and
 // dead-letter do.
@@ -217,7 +224,7 @@ func (o *Options) checkChannelCount(channels int) error {
 	return nil
 }
 
-// CheckNewChannel refuses a channel of the default dead-letter topic, because it would take the letters of all teams, and
+// CheckNewChannel refuses a channel of a topic that takes no consumers, because it would take the dead letters or results, and
 // its delete would drop them. A restore may bring back one that a node of release 1.2 has made.
 func (p *Store) CheckNewChannel(topic string) error {
 	if err := queue.CheckConsumable(topic); err != nil && !p.For(topic).Restoring {

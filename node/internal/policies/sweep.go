@@ -1,6 +1,7 @@
 package policies
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -22,6 +23,9 @@ func (p *Store) Sweep(ctx context.Context, setting string, sweep func(passed tim
 	for {
 		before := limit
 		limit = p.Rules().Shortest(setting)
+		if setting == policy.MessageTTL && p.hasReserved.Load() {
+			limit = min(cmp.Or(limit, policy.ResultTTL), policy.ResultTTL)
+		}
 		// sweep runs once more after the setting is removed, so that it can drop its state.
 		if limit > 0 || before > 0 {
 			sweep(passed)
