@@ -1,7 +1,6 @@
 package nsqd
 
 import (
-	"context"
 	"errors"
 
 	"github.com/nsqmesh/nsqmesh/internal/names"
@@ -13,11 +12,6 @@ import (
 // A client that sends "cancel" in IDENTIFY gets it back, and may then send "CANCEL topic", followed like a PUB by a size
 // and the id of a job. The response is "CANCEL cancelled", "CANCEL running" or "CANCEL unknown". An error ends the
 // connection, and only E_CANCEL_FAILED is worth another try. "CANCEL topic interrupt" also stops a worker over HTTP.
-
-// canceller is a Broker that can cancel jobs.
-type canceller interface {
-	Cancel(ctx context.Context, topic, id string) (message.Cancellation, error)
-}
 
 // maxCancels is how many CANCELs of one connection run at once. Each needs a goroutine. With a lower
 // limit, fewer of them share a write.
@@ -96,13 +90,13 @@ func (c *conn) cancelGathered() (first error) {
 
 func (c *conn) cancelJob(topic, id string, interrupt bool) (message.Cancellation, error) {
 	ctx := c.server.tcp.Context()
-	if interrupt && c.server.fencer != nil {
-		return c.server.fencer.Interrupt(ctx, c.epoch, topic, id)
+	if interrupt {
+		return c.server.broker.Interrupt(ctx, c.epoch, topic, id)
 	}
 	if c.negotiated.epochs {
-		return c.server.fencer.CancelInEpoch(ctx, c.epoch, topic, id)
+		return c.server.broker.CancelInEpoch(ctx, c.epoch, topic, id)
 	}
-	return c.server.canceller.Cancel(ctx, topic, id)
+	return c.server.broker.Cancel(ctx, topic, id)
 }
 
 // cancelFailure returns the client's error for a failed CANCEL: E_INVALID if a retry cannot help,

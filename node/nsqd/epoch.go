@@ -1,22 +1,11 @@
 package nsqd
 
 import (
-	"context"
-
 	"github.com/nsqmesh/nsqmesh/node/internal/fence"
-	"github.com/nsqmesh/nsqmesh/node/message"
-	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 // A client that sends "epochs" in IDENTIFY gets it back, and may then send "EPOCH producer number", which has no response.
 // The publishes and cancels that follow belong to that epoch; package fence says what for.
-
-// fencer is a Broker that refuses the commands that a producer has given up.
-type fencer interface {
-	PublishInEpoch(e fence.Epoch, t *queue.Topic, batch []message.Message) error
-	CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error)
-	Interrupt(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error)
-}
 
 // setEpoch handles EPOCH, which names the producer and epoch of the publishes and cancels that
 // follow. The caller has executed all earlier commands, so those keep the old epoch.

@@ -298,8 +298,8 @@ func (c *conn) negotiate(id *identity) error {
 	c.hasNegotiated = true
 	// Layers that the connection has already are not granted again: the client would start a second one inside the first.
 	compressed := c.info.Deflate || c.info.Snappy
-	c.negotiated.cancels = id.Cancel && c.server.canceller != nil
-	c.negotiated.epochs = id.Epochs && c.server.fencer != nil
+	c.negotiated.cancels = id.Cancel
+	c.negotiated.epochs = id.Epochs
 	c.negotiated.fields = id.Fields
 	f := features{
 		MaxRdyCount:         o.MaxRdyCount,

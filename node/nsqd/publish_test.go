@@ -183,7 +183,10 @@ func TestPublishesToADeletedTopic(t *testing.T) {
 }
 
 // brokenBroker fails every call with err.
-type brokenBroker struct{ err error }
+type brokenBroker struct {
+	Broker
+	err error
+}
 
 func (b brokenBroker) Topic(string) (*queue.Topic, error)             { return nil, b.err }
 func (b brokenBroker) Channel(string, string) (*queue.Channel, error) { return nil, b.err }
@@ -202,7 +205,7 @@ func TestBrokerErrorsReachClient(t *testing.T) {
 	for send, want := range tests {
 		t.Run(strings.Fields(send)[0], func(t *testing.T) {
 			inBubble(t, testOptions(), func(t *testing.T, h *harness) {
-				h.server.broker = brokenBroker{queue.ErrExiting}
+				h.server.broker = brokenBroker{err: queue.ErrExiting}
 				c := h.open()
 				c.Send(send)
 				c.expect(want)
@@ -218,7 +221,7 @@ func TestDiskErrorFailsPipelinedPublishes(t *testing.T) {
 		c := h.open()
 		c.Send("PUB t\n", sized("x"))
 		c.expect("response OK")
-		h.server.broker = brokenBroker{errors.New("disk full")}
+		h.server.broker = brokenBroker{err: errors.New("disk full")}
 		c.Send("DPUB t 0\n", sized("1"), "PUB t\n", sized("2"), "BAD\n")
 		c.expect("error E_DPUB_FAILED DPUB failed disk full")
 		c.expectClosed()

@@ -253,7 +253,7 @@ func (c *conn) store(t *queue.Topic, batch []message.Message) error {
 		return t.Republish(batch)
 	}
 	if c.negotiated.epochs {
-		return c.server.fencer.PublishInEpoch(c.epoch, t, batch)
+		return c.server.broker.PublishInEpoch(c.epoch, t, batch)
 	}
 	return c.server.broker.Publish(t, batch)
 }

@@ -17,6 +17,7 @@
 package nsqd
 
 import (
+	"context"
 	"crypto/tls"
 	"log/slog"
 	"net"
@@ -26,6 +27,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/internal/proxyheader"
 	"github.com/nsqmesh/nsqmesh/node/access"
+	"github.com/nsqmesh/nsqmesh/node/internal/fence"
 	"github.com/nsqmesh/nsqmesh/node/internal/membudget"
 	"github.com/nsqmesh/nsqmesh/node/internal/stack"
 	"github.com/nsqmesh/nsqmesh/node/internal/tcpserver"
@@ -120,6 +122,12 @@ type Broker interface {
 	Channel(topic, channel string) (*queue.Channel, error)
 	Publish(t *queue.Topic, batch []message.Message) error
 	Policies() policy.Rules
+	Cancel(ctx context.Context, topic, id string) (message.Cancellation, error)
+
+	// These refuse a command that its producer has given up. Interrupt is a cancel that also stops a running job.
+	PublishInEpoch(e fence.Epoch, t *queue.Topic, batch []message.Message) error
+	CancelInEpoch(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error)
+	Interrupt(ctx context.Context, e fence.Epoch, topic, id string) (message.Cancellation, error)
 }
 
 // Server serves the connections of publishers and consumers.
@@ -168,12 +176,6 @@ type Server struct {
 	o      Options
 	broker Broker
 
-	// canceller is the broker, if that can cancel jobs. If it is nil, no client is granted CANCEL.
-	canceller canceller
-
-	// fencer is the broker, if that knows epochs. If it is nil, no client is granted EPOCH.
-	fencer fencer
-
 	tcp *tcpserver.Server[*conn]
 
 	// proxies recognises and logs a PROXY protocol header, which a load balancer sends in place of
@@ -184,8 +186,6 @@ type Server struct {
 // New returns a Server without connections.
 func New(o Options, b Broker) *Server {
 	s := &Server{o: o, broker: b}
-	s.canceller, _ = b.(canceller)
-	s.fencer, _ = b.(fencer)
 	s.tcp = tcpserver.New(o.Log, func(raw net.Conn) *conn { return newConn(s, raw) })
 	return s
 }

@@ -27,8 +27,12 @@ import (
 // benchServer is the TCP side of a node in this process.
 type benchServer struct {
 	*queue.Broker
+	unused
 	address string
 }
+
+// unused stands in for the methods that a benchmark never calls.
+type unused struct{ nsqd.Broker }
 
 func (s benchServer) Channel(topic, channel string) (*queue.Channel, error) {
 	t, err := s.Topic(topic)
@@ -59,7 +63,7 @@ func startBenchServer(t testing.TB, change func(*nsqd.Options)) benchServer {
 	o := nsqd.Defaults()
 	o.Version, o.Log = cli.StockVersion, log
 	change(&o)
-	s := benchServer{broker, l.Addr().String()}
+	s := benchServer{Broker: broker, address: l.Addr().String()}
 	server := nsqd.New(o, s)
 	served := make(chan error, 1)
 	go func() { served <- server.Serve(l) }()
