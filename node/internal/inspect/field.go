@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -43,8 +42,6 @@ var (
 )
 
 const (
-	dropProtocol = 18
-
 	// jobsPerDrop is the number of ids at which a search pauses for their removal.
 	jobsPerDrop = 1000
 
@@ -83,7 +80,7 @@ func (in *Inspector) FindByField(ctx context.Context, by ByField) (latest *searc
 
 // CancelByField removes the jobs from all channels, as a drop does. After an error, some may be gone.
 func (in *Inspector) CancelByField(ctx context.Context, by ByField, interrupt bool) (result message.Cancellation, _ error) {
-	if in.o.Peers.Protocol() < dropProtocol {
+	if !in.o.Peers.AllDropJobs() {
 		return result, ErrTooOld
 	}
 	err := in.searchField(ctx, by, true, func(hits []search.Hit) (bool, error) {
@@ -158,10 +155,7 @@ func (in *Inspector) searchOnce(ctx context.Context, query search.Query, hides f
 		if err != nil {
 			return found, "", err
 		}
-		if len(rounds.missing) > 0 {
-			node := slices.Min(slices.Collect(maps.Keys(rounds.missing)))
-			gap = node + " " + rounds.missing[node]
-		}
+		gap = cmp.Or(rounds.firstGap(), gap)
 		hits := slices.DeleteFunc(page.Hits, func(h search.Hit) bool { return !slices.ContainsFunc(h.Places, isJob) || hides(h.Letter) })
 		if len(hits) > 0 {
 			wereThere, err := use(hits)

@@ -51,6 +51,9 @@ func (p *Peers) CheckReserved(topic string) error {
 	return fmt.Errorf("the topic %s %w, also those that are down: upgrade or forget %s", topic, queue.ErrNeedsUpgrade, older)
 }
 
+// AllDropJobs reports whether every member removes the jobs that another has found by a field.
+func (p *Peers) AllDropJobs() bool { return p.Protocol() >= durableDefaultProtocol }
+
 // SafetyOn returns the safety that a topic with this node's limits l has on a member. To ask more of a
 // member would make it decline the topic's messages.
 func (p *Peers) SafetyOn(id string, l policy.Limits) policy.Safety {
