@@ -2,10 +2,8 @@ package registry
 
 import "iter"
 
-// keyLeft is the entry of a node that was stopped in order. It is not saved, so it ends with the next generation.
-const keyLeft = "l"
-
-// Its values.
+// These are the values of keyLeft, the entry of a node that was stopped in order. It is not saved, so it ends with the
+// next generation.
 const (
 	leftHolding = "left"
 	leftEmpty   = "empty"
