@@ -93,4 +93,5 @@ function suggestsSignal(thrown) {
   }
 }
 
+exports.LONGEST_DELAY_MS = LONGEST_DELAY_MS
 exports.failureOf = failureOf

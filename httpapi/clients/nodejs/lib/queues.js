@@ -3,7 +3,7 @@
 
 const {inspect} = require('node:util')
 const {RequestError} = require('./errors.js')
-const {checkString} = require('./values.js')
+const {checkString, idText} = require('./values.js')
 
 /** @import {Request, Response} from './request.js' */
 
@@ -13,6 +13,37 @@ const CHANGE_WAIT_MS = 30_000
 
 const LARGEST_PAGE = 1000
 const MAX_RESTARTS = 3
+
+/**
+ * @param {string} topic
+ * @param {unknown} id
+ * @returns {Request}
+ */
+function findRequest(topic, id) {
+  const query = {topic: checkString('topic', topic), id: idText(id)}
+  return {route: 'find', query, resultField: 'job', idempotent: true}
+}
+
+/**
+ * Makes a cancel or a find go by a field of the body, whatever the topic's policy is.
+ * @param {Request} request
+ * @param {string} field
+ * @returns {Request}
+ */
+function asSearch(request, field) {
+  return {...request, query: {...request.query, field: checkString('field', field)}, waitMs: READ_WAIT_MS}
+}
+
+/**
+ * Returns the JSON of a response. A node of 1.2 ignores a search's field, and answers by the topic's policy.
+ * @param {Request} request
+ * @param {Response} response
+ */
+function checkSearch({route, query}, {document, resent}) {
+  if (!query.field || document.field) return document
+  const details = {status: 200, unconfirmed: resent || (document.result ?? 'unknown') !== 'unknown'}
+  throw new RequestError(`/${route} has ignored the field ${query.field}; upgrade the nodes to 1.3`, details)
+}
 
 /**
  * @param {string} topic
@@ -127,8 +158,11 @@ function readRequest(verb, query, resultField) {
   return {method: 'GET', route, query, resultField, waitMs: READ_WAIT_MS, idempotent: true}
 }
 
+exports.asSearch = asSearch
 exports.changeRequest = changeRequest
+exports.checkSearch = checkSearch
 exports.countsRequest = countsRequest
+exports.findRequest = findRequest
 exports.lettersRequest = lettersRequest
 exports.listJobs = listJobs
 exports.policyRequest = policyRequest

@@ -63,7 +63,8 @@ class TimeLimit {
    * @param {Delivery} delivery
    */
   watch(delivery) {
-    if (this.#limitMs) delivery.timer = setDeadline(() => this.#interrupt(delivery), this.#limitMs).unref()
+    const limitMs = delivery.attempt?.timeLimitMs ?? this.#limitMs
+    if (limitMs) delivery.timer = setDeadline(() => this.#interrupt(delivery, limitMs), limitMs).unref()
     else this.#unlimited.add(delivery)
   }
 
@@ -76,10 +77,13 @@ class TimeLimit {
     else this.#unlimited.delete(delivery)
   }
 
-  /** @param {Delivery} delivery */
-  #interrupt(delivery) {
+  /**
+   * @param {Delivery} delivery
+   * @param {number} limitMs
+   */
+  #interrupt(delivery, limitMs) {
     if (!delivery.advance('limit')) return
-    const error = new Error(`the job ran longer than its time limit of ${this.#limitMs} ms`)
+    const error = new Error(`the job ran longer than its time limit of ${limitMs} ms`)
     error.name = 'TimeoutError'
     error.stack = `${error}` // JavaScript cannot tell where a promise waits.
     delivery.limitError = error
@@ -91,8 +95,8 @@ class TimeLimit {
   #giveUp(delivery) {
     const state = this.#places.giveUp(delivery)
     if (!state) return
+    this.#endings.leave(delivery, state) // First, since a task records no failure of a lost job.
     delivery.lose()
-    this.#endings.leave(delivery, state)
     this.#onStuck()
   }
 }

@@ -6,7 +6,7 @@ const {test} = require('node:test')
 const fs = require('node:fs')
 const nsqmesh = require('nsqmesh')
 
-const {Client, Job, Postpone, Reject, RequestError, Retry, Worker} = nsqmesh
+const {Client, Job, Postpone, Reject, RequestError, Retry, TaskFailed, Tasks, Worker} = nsqmesh
 
 function members(object) {
   const names = [...Object.keys(object), ...Object.getOwnPropertyNames(Object.getPrototypeOf(object))]
@@ -17,7 +17,10 @@ function members(object) {
 }
 
 test('import and require have the same exports', async () => {
-  assert.equal(Object.keys(nsqmesh).sort().join(' '), 'Client Job Postpone Reject RequestError Retry Worker')
+  assert.equal(
+    Object.keys(nsqmesh).sort().join(' '),
+    'Client Job Postpone Reject RequestError Retry Task TaskFailed Tasks Worker currentCall',
+  )
   const imported = await import('nsqmesh')
   for (const [name, value] of Object.entries(nsqmesh)) assert.equal(imported[name], value)
   assert.throws(() => require('nsqmesh/lib/node.js'), {code: 'ERR_PACKAGE_PATH_NOT_EXPORTED'})
@@ -36,6 +39,28 @@ test('the classes keep their members', () => {
     'delayMs',
     '',
   ])
+})
+
+test('tasks keep their members and options', async () => {
+  const tasks = new Tasks('shop', new Client())
+  const task = tasks.task('a', () => Object.keys(nsqmesh.currentCall()).sort().join(' '), {result: true})
+  assert.equal(members(tasks), 'capture perform task work')
+  assert.deepEqual([members(task), task.name], ['cancel enqueue enqueueMany result using', 'a'])
+  assert.equal(members(new TaskFailed()), '')
+  assert.throws(() => new Tasks('shop', new Client(), {x: 1}), /are hooks, channel$/)
+  assert.throws(
+    () => tasks.task('b', () => {}, {x: 1}),
+    /are queue, maxAttempts, retryDelayMs, maxRetryDelayMs, timeLimitMs, result$/,
+  )
+  assert.throws(() => task.using({x: 1}), /are delayMs$/)
+  await assert.rejects(task.result('', {x: 1}), /are timeoutMs$/)
+  await assert.rejects(tasks.work({x: 1}), /are queues, concurrency, msgTimeoutMs, stopTimeoutMs$/)
+  await assert.rejects(tasks.perform({}, {x: 1}), /are attempt$/)
+  await tasks.capture(async calls => {
+    const id = await task.enqueue()
+    await tasks.perform(calls[0])
+    assert.equal(await task.result(id, {timeoutMs: 0}), 'args attempt headers id job queue task')
+  })
 })
 
 test('the options keep their names, and others are refused', async () => {

@@ -160,7 +160,11 @@ class FaultyProxy {
       response
         .writeHead(status, {'X-Nsqmesh-Client-Port': this.posesAsNode ? socket.remotePort : 1})
         .end(text)
-    const passOn = () => askNode().then(async answer => respond(answer.status, await answer.text()))
+    const passOn = async () => {
+      const answer = await askNode()
+      response.setHeader('X-Nsqmesh-Duplicates', answer.headers.get('X-Nsqmesh-Duplicates') ?? 0)
+      respond(answer.status, await answer.text())
+    }
     const loseResponse = () => askNode().then(() => socket.destroy())
     const exchange = {
       route,
@@ -181,8 +185,17 @@ class FaultyProxy {
   }
 }
 
+/** Gives all requests of a route to a fault, until the returned function is called. */
+function keepFailing(proxy, route, fault) {
+  proxy.faults[route] = function serve(exchange) {
+    proxy.faults[route] = serve
+    return fault(exchange)
+  }
+  return () => delete proxy.faults[route]
+}
+
 function blockEventLoop(ms) {
   Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms)
 }
 
-module.exports = {Rig, blockEventLoop, wait}
+module.exports = {Rig, blockEventLoop, keepFailing, wait}

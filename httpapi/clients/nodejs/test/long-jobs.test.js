@@ -5,7 +5,7 @@ const assert = require('node:assert/strict')
 const {once} = require('node:events')
 const {test} = require('node:test')
 const {Postpone, Reject} = require('nsqmesh')
-const {Rig, wait} = require('./harness.js')
+const {Rig, keepFailing, wait} = require('./harness.js')
 
 const LAST_RELEASE = process.env.NSQMESH_TEST_LAST_RELEASE
 
@@ -16,15 +16,6 @@ async function withJob(t, program) {
   await rig.setPolicy({'retry-delay': '1h'})
   await rig.put('{"id": 7}')
   return {rig, proxy, mesh: rig.client(proxy.address)}
-}
-
-/** Gives all requests of a route to a fault, until the returned function is called. */
-function keepFailing(proxy, route, fault) {
-  proxy.faults[route] = function serve(exchange) {
-    proxy.faults[route] = serve
-    return fault(exchange)
-  }
-  return () => delete proxy.faults[route]
 }
 
 function callGone({query, body, respond}) {

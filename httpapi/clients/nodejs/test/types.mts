@@ -1,13 +1,19 @@
 // Strict TypeScript must accept this file, as an ES module and as CommonJS.
 import {
+  type Call,
   Client,
   type Counts,
+  currentCall,
+  type Hook,
   Job,
   Postpone,
   type Published,
   Reject,
   RequestError,
   Retry,
+  type Task,
+  TaskFailed,
+  Tasks,
   type Worker,
 } from 'nsqmesh'
 
@@ -39,4 +45,46 @@ export async function main(): Promise<boolean> {
   } catch (error) {
     return error instanceof RequestError && error.unconfirmed
   }
+}
+
+interface Order {
+  id: number
+  tags: readonly string[]
+  note?: string
+  parts?: Order[]
+}
+
+type Tree = string | Tree[] | {[key: string]: Tree}
+
+export async function useTasks(order: Order, tree: Tree): Promise<number> {
+  const hook: Hook = (call: Call, next) => (call.headers.trace ? next() : undefined)
+  const tasks = new Tasks('shop', new Client(), {hooks: [hook]})
+  const mail = tasks.task('mail', (_order: Order, _copy?: boolean) =>
+    currentCall()?.job?.signal.throwIfAborted(),
+  )
+  const total: Task<[user: number], Promise<number>> = tasks.task('total', async (user: number) => user)
+  const timed = tasks.task('timed', (at: {when: Date}) => at.when.getTime(), {maxAttempts: 3})
+  const keyed = tasks.task('keyed', (map: Map<string, number>) => map.size)
+  await tasks.task('walk', (_tree: Tree, ..._more: unknown[]) => {}).enqueue(tree, 1, 'a')
+  const id: string = await mail.using({delayMs: 5}).enqueue(order, true)
+  await total.enqueueMany([1, 2].map(user => [user]))
+  await tasks.capture(calls => Promise.all(calls.map(call => tasks.perform(call, {attempt: 2}))))
+  const worker: Worker = await tasks.work({queues: ['default'], concurrency: 10})
+  await worker.stop()
+  // @ts-expect-error The id is a number.
+  await mail.enqueue({id: '1', tags: []})
+  // @ts-expect-error The order is missing.
+  await mail.using({delayMs: 5}).enqueue()
+  // @ts-expect-error The user is a number.
+  await total.enqueueMany([['1']])
+  // @ts-expect-error JSON would change a Date.
+  await timed.enqueue({when: new Date()})
+  // @ts-expect-error JSON would change a Map.
+  await keyed.enqueue(new Map())
+  // @ts-expect-error The result is a number.
+  ;(await total.result(id, {timeoutMs: 0})).toUpperCase()
+  // @ts-expect-error A result needs a timeout.
+  await total.result(id)
+  if ((await total.cancel(id)) === 'running') throw new TaskFailed(total.name)
+  return total.result(id, {timeoutMs: 0})
 }
