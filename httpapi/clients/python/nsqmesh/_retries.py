@@ -24,16 +24,24 @@ class Retries:
     max_delay: float | None
 
     @classmethod
-    def of(cls, max_attempts: int | None, delay: Duration | None, max_delay: Duration | None) -> Self:
+    def of(
+        cls,
+        max_attempts: int | None,
+        delay: Duration | None,
+        max_delay: Duration | None,
+        *,
+        delay_name: str = "delay",
+    ) -> Self:
         """Check what a user has asked for. Raises TypeError or ValueError."""
         if max_attempts is not None and (type(max_attempts) is not int or max_attempts < 1):
             raise ValueError(f"max_attempts must be a whole number of at least 1, not {max_attempts!r}")
-        first = None if delay is None else min(seconds("delay", delay), _LONGEST_DELAY)
+        first = None if delay is None else min(seconds(delay_name, delay), _LONGEST_DELAY)
         if max_delay is None:
             return cls(max_attempts, first, None)
         if not first:
-            raise ValueError("max_delay needs a delay to begin with")
-        return cls(max_attempts, first, min(seconds("max_delay", max_delay, least=first), _LONGEST_DELAY))
+            raise ValueError(f"max_{delay_name} needs a {delay_name} to begin with")
+        last = seconds(f"max_{delay_name}", max_delay, least=first)
+        return cls(max_attempts, first, min(last, _LONGEST_DELAY))
 
     def is_last(self, attempt: int) -> bool:
         return self.max_attempts is not None and attempt >= self.max_attempts

@@ -1,9 +1,10 @@
-"""What worker.py, pool.py and publisher.py share."""
+"""What the programs in Python share."""
 
 import json
 import resource
 import time
 import warnings
+from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
@@ -20,7 +21,17 @@ def print_reading(jobs: int) -> None:
     print(json.dumps(reading), flush=True)
 
 
-def open_celery(address: str) -> Any:
+def keep_enqueuing(enqueue: Callable[[Order], object], seconds: float) -> None:
+    order, tasks = orders(1)[0], 0
+    for duration in seconds / 2, seconds:  # The first part warms up.
+        end = time.monotonic() + duration
+        while time.monotonic() < end:
+            enqueue(order)
+            tasks += 1
+        print_reading(tasks)
+
+
+def open_celery(address: str, *, keeps_results: bool = False) -> Any:
     """Returns an application that loses no job in a crash, like ours, and is otherwise set for speed."""
     from celery import Celery  # type: ignore[import-not-found]  # Only make peers installs it.
 
@@ -33,6 +44,8 @@ def open_celery(address: str) -> Any:
         worker_enable_remote_control=False,
         worker_redirect_stdouts=False,
     )
+    if keeps_results:
+        app.conf.update(result_backend=f"redis://{address}", task_ignore_result=False)
     return app
 
 

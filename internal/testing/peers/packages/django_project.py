@@ -27,7 +27,5 @@ def open_project(function: Callable[[Order], None]) -> tuple[Callable[[Order], o
 
         vars(sys.modules[function.__module__])[function.__name__] = declared = task(function)
         return declared.enqueue, None
-    app = open_celery(address)
-    if keeps_results:
-        app.conf.update(result_backend=f"redis://{address}", task_ignore_result=False)
+    app = open_celery(address, keeps_results=keeps_results)
     return app.task(name="bill")(function).delay, app

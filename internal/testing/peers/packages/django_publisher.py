@@ -4,9 +4,8 @@ Usage: python3 django_publisher.py nsqmesh|celery[+results] TCP_ADDRESS HTTP_URL
 """
 
 import sys
-import time
 
-from common import Order, orders, print_reading
+from common import Order, keep_enqueuing
 from django_project import open_project
 
 
@@ -16,10 +15,4 @@ def bill(order: Order) -> None:
 
 if __name__ == "__main__":
     enqueue, _ = open_project(bill)
-    seconds, order, tasks = float(sys.argv[6]), orders(1)[0], 0
-    for duration in seconds / 2, seconds:  # The first part warms up.
-        end = time.monotonic() + duration
-        while time.monotonic() < end:
-            enqueue(order)
-            tasks += 1
-        print_reading(tasks)
+    keep_enqueuing(enqueue, float(sys.argv[6]))

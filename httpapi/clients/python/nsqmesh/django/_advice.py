@@ -2,48 +2,39 @@
 
 import shlex
 from collections.abc import Iterator
-from contextlib import suppress
 
-from .. import Client, RequestError
+from .. import RequestError
+from .._tasks._broker import Broker
+from .._tasks._policy import Policy, policy_of
+from .._tasks._topics import DJANGO_CHANNEL, Topics
 from ._overruled import overruled
-from ._policy import Policy, policy_of
-from ._topics import CHANNEL, Topics
 
 
-def warnings_for(mesh: Client, topics: Topics, queues: list[str], *, has_results: bool) -> list[str]:
+def warnings_for(broker: Broker, queues: list[str], *, has_results: bool) -> list[str]:
     """Return each trouble once, with the topics that have it and the command that mends it."""
+    mesh, topics = broker.mesh, broker.topics
     affected: dict[str, list[str]] = {}
     try:
         for queue in queues:
             policy = policy_of(mesh, topic := topics.of_queue(queue))
-            for trouble in *_troubles_of_queue(topic, policy, topics, has_results), *overruled(queue, policy):
+            for trouble in *_troubles_of_queue(topic, policy, topics), *overruled(queue, policy):
                 affected.setdefault(trouble, []).append(topic)
-        if has_results:
-            for topic, trouble in _troubles_of_results(mesh, topics):
-                affected[trouble] = [topic]
+        expiry = _expiry_trouble(broker) if has_results else None
     except RequestError as error:
         return [f"the policies of {topics.prefix}* could not be checked: {error}"]
-    return [f"in {', '.join(names)}, {trouble}" for trouble, names in affected.items()]
+    warnings = [f"in {', '.join(names)}, {trouble}" for trouble, names in affected.items()]
+    return [*warnings, expiry] if expiry else warnings
 
 
-def _troubles_of_results(mesh: Client, topics: Topics) -> Iterator[tuple[str, str]]:
-    """Yield each trouble after the topic that has it."""
-    policies = {topics.results: policy_of(mesh, topics.results)}
-    with suppress(RequestError):  # A worker needs no right on the dead letters.
-        policies[topics.dead] = policy_of(mesh, topics.dead)
-    for topic, policy in policies.items():
-        if policy.get("unique"):
-            command = _command(topic, "unique=off replace=/id")
-            yield topic, f"each task keeps its first state, because of unique. Run:\n{command}"
-        elif (replace := policy.values.get("replace", "/id")) != "/id":
-            command = _command(topic, "replace=/id")
-            yield topic, f"tasks cannot be found by their id, as replace is {replace}. Run:\n{command}"
-    if "message-ttl" not in policies[topics.results].values:
-        command = _command(topics.results, "message-ttl=7d alert-depth=0")
-        yield topics.results, f"results never expire. Run:\n{command}"
+def _expiry_trouble(broker: Broker) -> str | None:
+    """Only a project's own topic for results can lack the setting."""
+    topic = broker.results.topic(is_brief=True)
+    if topic == broker.topics.results or "message-ttl" in policy_of(broker.mesh, topic).values:
+        return None
+    return f"in {topic}, results never expire. Run:\n{_command(topic, 'message-ttl=7d alert-depth=0')}"
 
 
-def _troubles_of_queue(topic: str, policy: Policy, topics: Topics, has_results: bool) -> Iterator[str]:
+def _troubles_of_queue(topic: str, policy: Policy, topics: Topics) -> Iterator[str]:
     """A setting that was turned off on purpose is no trouble, unless failed tasks would vanish."""
     if not (policy.is_stored() or policy.values.keys() & {"durability", "replicas"}):
         command = _command(f"{topics.prefix}*", "durability=fsync")
@@ -53,18 +44,15 @@ def _troubles_of_queue(topic: str, policy: Policy, topics: Topics, has_results: 
             "the entries and calls of one task leave each other out."
             ' Give each entry of the schedule a "name", and set unique=/name.'
         )
-    yield from _troubles_of_failures(topic, policy, topics, has_results)
+    yield from _troubles_of_failures(topic, policy, topics)
 
 
-def _troubles_of_failures(topic: str, policy: Policy, topics: Topics, has_results: bool) -> Iterator[str]:
+def _troubles_of_failures(topic: str, policy: Policy, topics: Topics) -> Iterator[str]:
     limit, dead = policy.get("max-attempts"), policy.dead_letter_topic()
-    hides_letters = has_results and dead != topics.dead
     if not dead and limit:
         trouble = f"a task is dropped when its attempt {limit} fails"
     elif not dead:
         trouble = "a failing task is retried forever, and a rejected one is dropped"
-    elif hides_letters and limit:
-        trouble = f"a task that keeps crashing will seem to keep running, as it goes to {dead}"
     elif "max-attempts" not in policy.values:
         trouble = "a failing task is retried forever"
     else:
@@ -72,13 +60,13 @@ def _troubles_of_failures(topic: str, policy: Policy, topics: Topics, has_result
     advice = {"retry-delay": "10s..1h", "max-attempts": "10"}
     settings = [f"{name}={value}" for name, value in advice.items() if name not in policy.values]
     pattern = f"{topics.prefix}.*"
-    if not dead or hides_letters:
-        settings.append(f"dead-letter-topic={topics.dead}")
+    if not dead:
+        settings.append(f"dead-letter-topic={topics.own_dead}")
         present = policy.patterns.get("dead-letter-topic", "*")
         if present.startswith(f"{topics.prefix}."):
             pattern = present
         elif _may_override(present, pattern):  # Other projects may rely on that policy.
-            pattern = f"{topic}:{CHANNEL}"
+            pattern = f"{topic}:{DJANGO_CHANNEL}"
     yield f"{trouble}. Run:\n{_command(pattern, ' '.join(settings))}"
 
 

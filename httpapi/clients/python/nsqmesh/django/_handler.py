@@ -12,10 +12,10 @@ from django.utils import timezone, translation
 
 from .. import Job
 from .._framework import Death, Decide, Framework, Retries
-from ._attempt import Attempt
+from .._tasks._message import message_of
+from ._attempt import DjangoAttempt
 from ._backend import Backend
 from ._declared import import_tasks, task_named
-from ._message import record_of
 from ._retries import marks
 from ._tasks import task_backends
 
@@ -49,10 +49,11 @@ class Handler(Framework):
             db.close_old_connections()
 
     def describe(self, job: Job) -> str:
-        return record_of(job, self._queue).describe()
+        return message_of(job, self._queue).record.describe()
 
     def retries_of(self, job: Job) -> Retries | None:
-        task = task_named(record_of(job, self._queue).task)  # The message may have an old path of the task.
+        # The message may have an old path of the task.
+        task = task_named(message_of(job, self._queue).record.task)
         return marks.get(task.module_path) if task else None
 
     def record_death(self, job: Job, death: Death, decide: Decide) -> bool:
@@ -65,8 +66,8 @@ class Handler(Framework):
         settings = bool(self._report), self._has_checked, self._time_limit
         return _set_up_child, (self._backend.alias, self._queue, *settings)
 
-    def _attempt(self, job: Job, decide: Decide) -> Attempt:
-        return Attempt(self._backend, self._queue, job, decide, self._report, self._time_limit)
+    def _attempt(self, job: Job, decide: Decide) -> DjangoAttempt:
+        return DjangoAttempt(self._backend, self._queue, job, decide, self._report, self._time_limit)
 
 
 def _set_up_child(
@@ -77,8 +78,8 @@ def _set_up_child(
         checks.run_checks(databases=[])  # Otherwise Django 6.1 connects to each one.
     import_tasks()
     backend = task_backends[alias]
-    if backend._results:
-        backend._results.find_working_node()
+    if backend.supports_get_result:
+        backend._broker.results.find_working_node()
     report = partial(print, flush=True) if is_verbose else None
     return Handler(backend, queue, report, has_checked=has_checked, time_limit=time_limit)
 

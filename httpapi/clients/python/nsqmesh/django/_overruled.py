@@ -4,8 +4,8 @@ from collections.abc import Iterator
 from typing import Final
 
 from .._framework import Retries
+from .._tasks._policy import Policy, seconds_of
 from ._declared import task_named
-from ._policy import Policy, seconds_of
 from ._retries import marks
 
 # The default of a node's --max-req-timeout, which it does not tell.

@@ -48,7 +48,7 @@ class Project(ExitStack):
         self.enter_context(override_settings(TASKS=self.tasks))
 
     def set_up(self):
-        """Set the manual's policies for one node, with quick retries, and turn results on."""
+        """Give the project its own topics for results and dead letters, as 1.2 needs, and quick retries."""
         self.set_policy(".*", f"retry-delay=1ms max-attempts=3 dead-letter-topic={self.prefix}-dead")
         self.set_policy("-*", "replace=/id")
         self.set_policy("-results", "message-ttl=7d")

@@ -12,7 +12,7 @@ from project import classes_of, reach
 from shop import tasks
 
 from nsqmesh import Client, RequestError
-from nsqmesh.django import _overdue
+from nsqmesh._tasks import _overdue
 
 
 @pytest.fixture
@@ -101,7 +101,7 @@ def test_a_dropped_task_has_failed_once_it_is_overdue(project, monkeypatch):
     monkeypatch.setattr(Client, "_longest_publish", lambda _: 0)
     assert list(map(status_of, [dropped, waiting, later])) == ["FAILED", "READY", "READY"]
     assert "has left its queue" in dropped.errors[0].traceback
-    assert backend._results.read(dropped.id).status == "READY"
+    assert backend._broker.results.read(dropped.id).status == "READY"
 
 
 def test_a_task_whose_worker_died_after_a_cancel_fails_at_its_limit(project, searches):
@@ -132,7 +132,9 @@ def test_a_task_is_searched_once_a_minute_and_only_a_whole_search_counts(project
     searches.clear()
     assert (status_of(result), status_of(result)) == ("FAILED", "FAILED")
     assert len(searches) == len(backend.queues) + 1
-    backend._results.write(backend._results.read(result.id))  # The finding was about the earlier record.
+    backend._broker.results.write(
+        backend._broker.results.read(result.id)
+    )  # The finding was about the earlier record.
     assert status_of(result) == "READY"
 
 

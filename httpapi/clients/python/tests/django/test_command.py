@@ -34,9 +34,7 @@ def follow_advice(project, text):
 
 def test_the_advice_at_the_start_leads_to_a_silent_one(bare):
     bare.configure(results=True)
-    with pytest.raises(CommandError, match="replace") as refusal:
-        bare.start_worker()
-    follow_advice(bare, str(refusal.value))
+    bare.set_policy("-*", "replace=/id")
     warnings = bare.start_worker()
     assert "results never expire" in warnings and "memory" not in warnings
     assert warnings.count("retried forever") == 1 and f"{bare.prefix}.default, {bare.prefix}.mail" in warnings
@@ -53,15 +51,6 @@ def test_the_default_dead_letters_need_no_advice(bare):
     assert bare.start_worker("default") == ""
 
 
-def test_results_need_their_own_dead_letters_only_if_attempts_can_run_out(bare):
-    bare.set_policy("-*", "replace=/id message-ttl=7d")
-    bare.configure(results=True)
-    bare.set_policy(".default", "max-attempts=off")
-    bare.set_policy(".mail", "max-attempts=3")
-    warnings = bare.start_worker()
-    assert "keep running, as it goes to nsqmesh_dead" in warnings and ".default" not in warnings
-
-
 def test_a_schedule_whose_id_is_the_task_gets_a_warning(project):
     project.tool("policy", "change", f"{project.prefix}.default", "unique=/task", "schedule=off @yearly")
     assert "set unique=/name" in project.start_worker("default")
@@ -72,7 +61,6 @@ def test_a_schedule_whose_id_is_the_task_gets_a_warning(project):
     [
         (".mail", "dead-letter-topic=off", "mail, a task is dropped when its attempt 3 fails"),
         (".mail:django", "dead-letter-topic=off", "mail, a task is dropped when its attempt 3 fails"),
-        (".m*", "dead-letter-topic=elsewhere", "will seem to keep running"),
     ],
 )
 def test_the_policy_of_one_queue_is_checked_too(project, pattern, settings, words):
@@ -98,34 +86,9 @@ def test_the_advice_overrides_a_policy_that_others_share(tmp_path, pattern):
         assert project.start_worker("default") == ""
 
 
-@pytest.mark.parametrize("suffix", ["-results", "-dead"])
-def test_results_need_replace_by_the_id(project, suffix):
-    project.set_policy(suffix, "replace=/task")
-    warnings = project.start_worker("default")
-    assert f"{suffix}, tasks cannot be found" in warnings
-    project.stop_worker()
-    follow_advice(project, warnings)
-    assert project.start_worker("default") == ""
-
-
-def test_results_must_not_be_unique(project):
-    project.set_policy("-results", "replace=off unique=/id")
-    warnings = project.start_worker("default")
-    assert "-results, each task keeps its first state" in warnings
-    project.stop_worker()
-    follow_advice(project, warnings)
-    assert project.start_worker("default") == ""
-
-
 def test_memory_by_choice_gets_no_warning(project):
     project.set_policy(".default", "durability=memory")
     assert project.start_worker("default") == ""
-
-
-def test_results_need_replace_on_the_dead_letters_too(project):
-    project.set_policy("-dead", "replace=off")
-    with pytest.raises(CommandError, match=f"replace on {project.prefix}-dead"):
-        project.start_worker()
 
 
 def test_results_work_before_the_first_letter_where_topics_are_created_by_hand(project):
@@ -346,7 +309,7 @@ def test_each_process_needs_only_its_own_grants(guarded):
     with atomic(), pytest.raises(RequestError, match="max-defer"):
         tasks.echo.using(run_after=timedelta(hours=2)).enqueue()
     guarded.log_in("web")
-    with pytest.raises(RequestError, match="t-results"):
+    with pytest.raises(RequestError, match="t-nsqmesh-results"):
         tasks.echo.enqueue()
     for name, missing in ("no-publish", "t-results"), ("one-queue", "t.mail"):
         guarded.log_in(name)

@@ -72,12 +72,12 @@ def test_malformed_messages_are_rejected(project):
     project.start_worker("default")
     for body in bodies:
         project.publish(body)
-    assert all("is no Django task" in error for error in project.await_letters(len(bodies)))
+    assert all("is no task" in error for error in project.await_letters(len(bodies)))
     assert tasks.calls == [] and project.signals == []
 
 
 def test_no_message_imports_or_calls_anything_but_a_task(project, stranger, monkeypatch):
-    monkeypatch.setattr("nsqmesh.django._attempt._DEPLOY_TIME", -60)
+    monkeypatch.setattr("nsqmesh._tasks._attempt._DEPLOY_TIME", -60)
     names = ["plain", "lazy", "lazy.func", "computed", "echo.func", "echo.enqueue", "hidden", "Order"]
     paths = [f"shop.tasks.{name}" for name in names]
     paths += ["stranger.echo", "sleeper.echo", "django.tasks.Task", "shop", "", ".", "\ud800", "a." * 400_000]
@@ -115,7 +115,7 @@ def test_a_damaged_result_counts_as_missing_and_stops_no_task(project, changes):
 
 
 def test_a_task_that_is_still_being_deployed_costs_no_attempt(project, monkeypatch, caplog):
-    monkeypatch.setattr("nsqmesh.django._attempt._POSTPONEMENT", 0.05)
+    monkeypatch.setattr("nsqmesh._tasks._attempt._POSTPONEMENT", 0.05)
     project.start_worker("default")
     project.publish({"task": "shop.tasks.new", "args": [0]})
     wait(lambda: caplog.text.count("waits for a newer worker") > 3)
@@ -128,18 +128,18 @@ def test_a_task_that_is_still_being_deployed_costs_no_attempt(project, monkeypat
 )
 def test_an_unknown_task_waits_for_a_day_after_it_is_due(bare, monkeypatch, caplog, delay, hours, waits):
     with monkeypatch.context() as patch:
-        patch.setattr("nsqmesh.django._publisher._delay_of", lambda _: 0)
+        patch.setattr("nsqmesh._tasks._broker.delay_of", lambda _: 0)
         tasks.echo.using(run_after=timedelta(hours=delay) or None).enqueue()
     monkeypatch.delattr(tasks, "echo")
     later = SimpleNamespace(time=lambda: time.time() + hours * 3600, monotonic=time.monotonic)
-    monkeypatch.setattr("nsqmesh.django._attempt.time", later)
+    monkeypatch.setattr("nsqmesh._tasks._attempt.time", later)
     bare.start_worker("default")
     wait(lambda: "shop.tasks.echo" in caplog.text)
     assert ("waits for a newer worker" in caplog.text) == waits
 
 
 def test_a_task_that_stays_unknown_says_so_in_its_result(project, monkeypatch):
-    monkeypatch.setattr("nsqmesh.django._attempt._DEPLOY_TIME", -60)
+    monkeypatch.setattr("nsqmesh._tasks._attempt._DEPLOY_TIME", -60)
     result = tasks.echo.enqueue()
     with monkeypatch.context() as old_worker:
         old_worker.delattr(tasks, "echo")

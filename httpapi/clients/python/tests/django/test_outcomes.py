@@ -10,8 +10,8 @@ from project import classes_of, output_of, reach
 from shop import tasks
 
 from nsqmesh import Client, Reject, RequestError
+from nsqmesh._tasks._message import message_of
 from nsqmesh.django import _attempt
-from nsqmesh.django._message import record_of
 
 
 def test_a_result_goes_through_its_states(project):
@@ -154,7 +154,7 @@ def test_large_arguments_give_way_to_the_outcome(project):
 
 
 def test_a_task_waits_while_its_start_cannot_be_stored(project, monkeypatch, caplog):
-    monkeypatch.setattr("nsqmesh.django._attempt._POSTPONEMENT", 0.05)
+    monkeypatch.setattr("nsqmesh._tasks._attempt._POSTPONEMENT", 0.05)
     project.configure(results=True, retry_for=0)
     project.start_worker("default")
     project.set_policy("-results", "max-depth=1")
@@ -177,7 +177,7 @@ def test_tasks_that_were_accepted_succeed_although_the_results_are_full(project)
 
 
 def test_a_refused_success_does_not_run_the_task_again(project, monkeypatch, caplog):
-    monkeypatch.setattr("nsqmesh.django._attempt._WRITE_PAUSE", 0.01)
+    monkeypatch.setattr("nsqmesh._tasks._attempt._WRITE_PAUSE", 0.01)
     project.start_worker("default")
     result = reach(tasks.hold.enqueue(), "RUNNING")
     project.mesh.cancel(f"{project.prefix}-results", result.id)  # Now the success can replace nothing.
@@ -210,7 +210,7 @@ def test_a_stop_gives_a_task_with_a_refused_success_back(project, monkeypatch, c
 def test_a_task_that_raises_after_its_time_limit_has_failed(project, monkeypatch):
     jobs = []
     monkeypatch.setattr("nsqmesh._time_limit._GRACE", PATIENCE)  # A slow test must not leave the task stuck.
-    monkeypatch.setattr(_attempt, "record_of", lambda job, queue: jobs.append(job) or record_of(job, queue))
+    monkeypatch.setattr(_attempt, "message_of", lambda job, queue: jobs.append(job) or message_of(job, queue))
     project.set_policy(".*", "max-attempts=1")
     project.start_worker("default", "--time-limit=0.05")
     result = tasks.hold.enqueue(fails=True)
@@ -303,7 +303,7 @@ def test_the_worker_keeps_to_a_failure_that_it_has_recorded(project, monkeypatch
 
     task_finished.connect(receiver)
     project.callback(task_finished.disconnect, receiver)
-    monkeypatch.setattr(_attempt, "record_of", lambda job, queue: jobs.append(job) or record_of(job, queue))
+    monkeypatch.setattr(_attempt, "message_of", lambda job, queue: jobs.append(job) or message_of(job, queue))
     monkeypatch.setattr("nsqmesh._time_limit._has_outlasted", lambda *_: is_recorded.is_set())
     result = tasks.raise_once.enqueue("Reject")
     project.start_worker("default", *words)

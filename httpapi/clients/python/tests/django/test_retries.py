@@ -31,7 +31,7 @@ def test_the_policy_still_ends_a_task_that_asks_for_more(project, caplog):
     project.start_worker("default")
     reach(tasks.flaky.enqueue(9), "FAILED")
     project.await_letters()
-    assert tasks.calls == [1, 2, 3] and "although its @retries allows 9" in caplog.text
+    assert tasks.calls == [1, 2, 3] and "although its task allows 9" in caplog.text
 
 
 def test_the_delay_doubles_unless_the_exception_has_its_own(bare, proxy, monkeypatch):

@@ -1,11 +1,11 @@
-"""Reads the settings that are in force for the workers' channel of a topic."""
+"""Reads the settings that are in force for the channel of Django's workers."""
 
 import re
 from typing import Any, Final
 
-from .. import Client
+from .._client import Client
 from .._request import Query, Request
-from ._topics import CHANNEL
+from ._topics import DJANGO_CHANNEL
 
 # The seconds that no max-defer can exceed.
 LONGEST_DELAY: Final = 366 * 24 * 3600
@@ -49,10 +49,11 @@ class Policy:
         return bool(self.get("schedule")) and self.get("unique") == "/task"
 
 
-def policy_of(mesh: Client, topic: str) -> Policy:
-    """Try each node once. Raises RequestError."""
-    query: Query = {"topic": topic, "channel": CHANNEL}
-    request = Request("policy", query, result_field="rules", retry_for=0, idempotent=True, method="GET")
+def policy_of(mesh: Client, topic: str, *, retry_for: float | None = 0) -> Policy:
+    """By default, try each node once. Raises RequestError."""
+    query: Query = {"topic": topic, "channel": DJANGO_CHANNEL}
+    request = Request("policy", query, result_field="rules", idempotent=True, method="GET")
+    request.retry_for = retry_for
     return Policy(mesh._session.transport.send(request).document)
 
 

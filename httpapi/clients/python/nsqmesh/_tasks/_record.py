@@ -1,16 +1,10 @@
-"""The state of one call of a task, as it is stored and as Django shows it."""
+"""The state of one call of a task, as it is stored."""
 
 import json
 import traceback
 from concurrent.futures import CancelledError
-from dataclasses import dataclass, field, fields, replace
-from datetime import UTC, datetime
+from dataclasses import dataclass, field, replace
 from typing import Any, Final, Literal, Self
-
-from django.conf import settings
-
-from ._declared import exception_named
-from ._tasks import DEFAULT_TASK_PRIORITY, Task, TaskError, TaskResult, TaskResultStatus
 
 # A task may be retried forever, so a record keeps the errors and workers of only the latest attempts.
 _MAX_HISTORY: Final = 10
@@ -19,6 +13,11 @@ _SHORT_TRACEBACK: Final = 500
 
 # A node counts attempts in 16 bits.
 _MAX_ATTEMPTS: Final = 65_535
+
+# Any time zone can show the times before this one, which is in the year 6325.
+_LAST_TIME: Final = 2**37
+
+_JSON: Final = json.JSONEncoder(allow_nan=False, ensure_ascii=False, separators=(",", ":"))
 
 _NO_OUTCOME: Final = (
     "builtins.RuntimeError",
@@ -36,11 +35,12 @@ class Record:
     """Times are seconds since 1970, so that processes with different time zones agree on them.
 
     Attributes:
-        task: The task's dotted path.
+        task: The task's name, which in Django is its dotted path.
         args, kwargs: None if they were left out to make the record fit into a message.
         published_at: When a node accepted the message of the latest attempt. A send-back makes a new one.
         overdue_at: When the latest attempt reaches its time limit, if its worker has named one.
         errors: The dotted path of each exception's class, and its traceback.
+        joined: The id of the call that runs instead of this one, in a unique queue.
     """
 
     id: str
@@ -60,12 +60,15 @@ class Record:
     attempts: int = 0
     workers: list[str] = field(default_factory=list)
     errors: list[tuple[str, str]] = field(default_factory=list)
+    joined: str | None = None
 
     @classmethod
     def decode(cls, body: bytes, id: str) -> Self:
         """Fields of later releases are ignored. Raises some exception unless the body is a record."""
         stored = json.loads(body)
-        record = cls(**{one.name: stored[one.name] for one in fields(cls) if one.name in stored} | {"id": id})
+        known: dict[str, Any] = {name: stored[name] for name in cls.__dataclass_fields__ if name in stored}
+        known["id"] = id
+        record = cls(**known)
         record._check()
         return record
 
@@ -88,7 +91,7 @@ class Record:
     def begin_attempt(self, number: int, worker: str, now: float) -> None:
         if self.status == "RUNNING" and number != self.attempts:
             self._add_error(_NO_OUTCOME)
-        self.workers = [*self._worker_ids(number - 1), worker][-_MAX_HISTORY:]
+        self.workers = [*self.worker_ids(number - 1), worker][-_MAX_HISTORY:]
         self.status, self.attempts, self.finished_at = "RUNNING", number, None
         self.started_at, self.last_attempted_at = self.started_at or now, now
 
@@ -110,39 +113,16 @@ class Record:
         self._add_error(_VANISHED)
         self.status, self.finished_at = "FAILED", ended_at
 
-    def to_result(self, task: Task, backend: str) -> TaskResult:
-        """Return a copy for Django. Raises InvalidTask if the backend does not have the record's queue."""
-        task = task.using(
-            backend=backend,
-            queue_name=self.queue,
-            priority=DEFAULT_TASK_PRIORITY,  # The task may be declared for another backend.
-            run_after=_datetime_of(self.run_after),
-        )
-        result = TaskResult(
-            task=task,
-            id=self.id,
-            status=TaskResultStatus(self.status),
-            enqueued_at=_datetime_of(self.enqueued_at),
-            started_at=_datetime_of(self.started_at),
-            last_attempted_at=_datetime_of(self.last_attempted_at),
-            finished_at=_datetime_of(self.finished_at),
-            args=self.args or [],
-            kwargs=self.kwargs or {},
-            backend=backend,
-            errors=[_Error(exception_class_path=path, traceback=trace) for path, trace in self.errors],
-            worker_ids=self._worker_ids(self.attempts),
-        )
-        object.__setattr__(result, "_return_value", self.return_value)  # Django's own backends do the same.
-        return result
-
     def _check(self) -> None:
         """Whoever may publish could have written the record, which must not keep a task from running."""
-        TaskResultStatus(self.status)
         to_json(vars(self))
         for name, value in vars(self).items():
-            if name.endswith(("_at", "_after")):
-                _datetime_of(value)
-        texts = [self.task, self.queue, *self.workers, *(path + trace for path, trace in self.errors)]
+            if value is not None and name.endswith(("_at", "_after")) and not 0 <= value < _LAST_TIME:
+                raise ValueError(f"{name} is no time")
+        texts = [self.task, self.queue, self.joined or "", *self.workers]
+        texts += (path + trace for path, trace in self.errors)
+        if self.status not in ("READY", "RUNNING", "FAILED", "SUCCESSFUL"):
+            raise ValueError("the status is unknown")
         is_count = type(self.attempts) is int and 0 <= self.attempts <= _MAX_ATTEMPTS
         if not (is_count and type(self.workers) is list and all(isinstance(text, str) for text in texts)):
             raise ValueError("a field has the wrong type")
@@ -150,25 +130,12 @@ class Record:
     def _add_error(self, error: tuple[str, str]) -> None:
         self.errors = [*self.errors, error][-_MAX_HISTORY:]
 
-    def _worker_ids(self, count: int) -> list[str]:
+    def worker_ids(self, count: int) -> list[str]:
         """Return a worker for each of the first `count` attempts, since Django counts attempts by those."""
         known = ["unknown"] * (self.attempts - len(self.workers)) + self.workers
         return (known + ["unknown"] * count)[:count]
 
 
-class _Error(TaskError):
-    @property
-    def exception_class(self) -> type[BaseException]:
-        """Django's own property would import any module that a publisher has named."""
-        return exception_named(self.exception_class_path) or Exception
-
-
 def to_json(value: object) -> bytes:
     """Raises TypeError or ValueError. The escape of a lone surrogate is the same in Python and JSON."""
-    text = json.dumps(value, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
-    return text.encode(errors="backslashreplace")
-
-
-def _datetime_of(seconds: float | None) -> datetime | None:
-    """Convert as timezone.now does, which gives naive local time without USE_TZ."""
-    return None if seconds is None else datetime.fromtimestamp(seconds, UTC if settings.USE_TZ else None)
+    return _JSON.encode(value).encode(errors="backslashreplace")
