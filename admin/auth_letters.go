@@ -14,7 +14,7 @@ import (
 // the second is enough for whoever asks only for her own letters.
 
 // LettersWithheld tells a user why she has not seen or changed all messages of a queue.
-const LettersWithheld = "dead letters from channels to which you lack the right are left out"
+const LettersWithheld = "dead letters are left out if you lack the right to their channel or to their dead-letter topic"
 
 // mayRead reports whether the user may consume the channel that a message of a topic comes from. l is its origin, or nil
 // if it is no dead letter or that is unknown. In the default dead-letter topic it may then be anybody's.

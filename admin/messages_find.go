@@ -38,12 +38,12 @@ func (a *Admin) Find(ctx context.Context, q url.Values) (*api.Found, error) {
 		return nil, asAPIError(err)
 	}
 	user := UserOf(ctx)
-	// A search also finds dead letters in other topics. The user needs rights to their origin, and to a topic that a policy names.
-	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool {
-		return !slices.Contains(topics, m.Topic) && m.Topic != policy.DefaultDeadLetters && !user.May(access.Need{Rights: access.Consume, Topic: m.Topic})
-	})
 	all := len(found.Messages)
-	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool { return !user.mayRead(m.Topic, m.Letter) })
+	found.Messages = slices.DeleteFunc(found.Messages, func(m api.FoundMessage) bool {
+		// A search also finds dead letters in other topics. The user needs rights to their origin, and to a topic that a policy names.
+		isOpen := slices.Contains(topics, m.Topic) || m.Topic == policy.DefaultDeadLetters || user.May(access.Need{Rights: access.Consume, Topic: m.Topic})
+		return !isOpen || !user.mayRead(m.Topic, m.Letter)
+	})
 	found.Withheld = found.Withheld || len(found.Messages) < all
 	HideAttempts(found, user.May)
 	return found, err
@@ -74,7 +74,9 @@ func (a *Admin) searchable(ctx context.Context, wanted []string, channel string)
 		}
 		for i := range s.Topics {
 			name := s.Topics[i].Name
-			if policy.Matches(pattern, name) && user.May(access.Need{Rights: access.Consume, Topic: name, Channel: channel}) {
+			// A node refuses a named topic that lacks the channel, and would not look there for the letters from that channel.
+			fits := channel == "" || s.HasChannel(name, channel)
+			if fits && policy.Matches(pattern, name) && user.May(access.Need{Rights: access.Consume, Topic: name, Channel: channel}) {
 				topics = append(topics, name)
 			}
 		}

@@ -150,7 +150,7 @@ func (q *queueCall) search(ctx context.Context, search url.Values, isWanted plac
 		case len(found.Missing) > 0:
 			return page, outOfReach(found.Missing[0].Node + " " + found.Missing[0].Reason)
 		case found.Withheld:
-			return page, &apiError{http.StatusForbidden, "FORBIDDEN: some dead letters come from channels to which you lack the right"}
+			return page, &apiError{http.StatusForbidden, "FORBIDDEN: some dead letters come from channels, or are in topics, to which you lack the right"}
 		}
 		for i := range found.Messages {
 			m := &found.Messages[i]

@@ -19,6 +19,9 @@ const (
 	// manyValues is the number of different words from which a place is taken to hold ids.
 	manyValues = 32
 
+	// idBytes limits what IDs shows of a place. It is enough for a dozen codes.
+	idBytes = 60
+
 	// maxPlaces bounds Examples to about ten megabytes.
 	maxPlaces = 1024
 )
@@ -115,14 +118,42 @@ func (p *place) repeats() float64 {
 }
 
 // List returns different errors, beginning with those that most likely differ in their cause.
-func (e *Examples) List() (all []string) {
+func (e *Examples) List() []string { return examplesOf(e.places) }
+
+// Causes is List without the errors that differ only in IDs. It is empty if that leaves no difference.
+func (e *Examples) Causes() []string {
+	return examplesOf(slices.DeleteFunc(slices.Clone(e.places), func(p *place) bool { return len(p.words) < 2 || p.seemsToHoldIDs() }))
+}
+
+// IDs returns, for each place whose words hardly repeat, the first of them. In a few letters, a code looks like an id too.
+func (e *Examples) IDs() (all []string) {
+	for _, p := range e.places {
+		if len(p.words) < 2 || !p.seemsToHoldIDs() || len(all) == maxExamples {
+			continue
+		}
+		text := cmp.Or(p.words[0], "nothing")
+		for i, word := range p.words[1:] {
+			if i > 0 && len(text)+len(word) > idBytes {
+				text += ", …"
+				break
+			}
+			text += ", " + cmp.Or(word, "nothing")
+		}
+		all = append(all, text)
+	}
+	return all
+}
+
+func (p *place) seemsToHoldIDs() bool { return p.repeats() < 2 }
+
+func examplesOf(places []*place) (all []string) {
 	type wordAt struct {
 		index int
 		word  string
 	}
 	isShown := map[wordAt]bool{}
 	likeliestFirst := func(a, b *place) int { return cmp.Compare(b.repeats(), a.repeats()) }
-	for _, p := range slices.SortedStableFunc(slices.Values(e.places), likeliestFirst) {
+	for _, p := range slices.SortedStableFunc(slices.Values(places), likeliestFirst) {
 		limit := maxExamples
 		if p.holdsIDs() {
 			limit = examplesOfIDs

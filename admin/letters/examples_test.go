@@ -61,3 +61,25 @@ func TestExamplesAreBounded(t *testing.T) {
 		t.Errorf("got %d places and %q", len(examples.places), examples.List())
 	}
 }
+
+func TestExamplesTellIDsFromCauses(t *testing.T) {
+	for name, c := range map[string]struct {
+		letters, causes int
+		errorOf         func(int) string
+		ids             string
+	}{
+		"a few ids":        {7, 0, func(i int) string { return fmt.Sprint("order ", i, " refused") }, "0, 1, 2, 3, 4, 5, 6"},
+		"many ids":         {99, 0, func(i int) string { return fmt.Sprint("order ", 1e15+i) }, "1000000000000000, 1000000000000001, 1000000000000002, …"},
+		"two letters":      {2, 0, func(i int) string { return fmt.Sprint("got ", 400+i) }, "400, 401"},
+		"a code among ids": {7, 2, func(i int) string { return fmt.Sprint("order ", i, " got ", 400+i/6) }, "0, 1, 2, 3, 4, 5, 6"},
+		"one and the same": {7, 0, func(int) string { return "order 7" }, ""},
+	} {
+		var examples Examples
+		for i := range c.letters {
+			examples.Add(letter("a", c.errorOf(i), 0))
+		}
+		if causes, ids := examples.Causes(), strings.Join(examples.IDs(), "; "); len(causes) != c.causes || ids != c.ids {
+			t.Errorf("%s: got the causes %q and the ids %q", name, causes, ids)
+		}
+	}
+}

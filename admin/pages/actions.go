@@ -102,6 +102,9 @@ type confirmation struct {
 	// Job is the one to cancel or reschedule. It is nil if that is not possible.
 	Job *foundMessage
 
+	// Messages has the first of those that the action names.
+	Messages []chosenMessage
+
 	// TypedDue is the new due time as the user typed it.
 	TypedDue string
 
@@ -165,6 +168,9 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 	err := p.loadSubject(v, &form)
 	if err == nil {
 		err = p.loadChoices(v, &form)
+	}
+	if err == nil {
+		form.Messages, err = p.describeChosen(v, a)
 	}
 	if err == nil && form.Problem == "" {
 		// A form that is not filled in has no plan, and its error is shown when it is sent.
@@ -471,6 +477,9 @@ func (p *Pages) actionBar(v *visit, topic, channel string, q *admin.Queue) (bar 
 	add(admin.Publish, "", "Publish", false)
 	if q.Safety.Retention() != "" {
 		add("", admin.Replay, "Replay", false)
+		if channel == "" && v.May(admin.Replay) {
+			bar = append(bar, link{Label: "Replay", Path: p.BasePath + "/replay" + admin.Query("topic", topic)})
+		}
 	}
 	add(admin.EmptyTopic, admin.EmptyChannel, "Empty", true)
 	add(admin.DeleteTopic, admin.DeleteChannel, "Delete", true)

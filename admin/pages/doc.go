@@ -26,7 +26,7 @@
 //	clients    consumers
 //	audit      events
 //	message*   listing and searching messages, their attempts and errors, and the links that act on them
-//	letters*   dead letters by error, and the actions on each group
+//	letters*   dead letters by error, and the actions on all that pass a filter
 //	actions    confirming and performing an action; job_actions, policy_form and replay add forms
 //
 // The files disk, mesh, policies, risk, search and users each have the page of that name.
@@ -38,7 +38,7 @@
 //	tables       the tables of topics, channels, clients, nodes and settings, with filter and pager
 //	cells        the cells of those and other tables
 //	nodes        the state of a drain, and where a node's messages are
-//	letter_parts the error of a dead letter, and what a count of letters has missed
+//	letter_parts the error of a dead letter, and what a count or a search has missed
 //	policy_form  the fields of a policy
 //
 // This package is a part of the program and may change.

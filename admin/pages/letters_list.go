@@ -17,11 +17,12 @@ const newestFirst = "newest"
 // chooseOrder reads which dead letters the page lists in which order, and offers the other order.
 func chooseOrder(v *visit, body *messages) {
 	body.Group = v.param("group")
-	body.Newest = body.Group != "" || v.param("order") == newestFirst
+	readsAll := body.Group+v.param("error")+v.param("in") != "" // nodes do not know these filters
+	body.Newest = readsAll || v.param("order") == newestFirst
 	switch {
-	case body.Group != "":
+	case readsAll:
 		body.Searches = true // this hides the actions on all letters of the queue
-		body.Bar = append(body.Bar, link{Label: "All letters", Path: v.firstPage("group", "", "order", newestFirst)})
+		body.Bar = append(body.Bar, link{Label: "All letters", Path: v.firstPage("group", "", "error", "", "in", "", "order", newestFirst)})
 	case body.Newest:
 		body.Bar = append(body.Bar, link{Label: "Oldest first", Path: v.firstPage("order", "")})
 	default:
@@ -41,11 +42,8 @@ func (p *Pages) findNewest(v *visit, body *messages, q url.Values) (*api.Found, 
 	if from, err := typed.ParsePoint(q.Get("from"), v.now()); err == nil {
 		q.Set("from", newest.From(from).String())
 	}
-	s := letterSearch{deadline: time.Now().Add(countTime)}
-	if body.Group != "" {
-		s.wants = func(m *api.FoundMessage) bool { return letters.IsInGroup(m, body.Group) }
-	}
-	err = s.scan(v.ctx(), p.Admin, q, func(m *api.FoundMessage) error {
+	s := letterSearch{filter: filterOf(v.req, letterFilters...), deadline: time.Now().Add(countTime)}
+	err = s.scan(v.ctx(), p, q, func(m *api.FoundMessage) error {
 		newest.Add(m)
 		return nil
 	})
@@ -55,6 +53,29 @@ func (p *Pages) findNewest(v *visit, body *messages, q url.Values) (*api.Found, 
 	for _, node := range slices.Sorted(maps.Keys(s.Missing)) {
 		found.Missing = append(found.Missing, api.Unsearched{Node: node, Reason: s.Missing[node]})
 	}
-	body.Progress = "A letter's id leads to its attempts."
+	if len(page) > 0 {
+		body.Progress = "A letter's id leads to its attempts."
+	}
 	return found, err
+}
+
+// addLetterActions offers the counts of the listed letters, and to act on all of them, whatever else their topics hold.
+func (p *Pages) addLetterActions(v *visit, body *messages) {
+	s, err := newLetterSearch(v)
+	if err != nil || body.ByID || len(s.filter) == 0 {
+		return
+	}
+	body.Bar = append(body.Bar, link{Label: "Dead letters by error", Path: p.BasePath + letterErrorsPath + s.query("group", "")})
+	for _, a := range messageActions {
+		applies := func(m foundMessage) bool {
+			return slices.ContainsFunc(m.Places, func(where api.Location) bool { return a.applies(v, m.FoundMessage, where) })
+		}
+		if slices.Contains(groupKinds, a.kind) && slices.ContainsFunc(body.Found, applies) {
+			all := p.actOnAllLink(a.kind, s)
+			// The queue of the filter may already have this action.
+			if !slices.ContainsFunc(body.Bar, func(l link) bool { return l.Label == all.Label }) {
+				body.Bar = append(body.Bar, all)
+			}
+		}
+	}
 }

@@ -40,7 +40,7 @@ func TestGroupActionTakesOnlyTheConfirmedLetters(t *testing.T) {
 		"a later letter":    {access.Admin, asFound, "count=1&last=0", "0", "Dropped 1 dead letter"},
 		"an older letter":   {access.Admin, asFound, "count=1&last=1", "", "more letters were found"},
 		"no confirmation":   {access.Admin, asFound, "", "", "Not done"},
-		"texts differ":      {access.Admin, asFound, "count=0&last=1", "", "mail 1 refused"},
+		"texts differ":      {access.Admin, asFound, "count=0&last=1", "", "differ in 0, 1"},
 		"found twice":       {access.Admin, func(f *api.Found) { f.Messages = append(f.Messages, f.Messages[0]) }, both, "0 1", "Dropped 2"},
 		"another origin":    {access.Admin, func(f *api.Found) { f.Messages[1].Letter.Channel = "d" }, both, "0", "Dropped 1"},
 		"a longer error":    {access.Admin, func(f *api.Found) { f.Messages[1].Letter.Error += " for good" }, both, "0", "Dropped 1"},
@@ -48,7 +48,7 @@ func TestGroupActionTakesOnlyTheConfirmedLetters(t *testing.T) {
 		"several channels":  {access.Admin, inTwoChannels, both, "", "Choose the one to take them from"},
 		"one is in flight":  {access.Admin, func(f *api.Found) { f.Messages[1].Places[0].State = api.InFlight }, both, "0", "1 letter cannot be dropped"},
 		"some are withheld": {access.Admin, func(f *api.Found) { f.Withheld = true }, both, "0 1", "you lack the right"},
-		"none is left":      {access.Admin, asFound, "count=2&last=-1", "", "No letter with this origin"},
+		"none is left":      {access.Admin, asFound, "count=2&last=-1", "", "No such letter"},
 		"a viewer":          {admin.Viewer, asFound, both, "", "Not allowed"},
 	} {
 		var found api.Found
@@ -174,7 +174,7 @@ func TestLettersOfARowOrOfAllAreListedNewestFirst(t *testing.T) {
 		if got = slices.Compact(got); !slices.Equal(got, want) {
 			t.Errorf("%s: got %q", c.from, got)
 		}
-		if listsAll := c.letters == len(found.Messages); strings.Contains(text, "Send back all") != listsAll || !strings.Contains(text, "n2 is down") {
+		if listsAll := c.letters == len(found.Messages); strings.Contains(text, "Send back all that match") == listsAll || !strings.Contains(text, "n2 is down") {
 			t.Errorf("%s leads to %s", c.from, text)
 		}
 	}

@@ -46,6 +46,9 @@ type list struct {
 
 	url *url.URL
 
+	// visit is the page that shows the list. It says what the rows may lack.
+	visit *visit
+
 	// match is the compiled Query. It is nil unless that is a valid regular expression.
 	match *regexp.Regexp
 

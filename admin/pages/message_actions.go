@@ -2,6 +2,8 @@ package pages
 
 import (
 	"cmp"
+	"context"
+	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -9,6 +11,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/admin"
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // messageAction is an action on messages of one queue.
@@ -88,14 +91,22 @@ func (p *Pages) actionsOn(v *visit, m api.FoundMessage, where api.Location) (all
 	return all
 }
 
-// addQueueActions offers actions on several messages of the queue that the filter names. Actions on all of them are not offered beside a
-// search, where "all" would seem to mean the matches.
+// addQueueActions offers actions on several messages of one queue: that of the filter or, if it has none of them, their only
+// one. Actions on all are offered only for the filter's own queue, and not beside a search, where "all" would seem to mean
+// the matches.
 func (p *Pages) addQueueActions(v *visit, body *messages) {
+	named, queues := api.QueueName{Topic: body.Topic, Channel: body.Channel}, queuesOf(body.Found)
+	if body.Selected = named; !slices.Contains(queues, named) && !body.ByID {
+		body.Queues = narrowerLists(v, body.Found)
+		if len(queues) == 1 {
+			body.Selected = queues[0]
+		}
+	}
 	for _, a := range messageActions {
 		forSome, forAll := false, false
 		for i, m := range body.Found {
 			for _, where := range m.Places {
-				if m.Topic == body.Topic && where.Channel == body.Channel && a.applies(v, m.FoundMessage, where) {
+				if m.Topic == body.Selected.Topic && where.Channel == body.Selected.Channel && a.applies(v, m.FoundMessage, where) {
 					body.Found[i].Selectable, forSome = true, true
 					forAll = forAll || where.State == a.states[0] // an action on "all" takes only this state
 				}
@@ -104,7 +115,7 @@ func (p *Pages) addQueueActions(v *visit, body *messages) {
 		if forSome {
 			body.Actions = append(body.Actions, link{Label: a.some, Path: p.actionLink(a.kind)})
 		}
-		if forAll && a.all != "" && !body.Searches {
+		if forAll && a.all != "" && !body.Searches && body.Selected == named {
 			queue := []string{"topic", body.Topic, "channel", body.Channel}
 			for _, node := range formValues(v.req, "node") {
 				queue = append(queue, "node", node)
@@ -114,18 +125,86 @@ func (p *Pages) addQueueActions(v *visit, body *messages) {
 	}
 }
 
-// queuesOf returns links that narrow the list to each queue whose messages have actions, because one action works on one queue.
-func queuesOf(v *visit, found []foundMessage) (all []link) {
+// queuesOf returns the queues in which the user can act on some of the messages.
+func queuesOf(found []foundMessage) (all []api.QueueName) {
 	for _, m := range found {
 		for _, where := range m.Actionable() {
-			l := link{Label: queueName(m.Topic, where.Channel), Path: v.firstPage("topic", m.Topic, "channel", where.Channel)}
-			if !slices.Contains(all, l) {
+			if queue := (api.QueueName{Topic: m.Topic, Channel: where.Channel}); !slices.Contains(all, queue) {
+				all = append(all, queue)
+			}
+		}
+	}
+	return all
+}
+
+// narrowerLists returns links that narrow the list to each queue whose messages have actions. A dead letter that the filter
+// has found by its origin leads to that, because its own queue may hold the letters of others too.
+func narrowerLists(v *visit, found []foundMessage) (all []link) {
+	topics, channel := formValues(v.req, "topic"), v.param("channel")
+	for _, m := range found {
+		hasTopic := len(topics) == 0 || slices.ContainsFunc(topics, func(t string) bool { return policy.Matches(t, m.Topic) })
+		for _, where := range m.Actionable() {
+			to, state := api.QueueName{Topic: m.Topic, Channel: where.Channel}, v.param("state")
+			if !hasTopic || (channel != "" && channel != to.Channel) || !v.MayConsume(to.Topic, to.Channel) {
+				if m.Letter == nil {
+					continue
+				}
+				to, state = api.QueueName{Topic: m.Letter.Topic, Channel: m.Letter.Channel}, api.Dead
+			}
+			l := link{Label: queueName(to.Topic, to.Channel), Path: v.firstPage("topic", to.Topic, "channel", to.Channel, "state", state)}
+			if l.Path != v.firstPage() && !slices.Contains(all, l) {
 				all = append(all, l)
 			}
 		}
 	}
 	return all
 }
+
+// chosenMessage is one of the messages that a question is about.
+type chosenMessage struct {
+	ID string
+
+	// Excerpt is nil if the message was not found, or the user may not read it. IsGone is set if it has left the queue.
+	Excerpt *excerpt
+	IsGone  bool
+}
+
+// errNoSelection keeps a selection without a message from becoming an action on all.
+var errNoSelection = fmt.Errorf("no message was selected. Go back, and tick those that you mean: %w", admin.ErrNotFound)
+
+// describeChosen returns the first messages that an action names. A question needs no body, so no search makes it fail.
+func (p *Pages) describeChosen(v *visit, a admin.Action) ([]chosenMessage, error) {
+	if len(a.IDs) == 0 && v.param("selection") != "" {
+		return nil, errNoSelection
+	}
+	if len(a.IDs) == 0 || a.Kind == admin.CancelJob || a.Kind == admin.RescheduleJob { // those show their job
+		return nil, nil
+	}
+	ids := a.IDs[:min(len(a.IDs), messagesShown)]
+	all := mapSlice(ids, func(id string) chosenMessage { return chosenMessage{ID: id} })
+	q, isOwnQueue := admin.Params("topic", a.Topic, "channel", a.Channel), v.MayConsume(a.Topic, a.Channel)
+	if !isOwnQueue && a.Kind.NeedsOnlyOrigins(a.Topic) { // a team finds its letters by its own topics
+		q = admin.Params("state", api.Dead)
+	}
+	q.Set("any_id", strings.Join(ids, ","))
+	ctx, cancel := context.WithTimeout(v.ctx(), describeTime)
+	defer cancel()
+	if found, err := p.Admin.Find(ctx, q); err == nil {
+		for i := range all {
+			at := slices.IndexFunc(found.Messages, func(m api.FoundMessage) bool {
+				return m.Topic == a.Topic && m.ID == ids[i] && (i >= len(a.Timestamps) || m.Timestamp.Equal(a.Timestamps[i]))
+			})
+			if at >= 0 {
+				all[i].Excerpt = new(excerptOf(found.Messages[at].Bytes()))
+			}
+			all[i].IsGone = at < 0 && isOwnQueue && found.Next == "" && len(found.Missing) == 0 && !found.Withheld
+		}
+	}
+	return all, nil
+}
+
+// describeTime is how long a question waits for the bodies of its messages.
+const describeTime = 5 * time.Second
 
 // replayableChannels returns the channels of a topic that the user may replay. If only is set, other channels are left out.
 func (p *Pages) replayableChannels(v *visit, topic, only string) (all []string) {

@@ -23,6 +23,9 @@ type foundMessage struct {
 
 	Excerpt excerpt
 
+	// IsOpen expands the row. RepeatsBody is set if an earlier row of the same job shows the body.
+	IsOpen, RepeatsBody bool
+
 	// Shown is the formatted body, for the expanded row.
 	Shown string
 
@@ -83,6 +86,28 @@ func (p *Pages) foundMessage(v *visit, m api.FoundMessage, replayable []string) 
 		f.Replays = append(f.Replays, link{Label: channel, Path: p.actionLink(admin.Replay, "topic", m.Topic, "channel", channel, "from", m.ID)})
 	}
 	return f
+}
+
+// openOnce opens the rows of one id. Its dead letters are messages of their own, so a job may have several rows. A letter
+// then repeats neither the body nor the errors of an earlier row, and stays closed if it has nothing to add.
+func openOnce(rows []foundMessage) {
+	for i := range rows {
+		row := &rows[i]
+		for _, earlier := range rows[:i] {
+			if row.Letter == nil || !earlier.isOriginOf(row.Letter) {
+				continue
+			}
+			row.RepeatsBody = true
+			row.Story.Causes = slices.DeleteFunc(row.Story.Causes, func(c *cause) bool { return earlier.Story.find(c.Origin, c.Error) != nil })
+		}
+		row.IsOpen = !row.RepeatsBody || len(row.Story.Causes) > 0
+	}
+}
+
+// isOriginOf reports whether m is the job that has become a dead letter, or another letter of that job.
+func (m foundMessage) isOriginOf(l *api.Letter) bool {
+	isSibling := m.Letter != nil && m.Letter.Topic == l.Topic && m.Letter.OriginalID == l.OriginalID
+	return l.OriginalID != "" && (isSibling || (m.Topic == l.Topic && m.ID == l.OriginalID))
 }
 
 // soonestDue returns when a message is first due in any channel, or the zero time unless it is deferred.

@@ -14,15 +14,16 @@ import (
 
 func TestFilterIsReadAsPeopleTypeIt(t *testing.T) {
 	for line, want := range map[string]string{
-		``:                                      ``,
-		`"id":7, "a":  "b"`:                     `text="id":7, "a":  "b"`,
-		`paid topic:orders/billing`:             `channel=billing&text=paid&topic=orders`,
-		`topic:a topic:b* case:any Zoë`:         `ignore_case=true&text=Zoë&topic=a&topic=b*`,
-		`from:10m ago until:2 minutes ago 4711`: `from=10m ago&text=4711&until=2 minutes ago`,
+		``:                                           ``,
+		`"id":7, "a":  "b"`:                          `text="id":7, "a":  "b"`,
+		`paid topic:orders/billing`:                  `channel=billing&text=paid&topic=orders`,
+		`topic:a topic:b* case:any Zoë`:              `ignore_case=true&text=Zoë&topic=a&topic=b*`,
+		`error:"no answer" case:exact`:               `error=no answer&ignore_case=false`,
+		`from:10m ago until:2 minutes ago 4711`:      `from=10m ago&text=4711&until=2 minutes ago`,
 		`from:2026-01-02 9:30 pm until:"3 Jan 2026"`: `from=2026-01-02 9:30 pm&until=3 Jan 2026`,
-		`from:1h agony`:               `from=1h&text=agony`,
-		`text:"id:7" node:n1`:         `node=n1&text=id:7`,
-		`https://example.com/topic:x`: `text=https://example.com/topic:x`,
+		`from:1h agony`:                              `from=1h&text=agony`,
+		`text:"id:7" node:n1`:                        `node=n1&text=id:7`,
+		`https://example.com/topic:x`:                `text=https://example.com/topic:x`,
 	} {
 		if got, _ := url.QueryUnescape(parseFilter(line).Encode()); got != want {
 			t.Errorf("%s is read as %s, want %s", line, got, want)
@@ -84,12 +85,12 @@ func TestStatesAreCountedForTheQueuesOfTheFilter(t *testing.T) {
 		}},
 		"GET /policy":        object{"rules": []object{{"pattern": "orders*", "policy": object{"max-attempts": "2", "dead-letter-topic": "failed", "retain": "1h"}}}},
 		"GET /disk":          api.Disk{Topics: []api.TopicDisk{{Topic: "orders", RetainedMessages: 9}}},
-		"GET /messages/find": api.Found{},
+		"GET /messages/find": api.Found{Next: "more"},
 	}), admin.AdminRole)
 	for query, want := range map[string]string{
-		"":                             "Waiting 141 In flight 2 Deferred 3 Dead letters 7 Retained 9",
-		"topic=orders*":                "Waiting 141 In flight 2 Deferred 3 Dead letters 7 Retained 9",
-		"topic=orders.eu":              "Waiting 1 In flight 0 Deferred 0 Dead letters up to 7 Retained 0",
+		"":                             "Waiting up to 141 In flight 2 Deferred at least 3 Dead letters 7 Retained 9",
+		"topic=orders*":                "Waiting up to 141 In flight 2 Deferred at least 3 Dead letters 7 Retained 9",
+		"topic=orders.eu":              "Waiting up to 1 In flight 0 Deferred Dead letters up to 7 Retained 0",
 		"topic=orders&channel=billing": "Waiting 40 In flight 2 Deferred 3 Dead letters up to 7",
 		"node=n1":                      "Waiting In flight Deferred",
 	} {

@@ -2,7 +2,6 @@ package pages
 
 import (
 	"cmp"
-	"net/url"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/admin"
@@ -85,7 +84,7 @@ type node struct {
 
 // node shows one node. It omits the usual notice of missing nodes, because the page shows whether the node answers.
 func (p *Pages) node(v *visit) error {
-	n, err := p.Admin.Node(v.ctx(), v.req.PathValue("node"))
+	n, err := p.Admin.Node(v.ctx(), v.pathName("node"))
 	if err != nil {
 		return err
 	}
@@ -98,7 +97,7 @@ func (p *Pages) node(v *visit) error {
 		body.Bar = p.nodeBar(n)
 	}
 	v.Title = n.Name
-	v.JSON = "/api/v1/nodes/" + url.PathEscape(n.Name)
+	v.JSON = jsonOf("/api/v1/nodes", n.Name)
 	v.Body = body
 	return nil
 }
@@ -170,7 +169,7 @@ type drain struct {
 
 // drain shows the remaining messages of a node and whether it can be stopped.
 func (p *Pages) drain(v *visit) error {
-	n, err := p.Admin.Node(v.ctx(), v.req.PathValue("node"))
+	n, err := p.Admin.Node(v.ctx(), v.pathName("node"))
 	if err != nil {
 		return err
 	}
@@ -191,10 +190,10 @@ func (p *Pages) drain(v *visit) error {
 			rows = append(rows, p.channelOn(n, c))
 		}
 	}
-	body.Channels = table{list: unsorted, Caption: "Channels with messages", Noun: "channel", Rows: p.addSparklines(v, rows),
+	body.Channels = table{list: v.unsorted(), Caption: "Channels with messages", Noun: "channel", Rows: p.addSparklines(v, rows),
 		Empty: "No messages remain."}
 	v.Title = "Drain " + n.Name
-	v.JSON = "/api/v1/nodes/" + url.PathEscape(n.Name)
+	v.JSON = jsonOf("/api/v1/nodes", n.Name)
 	v.Body = body
 	return nil
 }

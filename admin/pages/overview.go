@@ -41,7 +41,7 @@ func (p *Pages) overview(v *visit) error {
 	body.Remedy = func(a admin.Alert) *link { return p.remedy(v, a) }
 	body.Channels.Rows = p.addSparklines(v, mapSlice(pointers(o.Deepest), p.channelRow))
 	body.Topics.Rows = p.addSparklines(v, mapSlice(pointers(o.Busiest), p.topicRow))
-	body.Nodes = table{list: unsorted, Caption: "Nodes", Members: p.members(v, p.worstNodes(o.NodeRows))}
+	body.Nodes = table{list: v.unsorted(), Caption: "Nodes", Members: p.members(v, p.worstNodes(o.NodeRows))}
 	if log, err := p.Admin.Audit(v.ctx()); err == nil {
 		for _, e := range foldRollouts(log.Latest()) {
 			if len(body.Events) < overviewEvents && time.Since(e.When) < time.Hour {
@@ -50,7 +50,7 @@ func (p *Pages) overview(v *visit) error {
 		}
 	}
 	for i := range o.NodeRows {
-		if n := &o.NodeRows[i]; o.Totals.Topics == 0 && n.Self && n.Address != "" {
+		if n := &o.NodeRows[i]; o.Totals.Topics == 0 && !v.SeesOnlySome() && len(v.mesh.Missing) == 0 && n.Self && n.Address != "" {
 			body.First = n // an empty mesh shows how to publish a first message to this node
 		}
 	}

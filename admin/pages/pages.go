@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/url"
 	"path"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -130,6 +131,9 @@ func (v *visit) MayOn(k admin.Kind, topic, channel string) bool {
 	return v.User.May(k.Need(topic, channel))
 }
 
+// SeesOnlySome reports whether topics may be hidden from the user, so that an empty list does not mean that there are none.
+func (v *visit) SeesOnlySome() bool { return v.mesh != nil && v.mesh.Limited }
+
 // link points to a page or to the confirmation of an action.
 type link struct {
 	Label, Path string
@@ -172,6 +176,7 @@ func (p *Pages) routes() []route {
 		{"/messages", "messages", "/messages", readsMessages, p.messages},
 		{letterErrorsPath, "letters", letterErrorsPath, readsMessages, p.letterErrors},
 		{letterErrorsPath + "/{kind}", "letters_action", "", readsMessages, p.actOnGroup},
+		{"/replay", "replay", "/topics", admin.ViewsSome, p.chooseReplay},
 		{"/search", "search", "", admin.ViewsSome, p.search},
 		{"/actions/{kind}", "confirm", "", admin.ViewsSome, p.showConfirmation},
 	}
@@ -246,7 +251,14 @@ func (v *visit) addUncounted(topic, channel string) {
 }
 
 // list reads a table's filter, order and page from the URL. byDefault is the default sort column.
-func (v *visit) list(byDefault string) *list { return readList(v.req.URL, byDefault) }
+func (v *visit) list(byDefault string) *list {
+	l := readList(v.req.URL, byDefault)
+	l.visit = v
+	return l
+}
+
+// unsorted returns the list of a short table, which stays in its order.
+func (v *visit) unsorted() *list { return &list{fixed: true, visit: v} }
 
 // visit returns the data that every page needs: the user, her preferences, the navigation and, with ?done=, the result
 // of the action that redirected here.
@@ -378,6 +390,7 @@ func (p *Pages) functions() template.FuncMap {
 		"topicLink":   p.topicLink, "channelLink": p.channelLink, "nodeLink": p.nodeLink, "patternLink": p.patternLink, "actionLink": p.actionLink,
 
 		"count": formatCount, "plural": plural, "names": joinNames, "policySource": policySource, "settingNote": admin.SettingNote,
+		"settingLines": func(name, value string) []string { return strings.Split(admin.SettingLines(name, value), "\n") },
 		"rises":        func(v admin.Rate) bool { return v > 0 }, // gt would treat NaN as greater
 		"rate":         func(v admin.Rate) string { return chart.Rate.Text(float64(v)) },
 		"bytes":        func(n any) string { return chart.Bytes.Text(number(n)) },
@@ -406,7 +419,7 @@ func (p *Pages) functions() template.FuncMap {
 type tag struct{ Label, Class, Title string }
 
 func (p *Pages) topicLink(topic string) string {
-	return p.BasePath + "/topics/" + url.PathEscape(topic)
+	return p.BasePath + "/topics/" + pathPart(topic)
 }
 
 // mentionLink returns where the name of a topic leads. All teams meet the default topic for dead letters, whose own page
@@ -419,10 +432,43 @@ func (p *Pages) mentionLink(topic string) string {
 }
 
 func (p *Pages) channelLink(topic, channel string) string {
-	return p.topicLink(topic) + "/" + url.PathEscape(channel)
+	return p.topicLink(topic) + "/" + pathPart(channel)
 }
 
-func (p *Pages) nodeLink(node string) string { return p.BasePath + "/nodes/" + url.PathEscape(node) }
+func (p *Pages) nodeLink(node string) string { return p.BasePath + "/nodes/" + pathPart(node) }
+
+// pathPart returns a name as a part of a page's path. A browser resolves "." and ".." however they are escaped, so those get
+// a tilde before them.
+func pathPart(name string) string {
+	if isDots(name) {
+		name = "~" + name
+	}
+	return url.PathEscape(name)
+}
+
+// pathName returns the name that pathPart has put into the page's path.
+func (v *visit) pathName(wildcard string) string {
+	name := v.req.PathValue(wildcard)
+	if isDots(name) {
+		return strings.TrimPrefix(name, "~")
+	}
+	return name
+}
+
+// isDots reports whether a name is "." or "..", after any tildes.
+func isDots(name string) bool {
+	name = strings.TrimLeft(name, "~")
+	return name == "." || name == ".."
+}
+
+// jsonOf returns the API path of a member of a list, such as "/api/v1/topics". If a browser cannot ask for that, it
+// returns the path of the list.
+func jsonOf(list string, parts ...string) string {
+	if slices.ContainsFunc(parts, isDots) {
+		return list
+	}
+	return list + "/" + strings.Join(mapSlice(parts, url.PathEscape), "/")
+}
 
 // actionLink returns the URL of an action's confirmation page. Parameters come in pairs; empty ones are left out.
 func (p *Pages) actionLink(k admin.Kind, parameters ...string) string {

@@ -1,6 +1,7 @@
 package pages
 
 import (
+	"cmp"
 	"fmt"
 	"html/template"
 	"reflect"
@@ -85,9 +86,6 @@ type table struct {
 	Bar []link
 }
 
-// unsorted is the list of a short table, which stays in its order.
-var unsorted = &list{fixed: true}
-
 // Count formats the number of rows and, with a filter, how many of them match.
 func (t table) Count() string {
 	if t.Query == "" || t.total == t.All {
@@ -96,12 +94,25 @@ func (t table) Count() string {
 	return formatCount(t.total) + " of " + plural(t.All, t.Noun)
 }
 
-// None returns the text for a table without rows.
+// None returns the text for a table without rows. It claims nothing about what the user may not see, or what nodes have not said.
 func (t table) None() string {
+	text := t.Empty
 	if t.All > 0 {
-		return "No " + t.Noun + " matches the filter."
+		text = "No " + t.Noun + " matches the filter."
 	}
-	return t.Empty
+	if t.visit == nil || t.Noun == "node" {
+		return text
+	}
+	if t.visit.SeesOnlySome() && t.visit.pathName("topic") == "" { // she sees all or nothing of a topic
+		if t.All == 0 {
+			text = "None."
+		}
+		return text + " You see only what belongs to the topics to which you have a right."
+	}
+	if len(t.visit.Missing) > 0 && t.All == 0 {
+		return "None is known, but not all nodes answer."
+	}
+	return text
 }
 
 // Quantiles returns the quantiles of all rows, one per latency column. Nodes may measure different quantiles.
@@ -306,9 +317,21 @@ func (p *Pages) minorTiles(v *visit, of admin.Of, c admin.Counts) []tile {
 		if v.MayConsume(of.Topic, of.Channel) {
 			letters = new(p.letterErrorsLink(of.Topic, of.Channel))
 		}
-		lost = lostTiles(c, v.mesh.CrashNote(of.Topic, of.Channel), letters)
+		lost = append(lostTiles(c, v.mesh.CrashNote(of.Topic, of.Channel), letters), p.keptLettersTiles(v, of, letters)...)
 	}
 	return append([]tile{countTile("In flight", c.InFlight), consumers, countTile("Messages", c.Messages)}, lost...)
+}
+
+// keptLettersTiles count the dead letters of a topic or channel that are still kept. Its counters begin anew at each start.
+func (p *Pages) keptLettersTiles(v *visit, of admin.Of, letters *link) []tile {
+	if letters == nil || v.mesh.IsDeadLetterTopic(of.Topic) { // its depth counts them
+		return nil
+	}
+	n, err := p.Admin.CountLetters(v.ctx(), of.Topic, of.Channel)
+	if err != nil || n.Most == 0 {
+		return nil
+	}
+	return []tile{{Name: "Dead letters", Value: cmp.Or(formatLeast(n), formatBounds(n), "not counted"), Link: letters}}
 }
 
 // lostTiles say how many messages left without being finished, and why. Dead letters and filtered messages get tiles of their own.

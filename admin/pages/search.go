@@ -42,14 +42,21 @@ type search struct {
 	// not see messages.
 	AllMessages string
 
-	// Partial is set if not all messages were searched.
-	Partial bool
+	// InErrors is the URL of a search for the text in the errors of dead letters.
+	InErrors string
+
+	// Partial is set if not all messages were searched, and Withheld if some match that the user may not read.
+	Partial, Withheld bool
+
+	// IsLimited is set if the user may consume only some topics.
+	IsLimited bool
 }
 
 // maxMatches is the maximum number of matches shown per kind.
 const maxMatches = 10
 
-// search redirects to the only exact match, or lists everything whose name contains the text.
+// search lists everything whose name or body contains the text. It redirects to the only exact match of a name, unless that
+// might hide a message.
 func (p *Pages) search(v *visit) error {
 	text := strings.TrimSpace(v.param("q"))
 	if text == "" {
@@ -57,29 +64,33 @@ func (p *Pages) search(v *visit) error {
 	}
 	v.addCoverage(v.mesh.Coverage)
 	groups := p.pageCandidates(v.mesh)
-	if named := exactMatches(groups, text); len(named) == 1 {
+	body := search{Query: text}
+	if err := p.findMessages(v, &body); err != nil {
+		return err
+	}
+	named := exactMatches(groups, text)
+	if len(named) == 1 && len(body.Messages) == 0 && !body.Partial && !body.Withheld {
 		return redirect(named[0].Path)
 	}
 	others, err := p.otherCandidates(v, text)
 	if err != nil {
 		return err
 	}
-	body := search{Query: text}
 	for _, group := range append(groups, others...) {
 		for _, c := range group.candidates {
-			if !strings.Contains(strings.ToLower(c.names), strings.ToLower(text)) {
-				continue
-			}
-			if group.All++; group.All <= maxMatches {
+			if slices.Contains(named, c) {
+				group.Links = slices.Insert(group.Links, 0, c.link)
+			} else if strings.Contains(strings.ToLower(c.names), strings.ToLower(text)) {
 				group.Links = append(group.Links, c.link)
 			}
 		}
-		if group.All > 0 {
+		if group.All = len(group.Links); group.All > 0 {
+			group.Links = group.Links[:min(group.All, maxMatches)]
 			body.Found = append(body.Found, group)
 		}
 	}
 	v.Title, v.Body = "Search", &body
-	return p.findMessages(v, &body)
+	return nil
 }
 
 // exactMatches returns the candidates that have text as a name, from the first group that has any.
@@ -136,32 +147,41 @@ func (p *Pages) otherCandidates(v *visit, text string) ([]searchGroup, error) {
 	}, nil
 }
 
-// findMessages adds the message or job that has the query as its id or else the first messages that have it in their body.
+// findMessages adds the message or job that has the query as its id, and the first messages that have it in their body.
 // Each search takes a second at most.
 func (p *Pages) findMessages(v *visit, body *search) error {
-	if !v.User.May(readsMessages(v.req)) {
+	if !v.HasNode || !v.User.May(readsMessages(v.req)) {
 		return nil
 	}
-	body.AllMessages = p.BasePath + "/messages" + admin.Query("text", body.Query, "ignore_case", "true")
+	body.AllMessages = p.BasePath + "/messages" + admin.Query("text", body.Query)
+	body.InErrors = p.BasePath + letterErrorsPath + admin.Query("error", body.Query)
+	body.IsLimited = isLimited(v, nil)
 	for _, by := range []string{"id", "text"} {
-		q := admin.Params(by, body.Query, "ignore_case", "true", "attempts", "true", "max", strconv.Itoa(maxMatches), "timeout", "1s")
-		found, err := p.Admin.Find(v.ctx(), q)
+		found, err := p.find(v.ctx(), admin.Params(by, body.Query, "attempts", "true", "max", strconv.Itoa(maxMatches), "timeout", "1s"))
 		if _, bad := admin.BadSearch(err); bad {
+			body.Partial = body.Partial || by == "text" // not every text can be an id
 			continue
 		} else if err != nil {
 			return err
 		}
-		body.Partial = found.Next != "" || len(found.Missing) > 0
-		body.Messages = mapSlice(found.Messages, p.messageMatch)
-		if len(found.Attempts) > 0 {
+		body.Partial = body.Partial || found.Next != "" || len(found.Missing) > 0
+		body.Withheld = body.Withheld || found.Withheld
+		if len(found.Attempts) > 0 && by == "id" {
 			label := body.Query + " was not found in a queue, but has " + plural(len(found.Attempts), "attempt") + " on record"
-			body.Messages = []messageMatch{{link: link{Label: label, Path: p.BasePath + "/messages" + admin.Query("id", body.Query)}}}
+			body.Messages = append(body.Messages, messageMatch{link: link{Label: label, Path: p.BasePath + "/messages" + admin.Query("id", body.Query)}})
 		}
-		if len(body.Messages) > 0 {
-			break
+		for _, m := range mapSlice(found.Messages, p.messageMatch) {
+			if !slices.ContainsFunc(body.Messages, func(other messageMatch) bool { return other.Path == m.Path }) {
+				body.Messages = append(body.Messages, m)
+			}
 		}
 	}
 	return nil
+}
+
+// HasSearchedAll reports whether all messages of the mesh were searched.
+func (s *search) HasSearchedAll() bool {
+	return s.AllMessages != "" && !s.Partial && !s.Withheld && !s.IsLimited
 }
 
 // messageMatch is a message among the results of the search box.

@@ -2,7 +2,6 @@ package pages
 
 import (
 	"cmp"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -109,13 +108,19 @@ type topic struct {
 	*admin.TopicDetail
 	detail
 	Entries []entryRow
+
+	// Awaited says what will create a topic that policies name but that does not exist. The rest is then empty.
+	Awaited string
 }
 
 // topic shows one topic with its channels, publishers and nodes.
 func (p *Pages) topic(v *visit) error {
-	name := v.req.PathValue("topic")
+	name := v.pathName("topic")
 	t, err := p.Admin.Topic(v.ctx(), name)
-	if err != nil {
+	if _, missing := admin.NotFound(err); missing && (v.mesh.IsDeadLetterTopic(name) || v.mesh.HasPolicyFor(name)) {
+		p.awaitedTopic(v, name)
+		return nil
+	} else if err != nil {
 		return err
 	}
 	publishers := p.Admin.Publishers(v.ctx(), v.mesh, &t.TopicRow)
@@ -132,18 +137,54 @@ func (p *Pages) topic(v *visit) error {
 	if v.mesh.IsDeadLetterTopic(name) {
 		tiles.depth.Note = "dead letters"
 	}
-	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(p.minorTiles(v, of, t.Counts), duplicateTiles(t)...)}, p.entryRows(v, t)}
+	body := topic{t, detail{Graphs: g, Tiles: tiles.ofQueue(&t.Queue), Minor: append(p.minorTiles(v, of, t.Counts), duplicateTiles(t)...)}, p.entryRows(v, t), ""}
+	if t.TopicDepth > 0 && t.Deferred == 0 && v.HasNode && !v.mesh.IsDeadLetterTopic(name) && !t.KeepsResults() {
+		body.Tiles[len(body.Tiles)-1].Note = "in channels; the topic itself counts its own in the depth"
+	}
 	body.Tiles = append(body.Tiles, tickTiles(v, t.Schedule)...)
 	body.Tags = append(safetyTags(t.Safety), topicTags(&t.TopicRow)...)
 	body.Channels = p.channelsOf(v, t)
 	body.Nodes = p.nodeTable(v, of, t.OnNodes, row{Counts: t.Counts, Latency: t.Latency, Channels: t.TopicRow.Channels})
 	busiest := publishers.Clients[:min(len(publishers.Clients), shownPublishers)]
-	body.Clients = table{list: unsorted, Clients: p.clients(v, pointers(busiest)), All: len(publishers.Clients)}
+	body.Clients = table{list: v.unsorted(), Clients: p.clients(v, pointers(busiest)), All: len(publishers.Clients)}
 	body.Minor = slices.Concat([]tile{countTile("Backlog", t.Backlog)}, body.Minor, takenBackTiles(&t.Queue), jobIDTiles(t))
 	body.Bar = p.actionBar(v, name, "", &t.Queue)
 	v.Title = name
-	v.JSON = "/api/v1/topics/" + url.PathEscape(name)
+	v.JSON = jsonOf("/api/v1/topics", name)
 	v.Body = body
+	return nil
+}
+
+// awaitedTopic shows a topic to which the links of policies lead before it exists.
+func (p *Pages) awaitedTopic(v *visit, name string) {
+	v.addCoverage(v.mesh.Coverage)
+	body := topic{TopicDetail: &admin.TopicDetail{TopicRow: admin.TopicRow{Name: name}}, Awaited: "The first dead letter creates it."}
+	if !v.mesh.IsDeadLetterTopic(name) {
+		body.Awaited = "A policy names it, and the first message or consumer creates it."
+		if v.MayOn(admin.CreateTopic, name, "") {
+			body.Bar = []link{{Label: "Create it", Path: p.actionLink(admin.CreateTopic, "topic", name)}}
+		}
+	}
+	v.Title, v.JSON, v.Body = name, "/api/v1/topics", body
+}
+
+// replayChoice is the page that asks which channel of a topic to replay.
+type replayChoice struct {
+	Topic    string
+	Channels []link
+}
+
+// chooseReplay leads to the replay of a topic's only channel, or asks for one.
+func (p *Pages) chooseReplay(v *visit) error {
+	body := replayChoice{Topic: v.param("topic")}
+	for _, channel := range p.replayableChannels(v, body.Topic, "") {
+		path := p.actionLink(admin.Replay, "topic", body.Topic, "channel", channel, "back", p.channelLink(body.Topic, channel))
+		body.Channels = append(body.Channels, link{Label: channel, Path: path})
+	}
+	if len(body.Channels) == 1 {
+		return redirect(body.Channels[0].Path)
+	}
+	v.Title, v.Body = "Replay "+body.Topic, body
 	return nil
 }
 
@@ -175,7 +216,7 @@ func (p *Pages) nodeTable(v *visit, of admin.Of, nodes []admin.OnNode, total row
 		r.Actions = p.tombstoneLinks(of.Topic, o.Node, o.Tombstoned)
 		return r
 	})
-	return table{list: unsorted, Caption: "Nodes that have " + cmp.Or(of.Channel, of.Topic), Noun: "node",
+	return table{list: v.unsorted(), Caption: "Nodes that have " + cmp.Or(of.Channel, of.Topic), Noun: "node",
 		Rows: p.addSparklines(v, rows), Total: &total,
 		Actions: of.Channel == "" && v.MayOn(admin.Tombstone, of.Topic, ""), Zones: localityBar(total.Zones) != "", Empty: "None."}
 }
@@ -196,8 +237,8 @@ func (c channel) Relays() bool {
 
 // channel shows one channel with its errors, keys, nodes and consumers.
 func (p *Pages) channel(v *visit) error {
-	topic := v.req.PathValue("topic")
-	name := v.req.PathValue("channel")
+	topic := v.pathName("topic")
+	name := v.pathName("channel")
 	c, err := p.Admin.Channel(v.ctx(), topic, name)
 	if err != nil {
 		return err
@@ -223,11 +264,11 @@ func (p *Pages) channel(v *visit) error {
 	body.Minor = append(body.Minor, takenBackTiles(&c.Queue)...)
 	body.Tags = append(safetyTags(c.Safety), channelTags(&c.ChannelRow)...)
 	body.Nodes = p.nodeTable(v, of, c.OnNodes, row{Counts: c.Counts, Latency: c.Latency, Zones: c.Zones, OldestMs: c.OldestMs})
-	body.Clients = table{list: unsorted, Caption: "Consumers of the channel", Clients: p.clients(v, pointers(c.ClientRows)),
+	body.Clients = table{list: v.unsorted(), Caption: "Consumers of the channel", Clients: p.clients(v, pointers(c.ClientRows)),
 		Actions: v.May(admin.Disconnect), Empty: "No consumers are connected."}
 	body.Bar = p.actionBar(v, topic, name, &c.Queue)
 	v.Title, v.Body = topic+" / "+name, body
-	v.JSON = "/api/v1/topics/" + url.PathEscape(topic) + "/channels/" + url.PathEscape(name)
+	v.JSON = jsonOf("/api/v1/topics", topic, "channels", name)
 	return nil
 }
 

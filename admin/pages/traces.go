@@ -144,5 +144,5 @@ func (p *Pages) addTraces(v *visit, s *letterSearch, rows []letterGroup) {
 
 // tracesLink leads to the counts of a search, with the row of one group opened.
 func (p *Pages) tracesLink(s *letterSearch, group string) string {
-	return p.BasePath + letterErrorsPath + admin.Query("topic", s.Topic, "channel", s.Channel, "open", group) + "#traces"
+	return p.BasePath + letterErrorsPath + s.query("group", "", "open", group) + "#traces"
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/admin/letters"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/cluster"
 	"github.com/nsqmesh/nsqmesh/cmd/internal/queuearg"
@@ -184,7 +185,7 @@ func (s *finder) each(ctx context.Context, c *cluster.Cluster, std cli.Stdio, us
 			if !s.matchesError(&m) {
 				if errorOf(&m) == "" {
 					s.withoutError++
-				} else if s.matchesErrorInAnyCase(&m) {
+				} else if letters.HasError(&m, s.errorText, true) {
 					s.inOtherCase++
 				}
 				continue
@@ -204,14 +205,7 @@ func errorOf(m *api.FoundMessage) string { return cmp.Or(m.Letter, &api.Letter{}
 
 // matchesError reports whether a message passes --error. Without that flag, all do.
 func (s *finder) matchesError(m *api.FoundMessage) bool {
-	if s.ignoreCase {
-		return s.matchesErrorInAnyCase(m)
-	}
-	return strings.Contains(errorOf(m), admin.OneLine(s.errorText)) // nodes store errors with these escapes
-}
-
-func (s *finder) matchesErrorInAnyCase(m *api.FoundMessage) bool {
-	return strings.Contains(strings.ToLower(errorOf(m)), strings.ToLower(admin.OneLine(s.errorText)))
+	return letters.HasError(m, s.errorText, s.ignoreCase)
 }
 
 // pageWith gets the next page, which has at most the wanted number of matches. With --error it asks for a full page,

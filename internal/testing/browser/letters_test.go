@@ -75,6 +75,6 @@ func TestDeadLettersAreSentBackAndDroppedByTheirError(t *testing.T) {
 
 	page.click(`form[action="/logout"] button`)
 	page.logIn("vera", "secret of vera")
-	page.says(counts, "0 dead letters", "to which you lack the right")
-	page.says("/messages?state=dead&order=newest", "0 messages", "to which you lack the right")
+	page.says(counts, "None is among those that could be read", "to which you lack the right")
+	page.says("/messages?state=dead&order=newest", "Nothing matches in what could be searched", "to which you lack the right")
 }
