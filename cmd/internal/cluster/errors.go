@@ -30,19 +30,26 @@ func explainError(address string, r nodehttp.Request, err error) error {
 		return cli.WrongUsage("%s is not an HTTP port %s", address, usualPorts)
 	case nodehttp.SaysExpired(err.Error()):
 		return fmt.Errorf("%w (replace the files of that certificate or its CA: nodes read them within seconds)", err)
-	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("%w (name its CA with --http-client-tls-root-ca-file)", err)
-	case errors.As(err, new(x509.HostnameError)):
-		return fmt.Errorf("%w (use a name that is in the certificate, also as the node's --broadcast-address)", err)
 	case strings.Contains(err.Error(), "://"): // Go's own errors name the URL
-		return err
+		return explainCertificate(err)
 	}
 	base, wrong := BaseURL(address)
 	if wrong != nil {
 		return wrong
 	}
 	path, _, _ := strings.Cut(r.Target, "?")
-	return fmt.Errorf("%s %s%s: %w", r.Method, base, path, err)
+	return fmt.Errorf("%s %s%s: %w", r.Method, base, path, explainCertificate(err))
+}
+
+// explainCertificate adds the remedy to an error about a node's certificate, and returns any other as it is.
+func explainCertificate(err error) error {
+	switch {
+	case errors.As(err, new(x509.UnknownAuthorityError)):
+		return fmt.Errorf("%w (name its CA with --http-client-tls-root-ca-file, or use a --context that does)", err)
+	case errors.As(err, new(x509.HostnameError)):
+		return fmt.Errorf("%w (use a name that is in the certificate, also as the node's --broadcast-address)", err)
+	}
+	return err
 }
 
 func asRefusal(err error) error {

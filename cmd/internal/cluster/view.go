@@ -77,7 +77,7 @@ func (c *Cluster) callAdminAPI(ctx context.Context, r nodehttp.Request, processi
 		c.adminAPI.Store(nil)
 		c.entries.Clear()
 	}
-	return asRefusal(err)
+	return explainCertificate(asRefusal(err))
 }
 
 // findAdminAPI returns where to send requests for the whole mesh. That is the node that the user named, if it can query
