@@ -42,7 +42,7 @@ func TestCommandsInDocsWork(t *testing.T) {
 			t.Fatal(err)
 		}
 		commands := shellLines(string(text))
-		hasOwnTest := slices.Contains([]string{"raft.md", "kubernetes.md", "recipes.md"}, filepath.Base(page))
+		hasOwnTest := slices.Contains([]string{"raft.md", "kubernetes.md", "production.md", "recipes.md"}, filepath.Base(page))
 		if len(commands) == 0 || hasOwnTest {
 			continue
 		}
