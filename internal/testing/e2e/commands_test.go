@@ -42,6 +42,9 @@ func TestCommandsInDocsWork(t *testing.T) {
 			t.Fatal(err)
 		}
 		commands := shellLines(string(text))
+		if filepath.Base(page) == "security.md" { // its appendix goes on with the same mesh
+			commands = append(commands, shellLines(readManual(t, "appendix/logins.md"))...)
+		}
 		hasOwnTest := slices.Contains([]string{"raft.md", "kubernetes.md", "production.md", "recipes.md"}, filepath.Base(page))
 		if len(commands) == 0 || hasOwnTest {
 			continue

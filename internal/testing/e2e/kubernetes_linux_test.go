@@ -25,8 +25,8 @@ import (
 	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
-// The commands of docs/kubernetes.md work in the order of the page, with the real Helm and control plane, and under traffic: an upgrade
-// moves no message, a scale-down drains, and no acknowledged message is lost.
+// The commands of docs/kubernetes.md and its appendix work in their order, with the real Helm and control plane, and under traffic: an
+// upgrade moves no message, a scale-down drains, and no acknowledged message is lost.
 func TestCommandsInKubernetesDocsWork(t *testing.T) {
 	long(t)
 	needPrograms(t, "etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl", "helm", "openssl")
@@ -35,10 +35,7 @@ func TestCommandsInKubernetesDocsWork(t *testing.T) {
 		return
 	}
 	c := newKubernetes(t)
-	page, err := os.ReadFile("../../../docs/kubernetes.md")
-	if err != nil {
-		t.Fatal(err)
-	}
+	page := readManual(t, "kubernetes.md") + readManual(t, "appendix/kubernetes.md")
 	steps := []struct {
 		command string
 		around  func(run func() string)
@@ -46,7 +43,7 @@ func TestCommandsInKubernetesDocsWork(t *testing.T) {
 		{" install ", c.install}, {"token-programs", c.copyToken}, {"password-admin", c.logIn}, {"image.tag=2", c.upgrade}, {"nodes=5", c.scaleUp},
 		{"--for=delete", c.scaleDown}, {" uninstall ", c.uninstall}, {"rollout status", c.plainManifests},
 	}
-	for _, line := range shellLines(string(page)) {
+	for _, line := range shellLines(page) {
 		if len(steps) > 0 && strings.Contains(line, steps[0].command) {
 			steps[0].around(func() string { return c.run(line) })
 			steps = steps[1:]

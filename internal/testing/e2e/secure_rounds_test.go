@@ -33,7 +33,7 @@ func (m *securedMesh) roundsOfThePage() (configs []string) {
 		configs = append(configs, config)
 	}
 	const forNsqjs = "auth_clients = false"
-	if len(configs) != 3 || len(options) != 1 || options["secrets_dir"] == "" || !strings.Contains(page, forNsqjs) {
+	if len(configs) != 3 || len(options) != 1 || options["secrets_dir"] == "" || !strings.Contains(readManual(m.t, "appendix/logins.md"), forNsqjs) {
 		m.t.Fatalf("%d rounds end with %v, but a new mesh has only secrets_dir", len(configs), options)
 	}
 	return slices.Insert(configs, 2, configs[2]+forNsqjs)
