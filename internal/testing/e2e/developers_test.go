@@ -49,23 +49,63 @@ func buildGoListing(t *testing.T, dir string) {
 	mustRun(t, exec.Command("go", "build", "-o", dir, filepath.Join(dir, "orders.go")))
 }
 
-func TestWorkerInTheReadmeWorks(t *testing.T) {
+func TestTaskInTheReadmeWorks(t *testing.T) {
 	long(t)
 	needTools(t, "python3")
-	node, dir := startNode(t, t.TempDir()), t.TempDir()
-	page := strings.ReplaceAll(readManual(t, "../README.md"), "127.0.0.1:4151", node.addr.HTTP)
+	node, dir, page := startNode(t, t.TempDir()), t.TempDir(), readManual(t, "../README.md")
 	saveListings(t, page, dir)
-	shown := prompt.FindStringSubmatch(page)
-	if shown == nil || shown[2] == "" {
-		t.Fatal("the README shows no command with its output")
+	packages, err := filepath.Abs("../../../httpapi")
+	if err == nil {
+		err = os.Symlink(packages, filepath.Join(dir, "httpapi")) // so that dir stands for the clone
 	}
-	command := "env PYTHONUNBUFFERED=1 PYTHONDONTWRITEBYTECODE=1 " + strings.Replace(shown[1], "worker.py", dir+"/worker.py", 1)
-	cmd := inFolder("../../..", strings.Fields(command)...)
-	cmd.Env = packagePaths(t) // stands for pip install; a PYTHONPATH in the README's command overrides it
-	worker := startCommand(t, node, cmd)
-	testkit.Wait(t, "the output of "+shown[1], func() bool { return worker.out.String() == shown[2] })
-	worker.awaitSignalHandler()
+	if err != nil {
+		t.Fatal(err)
+	}
+	shown := prompt.FindAllStringSubmatch(page, 2)
+	if len(shown) != 2 || shown[1][2] == "" {
+		t.Fatal("the README shows no enqueue, and no worker with its output")
+	}
+	command := func(line string) *exec.Cmd {
+		cmd := inFolder(dir, "sh", "-c", "exec env "+line)
+		// packagePaths stands for pip install. A PYTHONPATH in the README's command overrides it.
+		cmd.Env = slices.Concat(os.Environ(), packagePaths(t), []string{"PYTHONUNBUFFERED=1", "NSQMESH_ADDRESS=" + node.addr.HTTP})
+		return cmd
+	}
+	mustRun(t, command(shown[0][1]))
+	worker := startCommand(t, node, command(shown[1][1]))
+	for line := range strings.Lines(shown[1][2]) { // The first call may end before the worker says that it runs.
+		testkit.Wait(t, line, func() bool { return strings.Contains(worker.out.String(), strings.TrimSpace(line)) })
+	}
 	worker.interrupt()
+}
+
+// The programs of docs/tasks.md enqueue a call, run it and print its result.
+func TestProgramsForTasksWork(t *testing.T) {
+	long(t)
+	needTools(t, "python3", "node")
+	for name, programs := range map[string][2]string{
+		"Python":  {"python3 -m nsqmesh shop", "python3 sign_up.py"},
+		"Node.js": {"node worker.mjs", "node sign_up.mjs"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			node, dir := startNode(t, t.TempDir()), t.TempDir()
+			saveListings(t, readManual(t, "tasks.md"), dir)
+			paths := packagePaths(t)
+			// An import ignores NODE_PATH.
+			if err := os.Symlink(strings.TrimPrefix(paths[0], "NODE_PATH="), filepath.Join(dir, "node_modules")); err != nil {
+				t.Fatal(err)
+			}
+			command := func(line string) *exec.Cmd {
+				cmd := inFolder(dir, strings.Fields(line)...)
+				cmd.Env = slices.Concat(os.Environ(), paths, []string{"NSQMESH_ADDRESS=" + node.addr.HTTP})
+				return cmd
+			}
+			startCommand(t, node, command(programs[0]))
+			if out := mustRun(t, command(programs[1])); out != "welcomed user 17\n" {
+				t.Errorf("%s printed %q", programs[1], out)
+			}
+		})
+	}
 }
 
 // The programs of docs/developers.md print what the page shows.

@@ -1,5 +1,6 @@
 """Real nodes, a proxy that makes faults, and programs in processes of their own."""
 
+import asyncio
 import json
 import os
 import subprocess
@@ -7,6 +8,7 @@ import sys
 import textwrap
 import threading
 import time
+from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import closing, contextmanager, suppress
 from copy import copy
 from http.client import HTTPConnection
@@ -48,6 +50,27 @@ def running(*command, **options):
             yield process
         finally:
             process.kill()
+
+
+@contextmanager
+def working(tasks, *queues, **options):
+    """Run a worker for some Tasks on a thread."""
+    started, stopping = threading.Event(), Future()
+
+    async def serve():
+        async with tasks.work(*queues, **options):
+            started.set()
+            await asyncio.wrap_future(stopping)
+
+    with ThreadPoolExecutor() as pool:
+        worker = pool.submit(asyncio.run, serve())
+        try:
+            wait(lambda: started.is_set() or worker.done())
+            if started.is_set():
+                yield
+        finally:
+            stopping.set_result(None)
+            worker.result(PATIENCE)
 
 
 @contextmanager

@@ -13,9 +13,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from harness import PROGRAM, Proxy, start_node, wait
+from harness import PROGRAM, Proxy, start_node, wait, working
 
-from nsqmesh import Client, Job, Retry
+from nsqmesh import Client, Job, Retry, Tasks
 
 
 class Manual:
@@ -132,10 +132,14 @@ class Imports:
 
 
 def test_a_fan_out_ends_in_one_summary(manual):
-    db = Imports()
-    recipe = manual.follow("celery.md", "A fan-out", db=db)
-    manual.tool("policy change import.parts retry-delay=1ms max-attempts=3")
-    recipe.start_workers()
+    db, tasks = Imports(), Tasks("shop", manual.mesh)
+    recipe = manual.follow("celery.md", "A fan-out", db=db, tasks=tasks, __name__="imports")
+    manual.tool("policy change shop.parts retry-delay=1ms max-attempts=3")
+    with working(tasks, concurrency=8):
+        run_imports(manual, recipe, db)
+
+
+def run_imports(manual, recipe, db):
     recipe.start_import("held up", ["good", "bad"])
     wait(lambda: "bad part" in manual.node.request("GET", "/messages/find?topic=nsqmesh_dead")[1].decode())
     parts = [str(number) for number in range(20)]
@@ -144,6 +148,6 @@ def test_a_fan_out_ends_in_one_summary(manual):
     wait(lambda: all(db.runs[part] == 3 for part in parts))
     recipe.start_import("empty", [])
     db.is_mended = True
-    manual.tool("dead-letter send-back import.parts --all")
+    manual.tool("dead-letter send-back shop.parts --all")
     wait(lambda: ("held up", 0) in db.summaries)
     assert sorted(db.summaries) == [("empty", 0), ("held up", 0), ("repeated", 0)]

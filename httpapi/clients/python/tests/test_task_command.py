@@ -2,10 +2,12 @@
 
 import itertools
 import os
+import re
 import subprocess
 import sys
 from contextlib import ExitStack
 from importlib import import_module
+from pathlib import Path
 
 import pytest
 from harness import PATIENCE, running, wait
@@ -103,3 +105,12 @@ def test_wrong_arguments(app, words, error):
     worker = app.start(*(word.replace("APP", app.__name__) for word in words))
     output = worker.communicate(timeout=PATIENCE)[0]
     assert error in output and "Traceback" not in output and worker.returncode
+
+
+def test_the_test_in_the_manual_needs_no_node(tmp_path, refusing):
+    page = (Path(__file__).parents[4] / "docs/tasks.md").read_text()
+    for source, name in re.findall(r"```python\n(# (\w+\.py)\n.*?)```", page, re.DOTALL):
+        (tmp_path / name).write_text(source)
+    program = "from test_shop import *; test_a_new_user_is_welcomed()"
+    env = os.environ | {"PYTHONPATH": os.pathsep.join(sys.path), "NSQMESH_ADDRESS": refusing}
+    subprocess.run([sys.executable, "-c", program], cwd=tmp_path, env=env, check=True)

@@ -7,14 +7,14 @@ import subprocess
 import threading
 import time
 from collections import Counter
-from concurrent.futures import Future, ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
 from contextvars import ContextVar
 from datetime import UTC, datetime
 from http import HTTPStatus
 
 import pytest
-from harness import LAST_RELEASE, PATIENCE, PROGRAM, start_node, wait
+from harness import LAST_RELEASE, PATIENCE, PROGRAM, start_node, wait, working
 
 from nsqmesh import AsyncClient, Client, Postpone, Reject, RequestError, TaskFailed, Tasks, current_call
 from nsqmesh._tasks._broker import Broker
@@ -39,27 +39,10 @@ class Shop(ExitStack):
         return Tasks(self.prefix, mesh or self.mesh, **options)
 
     def work(self, *queues, tasks=None, **options):
-        """Run a worker on a thread, and return a function that stops it."""
-        started = Future()
-
-        async def serve():
-            async with (tasks or self.tasks).work(*queues, **options):
-                stopping = asyncio.get_running_loop().create_future()
-                started.set_result(stopping)
-                await stopping
-
-        worker = self.enter_context(ThreadPoolExecutor()).submit(asyncio.run, serve())
-        wait(lambda: started.done() or worker.done())
-        if not started.done():
-            worker.result()
-
-        def stop():
-            if not worker.done():
-                started.result().get_loop().call_soon_threadsafe(started.result().set_result, None)
-            worker.result(PATIENCE)
-
-        self.callback(stop)
-        return stop
+        """Start a worker, and return a function that stops it."""
+        worker = self.enter_context(ExitStack())
+        worker.enter_context(working(tasks or self.tasks, *queues, **options))
+        return worker.close
 
     def gate(self):
         """Return an event that is set at the latest before the workers so far are stopped."""
