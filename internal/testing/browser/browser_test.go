@@ -8,6 +8,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -29,7 +30,7 @@ type browser struct {
 }
 
 // startBrowser skips a test where there is no Chromium; where NSQMESH_BROWSER is set there must be one.
-func startBrowser(t testing.TB) *browser {
+func startBrowser(t testing.TB, options ...chromedp.ExecAllocatorOption) *browser {
 	t.Helper()
 	var found string
 	for _, name := range []string{"chromium", "chromium-browser", "google-chrome", "chrome"} {
@@ -44,7 +45,8 @@ func startBrowser(t testing.TB) *browser {
 		}
 		t.Skip("no Chromium to look at the admin pages with: install the package chromium")
 	}
-	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(found),
+	options = slices.Concat(chromedp.DefaultExecAllocatorOptions[:], options)
+	ctx, stop := chromedp.NewExecAllocator(context.Background(), append(options, chromedp.ExecPath(found),
 		chromedp.NoSandbox, chromedp.DisableGPU, chromedp.Flag("host-resolver-rules", "MAP * ~NOTFOUND, EXCLUDE 127.0.0.1"),
 		chromedp.Env("TZ=UTC"), chromedp.WSURLReadTimeout(patience))...)
 	t.Cleanup(stop)
