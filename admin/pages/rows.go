@@ -331,7 +331,7 @@ func (p *Pages) keptLettersTiles(v *visit, of admin.Of, letters *link) []tile {
 	if err != nil || n.Most == 0 {
 		return nil
 	}
-	return []tile{{Name: "Dead letters", Value: cmp.Or(formatLeast(n), formatBounds(n), "not counted"), Link: letters}}
+	return []tile{{Name: "Dead letters", Value: cmp.Or(formatLeast(n), formatBounds(n), "not counted"), Note: "kept now", Link: letters}}
 }
 
 // lostTiles say how many messages left without being finished, and why. Dead letters and filtered messages get tiles of their own.

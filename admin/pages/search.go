@@ -65,9 +65,7 @@ func (p *Pages) search(v *visit) error {
 	v.addCoverage(v.mesh.Coverage)
 	groups := p.pageCandidates(v.mesh)
 	body := search{Query: text}
-	if err := p.findMessages(v, &body); err != nil {
-		return err
-	}
+	p.findMessages(v, &body)
 	named := exactMatches(groups, text)
 	if len(named) == 1 && len(body.Messages) == 0 && !body.Partial && !body.Withheld {
 		return redirect(named[0].Path)
@@ -149,20 +147,19 @@ func (p *Pages) otherCandidates(v *visit, text string) ([]searchGroup, error) {
 
 // findMessages adds the message or job that has the query as its id, and the first messages that have it in their body.
 // Each search takes a second at most.
-func (p *Pages) findMessages(v *visit, body *search) error {
+func (p *Pages) findMessages(v *visit, body *search) {
 	if !v.HasNode || !v.User.May(readsMessages(v.req)) {
-		return nil
+		return
 	}
 	body.AllMessages = p.BasePath + "/messages" + admin.Query("text", body.Query)
 	body.InErrors = p.BasePath + letterErrorsPath + admin.Query("error", body.Query)
 	body.IsLimited = isLimited(v, nil)
 	for _, by := range []string{"id", "text"} {
 		found, err := p.find(v.ctx(), admin.Params(by, body.Query, "attempts", "true", "max", strconv.Itoa(maxMatches), "timeout", "1s"))
-		if _, bad := admin.BadSearch(err); bad {
-			body.Partial = body.Partial || by == "text" // not every text can be an id
+		if err != nil { // names can still be found
+			_, isRefused := admin.BadSearch(err)
+			body.Partial = body.Partial || by == "text" || !isRefused // not every text can be an id
 			continue
-		} else if err != nil {
-			return err
 		}
 		body.Partial = body.Partial || found.Next != "" || len(found.Missing) > 0
 		body.Withheld = body.Withheld || found.Withheld
@@ -176,7 +173,6 @@ func (p *Pages) findMessages(v *visit, body *search) error {
 			}
 		}
 	}
-	return nil
 }
 
 // HasSearchedAll reports whether all messages of the mesh were searched.

@@ -195,6 +195,9 @@ func TestPagesSayWhatTheyHaveNotSearched(t *testing.T) {
 		r.filter("channel:mail").says("2 messages").follow("Drop").says("Drop 1 message", "customer-Eve")
 		r.filter("").follow("letters/mail").follow("Send back all").says("Send back 2 dead letters?")
 
+		r = n.readerWith(t, "nobody", "consume=* manage=letters manage=failed")
+		r.open("/dead-letters/drop-waiting?error=customer").says("Not allowed") // some are of orders
+
 		r = n.readerWith(t, "nobody", "consume=absent")
 		for _, path := range []string{"/", "/topics", "/channels", "/consumers", "/disk", "/topics?q=orders"} {
 			r.open(path).says(" see").lacks("no topics yet", "No topics yet", "No channels yet", "No consumers are", "No topic has")
