@@ -88,7 +88,7 @@ def test_a_stuck_thread_fails_its_call_and_ends_the_worker(app):
     worker = app.start(app.__name__)
     assert "nsqmesh: the handlers of" in worker.communicate(timeout=PATIENCE)[0] and worker.returncode == 1
     with pytest.raises(TaskFailed, match="time limit"):
-        app.hang.result(id, timeout=0)
+        app.hang.result(id, timeout=PATIENCE)
 
 
 @pytest.mark.parametrize(

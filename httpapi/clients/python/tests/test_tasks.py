@@ -17,6 +17,7 @@ import pytest
 from harness import LAST_RELEASE, PATIENCE, PROGRAM, start_node, wait, working
 
 from nsqmesh import AsyncClient, Client, Postpone, Reject, RequestError, TaskFailed, Tasks, current_call
+from nsqmesh._tasks._attempt import Attempt
 from nsqmesh._tasks._broker import Broker
 
 UNIQUE = "nsqmesh-unique"
@@ -178,7 +179,8 @@ def test_a_value_that_json_would_change_is_no_result(shop):
 
 
 def test_each_task_has_its_own_time_limit(shop, monkeypatch):
-    monkeypatch.setattr("nsqmesh._time_limit._GRACE", 0.2)
+    monkeypatch.setattr("nsqmesh._time_limit._GRACE", PATIENCE)
+    began = threading.Event()
 
     @shop.task(time_limit=0.1, max_attempts=1, result=True)
     async def sleeping():
@@ -186,6 +188,7 @@ def test_each_task_has_its_own_time_limit(shop, monkeypatch):
 
     @shop.task(time_limit=0.1, max_attempts=1, result=True)
     def stuck():
+        began.set()
         gate.wait()
 
     @shop.task(result=True)
@@ -196,8 +199,9 @@ def test_each_task_has_its_own_time_limit(shop, monkeypatch):
     shop.work(concurrency=3)
     gate = shop.gate()
     ids = {task: task.enqueue() for task in (patient, sleeping, stuck)}
-    for task in sleeping, stuck:
-        assert "time limit of 0.1 s" in failure_of(task, ids[task])
+    assert "time limit of 0.1 s" in failure_of(sleeping, ids[sleeping]) and began.wait(PATIENCE)
+    monkeypatch.setattr("nsqmesh._time_limit._GRACE", 0.05)
+    assert "time limit of 0.1 s" in failure_of(stuck, ids[stuck])
     gate.set()
     assert value_of(patient, ids[patient]) is False
 
@@ -227,6 +231,23 @@ def test_half_the_work_of_an_interrupted_task_is_no_result(shop):
     assert [value_of(task, id) for task, id in ids.items()] == ["whole"] * 2
 
 
+def test_an_async_task_that_is_interrupted_as_it_begins_is_not_left_running(shop, monkeypatch):
+    begin, is_beginning = Attempt._begin, threading.Event()
+
+    def begin_late(attempt):
+        is_beginning.set()
+        wait(lambda: attempt._job._has_told_interruption)
+        return begin(attempt)
+
+    monkeypatch.setattr(Attempt, "_begin", begin_late)
+    id = shop.task(name="sleep", result=True)(asyncio.sleep).enqueue(PATIENCE)
+    stop = shop.work(stop_timeout=0)
+    assert is_beginning.wait(PATIENCE)
+    stop()
+    record = shop.mesh.find(shop.results, id).json()
+    assert (record["status"], record["attempts"]) == ("READY", 1)
+
+
 def test_calls_are_cancelled_while_they_wait_or_run(shop):
     ran = []
 
@@ -252,8 +273,6 @@ def test_a_dropped_call_fails_once_it_is_overdue(shop, monkeypatch):
     task = shop.task(name="show", result=True)(repr)
     dropped, waiting = task.enqueue(1), task.enqueue(2)
     shop.mesh.cancel(shop.topic, dropped, field="/id")
-    shop.task(name="never", queue="missing")(repr)
-    shop.mesh.change_policy(f"{shop.prefix}.missing", {"auto-create": False})
     monkeypatch.setattr(Client, "_longest_publish", lambda _: 0)
     assert "has left its queue" in failure_of(task, dropped)
     with pytest.raises(TimeoutError):

@@ -20,7 +20,7 @@ from ._message import Message, is_call_id
 from ._record import Record
 from ._reserved import is_outage
 from ._results import is_too_big
-from ._threads import to_thread
+from ._threads import see_through
 
 _log: Final = logging.getLogger("nsqmesh")
 
@@ -63,6 +63,7 @@ class Attempt(ABC):
         self._results = broker.results if has_result else None
         self._time_limit = time_limit
         self._hooks = hooks
+        self._is_running = False  # From the record of its start until that of its success.
         if retries and retries.is_last(job.attempts):
             job.last_attempt = True
 
@@ -84,16 +85,16 @@ class Attempt(ABC):
     async def arun(self) -> None:
         """Is like `run`, for a coroutine function on the worker's event loop. It announces nothing."""
         self._await_newer_worker()
-        if self._results and not await to_thread(self._begin):
-            return
         try:
+            if self._results and not await see_through(self._begin):
+                return
             with self._running():
                 value = await self._invoke()
             if self._results:
-                await to_thread(self._succeed, value)
+                await see_through(self._succeed, value)
         except BaseException as error:
-            if self._results:
-                await to_thread(self._fail, error)
+            if self._is_running:
+                await see_through(self._fail, error)
             raise
 
     def record_death(self, death: Death) -> bool:
@@ -136,12 +137,12 @@ class Attempt(ABC):
             if self._results:
                 self._results.write(self._record)
         except RequestError as error:
-            if is_too_big(error):  # Waiting would not help.
-                return True
             if results and is_outage(error):
                 results.down_until = time.monotonic() + _POSTPONEMENT / 2
-            _log.error("task %s waits until its result can be stored: %s", self._record.id, error)
-            raise Postpone(_POSTPONEMENT) from None
+            if not is_too_big(error):  # Waiting would not help with that.
+                _log.error("task %s waits until its result can be stored: %s", self._record.id, error)
+                raise Postpone(_POSTPONEMENT) from None
+        self._is_running = True
         return True
 
     def _note_beginning(self) -> None:
@@ -189,7 +190,7 @@ class Attempt(ABC):
             if not is_too_big(error):
                 raise
             raise Reject(f"{refusal}: {error}") from None
-        self._record = success
+        self._record, self._is_running = success, False
 
     def _keep_writing(self, success: Record) -> None:
         """Hold the job while the mesh refuses its success, since giving it back would run the task again."""

@@ -12,7 +12,7 @@ from .._job import Job
 from ._attempt import Attempt
 from ._message import exact_json, message_of
 from ._task import App, Task
-from ._threads import to_thread
+from ._threads import see_through
 
 # Those of all Tasks in this process, among which a child process finds its parent's.
 apps: Final[WeakSet[App]] = WeakSet()
@@ -42,7 +42,7 @@ class TaskAttempt(Attempt):
         )
 
     async def run_from_loop(self) -> None:
-        await (self.arun() if self.is_async or not self._task else to_thread(self.run))
+        await (self.arun() if self.is_async or not self._task else see_through(self.run))
 
     def _obstacle(self) -> str:
         if not self._task:

@@ -55,22 +55,13 @@ def time_of_vanishing(mesh: Client, topics: list[str], record: Record, written_a
     _remember(key, _Check(now, written_at, vanished_at))  # Other threads need not search meanwhile.
     with suppress(RequestError):  # An incomplete search proves nothing.
         # One search can miss a message that moves, as from a worker back into its queue.
-        is_there = any(_is_in(mesh, one, record.id) for one in [*topics, topic])
+        is_there = any(mesh._search(one, ID_FIELD, record.id) for one in [*topics, topic])
         if is_there:
             cost = (time.monotonic() - now) / _SEARCH_SHARE
             _rests[topic] = max(_rests.get(topic, -inf), now - _SEARCH_CREDIT) + cost
         vanished_at = None if is_there else vanished_at or time.time()
         _remember(key, _Check(now, written_at, vanished_at))
     return vanished_at
-
-
-def _is_in(mesh: Client, topic: str, id: str) -> bool:
-    try:
-        return mesh._search(topic, ID_FIELD, id) is not None
-    except RequestError as error:
-        if error.code != "TOPIC_NOT_FOUND":
-            raise
-        return False
 
 
 def _expected_until(record: Record, written_at: float) -> float:

@@ -51,7 +51,7 @@ def test_no_result_is_lost_when_a_project_sets_its_own_policy(fresh, monkeypatch
 
 
 def test_the_last_release_keeps_no_results_without_a_policy(tmp_path):
-    with start_node(tmp_path, program=LAST_RELEASE) as node, Project(node, "old", tmp_path) as project:
+    with start_node(tmp_path, program=LAST_RELEASE) as node, Project(node, "older", tmp_path) as project:
         project.configure(results=True)
         with pytest.raises(CommandError, match=r"needs nsqmesh 1\.3"):
             project.start_worker()
