@@ -7,7 +7,9 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/internal/durable"
+	"github.com/nsqmesh/nsqmesh/node/internal/interrupted"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/internal/receiver"
 	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
@@ -52,6 +54,8 @@ const maxKnownKeepers = 10_000
 type keepers struct {
 	node *Node
 
+	interrupted *interrupted.Jobs
+
 	// mu guards latest.
 	mu sync.Mutex
 
@@ -61,6 +65,7 @@ type keepers struct {
 
 func newKeepers(n *Node) *keepers {
 	k := &keepers{node: n, latest: map[string][]string{}}
+	k.interrupted = interrupted.Load(n.o.Queues.volume, n.o.Queues.dir, n.broker.Clock().Time, n.o.Log)
 	reportCall.Handle(n.peers, k.takeReports)
 	interruptCall.Handle(n.peers, k.takeInterruptions)
 	return k
@@ -74,7 +79,7 @@ func (k *keepers) IsDurable(topic string) bool {
 }
 
 // Report first asks the nodes that have had the channel's jobs lately, and all that have the topic only about the rest.
-func (k *keepers) Report(topic, channel string, all queue.Reports) (results []queue.Reported, isComplete bool) {
+func (k *keepers) Report(topic, channel string, all queue.Reports) ([]queue.Reported, receiver.Reach) {
 	n, name := k.node, queue.QueueName(topic, channel)
 	k.mu.Lock()
 	latest := k.latest[name]
@@ -84,8 +89,10 @@ func (k *keepers) Report(topic, channel string, all queue.Reports) (results []qu
 	r.ask(holders.Where(func(m peers.Member) bool { return slices.Contains(latest, m.ID) }), nil)
 	if !slices.ContainsFunc(r.results, isOpen) {
 		k.remember(name, r.keepers)
-		return r.results, true
+		return r.results, receiver.Complete
 	}
+	isUnknown := func(m peers.Member) bool { return m.Alive && m.Remembered } // it has just met this node, and may have any topic
+	holders = append(holders, n.peers.Members().Where(isUnknown)...)
 	covered := peers.Cover(context.Background(), time.Now(), func(c *peers.Coverage) bool {
 		r.ask(holders, c)
 		return false
@@ -95,7 +102,22 @@ func (k *keepers) Report(topic, channel string, all queue.Reports) (results []qu
 		askAgain(r.results)
 	}
 	mayHaveJobs := func(m peers.Absence) bool { return !covered.CanIgnore(m, n.policies.For(topic).Replicas) }
-	return r.results, r.isChannelKnown && len(covered.Unanswered()) == 0 && !slices.ContainsFunc(covered.Missing, mayHaveJobs)
+	switch {
+	case r.isChannelKnown && len(covered.Unanswered()) == 0 && !slices.ContainsFunc(covered.Missing, mayHaveJobs):
+		return r.results, receiver.Complete
+	case k.isInMinority(covered.Missing):
+		return r.results, receiver.Minority
+	}
+	return r.results, receiver.Partial
+}
+
+// isInMinority reports whether most of the members that have not stopped are down, or have just failed to answer.
+func (k *keepers) isInMinority(missing peers.Missing) bool {
+	running := k.node.peers.Members().Where(func(m peers.Member) bool { return !m.Left })
+	silent := running.Where(func(m peers.Member) bool {
+		return !m.Alive || slices.ContainsFunc(missing, func(a peers.Absence) bool { return a.ID == m.ID })
+	})
+	return 2*len(silent) > len(running)
 }
 
 func (k *keepers) remember(name string, nodes []string) {
@@ -168,6 +190,11 @@ func (k *keepers) takeReports(_ context.Context, q reportQuestion) (reportAnswer
 	}
 	before, wasMoving := durable.LedFor(c), k.isMoving(q.Topic)
 	a.Results = c.TakeReports(q.Reports)
+	if name := queue.QueueName(q.Topic, q.Channel); !q.IsFinal() {
+		for i, r := range q.Jobs {
+			a.Results[i] = k.interrupted.Correct(name, r, a.Results[i])
+		}
+	}
 	a.Journals = slices.DeleteFunc(durable.LedFor(c), func(j string) bool { return !slices.Contains(before, j) })
 	if wasMoving || k.isMoving(q.Topic) {
 		askAgain(a.Results)
@@ -191,10 +218,14 @@ func askAgain(results []queue.Reported) {
 // takeInterruptions handles interruptCall, and reports whether this node has the channel.
 func (k *keepers) takeInterruptions(_ context.Context, q interruptQuestion) (bool, error) {
 	c := k.findChannel(q.Topic, q.Channel)
-	if c != nil {
-		c.NoteInterruptions(q.Jobs)
+	if c == nil {
+		return false, nil
 	}
-	return c != nil, nil
+	c.NoteInterruptions(q.Jobs)
+	if err := k.interrupted.Add(queue.QueueName(q.Topic, q.Channel), q.Jobs); err != nil {
+		k.node.o.Log.Warn("failed to store interruptions; a restart may let their handlers run on", "topic", q.Topic, "channel", q.Channel, "err", err)
+	}
+	return true, nil
 }
 
 func (k *keepers) findChannel(topic, channel string) *queue.Channel {

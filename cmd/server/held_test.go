@@ -73,6 +73,24 @@ func (n virtualNode) keepAndFinish(job api.ReceivedMessage) {
 	n.wantNoLongJob(3 * longTimeout)
 }
 
+func wantNoAdviceOnGrace(n virtualNode) {
+	n.t.Helper()
+	if strings.Contains(n.log.String(), "--stop-grace") {
+		n.t.Error("the stop has warned of a job that is held")
+	}
+}
+
+func TestStopWarnsOfAJobThatIsNotHeld(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+		n := m.start(1)
+		beginLongJob(n, n, `{"durability":"memory"}`)
+		if n.stop(); !strings.Contains(n.log.String(), "a longer --stop-grace") {
+			t.Error("the stop has not warned")
+		}
+	})
+}
+
 func TestLongJobOutlivesALoneNode(t *testing.T) {
 	for _, settings := range []string{`{"max-attempts":"1"}`, `{"key":"/id"}`, `{"unique":"/id"}`, `{"max-in-flight":"1"}`} {
 		t.Run(settings, func(t *testing.T) {
@@ -81,6 +99,7 @@ func TestLongJobOutlivesALoneNode(t *testing.T) {
 				n := m.start(1)
 				job := beginLongJob(n, n, settings)
 				n.stop()
+				wantNoAdviceOnGrace(n)
 				time.Sleep(2 * longTimeout)
 				m.launch(1).keepAndFinish(job)
 			})
@@ -90,7 +109,10 @@ func TestLongJobOutlivesALoneNode(t *testing.T) {
 
 func TestLongJobOutlivesItsNodeInAMesh(t *testing.T) {
 	for name, event := range map[string]func(m virtualMesh, nodes []virtualNode){
-		"stop": func(_ virtualMesh, nodes []virtualNode) { nodes[0].stop() },
+		"stop": func(_ virtualMesh, nodes []virtualNode) {
+			nodes[0].stop()
+			wantNoAdviceOnGrace(nodes[0])
+		},
 		"partition": func(m virtualMesh, nodes []virtualNode) {
 			m.net.Split([]*simnet.Host{nodes[0].host}, []*simnet.Host{nodes[1].host, nodes[2].host})
 		},
@@ -108,6 +130,29 @@ func TestLongJobOutlivesItsNodeInAMesh(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestLongJobKeepsItsIDWhenItsNodeIsCutOff(t *testing.T) {
+	for _, home := range []string{"n1", "n2"} {
+		t.Run(home, func(t *testing.T) {
+			t.Parallel()
+			onVirtualTime(t, func(_ *testing.T, m virtualMesh) {
+				nodes := []virtualNode{m.start(1), m.start(2), m.start(3)}
+				job := beginLongJob(nodes[1], nodes[0], fmt.Sprintf(`{"replicas":"3","unique":"/id","home":%q}`, home))
+				m.net.Split([]*simnet.Host{nodes[0].host}, []*simnet.Host{nodes[1].host, nodes[2].host})
+				at := 0 // like the packages, the worker stays with a node until that fails
+				for range 3 * longTimeout / time.Second {
+					if status, _ := nodes[at].call("POST", "/touch?renew=true&receipt="+job.Receipt, ""); status != http.StatusOK {
+						at = (at + 1) % len(nodes)
+					}
+					nodes[2].wantNoLongJob(time.Second)
+				}
+				nodes[2].mustPost("/pub?topic=long", `{"id":"a"}`)
+				nodes[2].keepAndFinish(job)
+				m.net.Heal()
+			})
+		})
 	}
 }
 
@@ -207,5 +252,24 @@ func TestOnlyInterruptAsksTheWorkerToEndItsJob(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestInterruptionOutlivesALoneNode(t *testing.T) {
+	for _, request := range []string{"/cancel?topic=long&id=a", "/channel/waiting/drop?" + longJobs + "&id=ID"} {
+		t.Run(request[1:7], func(t *testing.T) {
+			t.Parallel()
+			onVirtualTime(t, func(t *testing.T, m virtualMesh) {
+				n := m.start(1)
+				job := beginLongJob(n, n, `{"unique":"/id"}`)
+				n.mustPost(strings.Replace(request, "ID", job.ID, 1)+"&interrupt=true", "")
+				n.stop()
+				n = m.launch(1)
+				if got := n.answerFirmly("/touch?", job); !slices.Contains(got.Cancelled, job.Receipt) {
+					t.Errorf("a touch got %+v", got)
+				}
+				n.wantNoLongJob(3 * longTimeout)
+			})
+		})
 	}
 }

@@ -45,6 +45,7 @@ var smallFiles = []struct {
 	{pattern: "nsqmesh.mesh-users", want: reports},
 	{pattern: "nsqmesh.logouts", want: reports},
 	{pattern: "nsqmesh.last-backup", want: reports},
+	{pattern: "nsqmesh.interruptions", want: reports},
 	{pattern: "nsqmesh.clock", want: reports},
 	{pattern: "nsqmesh.catalog", want: reports},
 	{pattern: "nsqmesh.history", want: reports},
@@ -141,6 +142,9 @@ func fillDataDirectory(t *testing.T) (Options, string) {
 	}
 	job := receiveOne(t, m.admin, at+"/receive?topic=memory&channel=c")
 	mustPost(t, m.admin, at+"/fail?body=trace&delay=0s&receipt="+job.Receipt, "a trace")
+	mustPost(t, m.admin, at+"/pub?topic=interrupted", "x")
+	job = receiveOne(t, m.admin, at+"/receive?topic=interrupted&channel=c")
+	mustPost(t, m.admin, at+"/channel/waiting/drop?topic=interrupted&channel=c&interrupt=true&id="+job.ID, "")
 	noError(t, n.node.LastBackup.Record(time.Minute))
 	for _, pattern := range []string{
 		meshFile, membersFile, catalogCache, "nsqmesh.events", "nsqmesh.events-of-others", "journal/replicas/*/group.copy",

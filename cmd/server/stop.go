@@ -111,11 +111,16 @@ func (s *Server) finishWork() {
 		moving.Go(func() { s.moveMessagesAway(grace, began) })
 	}
 	s.awaitJobs(grace, began)
+	isCutShort := grace.Err() != nil
 	moving.Wait()
 
 	s.node.EndForwarding(lastAnswersTimeout)
 	last, cancel := context.WithTimeout(s.graceCtx, min(lastAnswersTimeout, s.opts.StopGrace))
 	defer cancel()
+	s.node.Workers.HandOver()
+	if jobs := s.broker.UnheldJobs(); len(jobs) > 0 && isCutShort {
+		s.log.Warn("stopping although jobs still run: a longer --stop-grace lets them finish", describeJobs(jobs)...)
+	}
 	s.node.SendLastAnswers(last)
 }
 
@@ -164,11 +169,7 @@ func (s *Server) logRescue(r *queue.Rescue) {
 // awaitJobs returns when no job runs, or ctx is done. began is when the grace began.
 func (s *Server) awaitJobs(ctx context.Context, began time.Time) {
 	var reported time.Time
-	for jobs := s.broker.RunningJobs(); len(jobs) > 0; jobs = s.broker.RunningJobs() {
-		if ctx.Err() != nil {
-			s.log.Warn("stopping although jobs still run: a longer --stop-grace lets them finish", describeJobs(jobs)...)
-			return
-		}
+	for jobs := s.broker.RunningJobs(); len(jobs) > 0 && ctx.Err() == nil; jobs = s.broker.RunningJobs() {
 		if waited := time.Since(began); waited >= longStop {
 			if slices.ContainsFunc(s.meshMembers(), servesConsumers) {
 				s.tcp.DismissIdleConsumers()

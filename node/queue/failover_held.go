@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/seeded"
 	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
@@ -46,10 +47,17 @@ type Reports struct {
 	Jobs []Report `json:"jobs"`
 }
 
+// IsFinal reports whether the outcome ends the deliveries.
+func (all *Reports) IsFinal() bool { return all.Outcome != Kept && all.Outcome != Touched }
+
 // Report is about one delivery.
 type Report struct {
 	ID      message.ID `json:"id"`
 	Attempt uint16     `json:"attempt"`
+
+	// Timestamp tells messages with one id apart, and Worker names who has the job. Both are set for Kept.
+	Timestamp int64  `json:"timestamp,omitempty"`
+	Worker    string `json:"worker,omitempty"`
 
 	// Tag tells the receipts of one attempt apart. It is not 0.
 	Tag uint16 `json:"tag"`
@@ -63,7 +71,7 @@ type Report struct {
 	// Renew makes MaxMsgTimeout count from now.
 	Renew bool `json:"renew,omitempty"`
 
-	// IsOrphan is set if the worker's node has restarted, and so will never claim the delivery.
+	// IsOrphan is set if the worker's node has stopped or restarted, and so will never claim the delivery.
 	IsOrphan bool `json:"orphan,omitempty"`
 }
 
@@ -86,14 +94,15 @@ const (
 func (c *Channel) TakeReports(all Reports) []Reported {
 	q := &c.contents
 	results := make([]Reported, len(all.Jobs))
-	isFinal := all.Outcome != Kept && all.Outcome != Touched
+	isFinal := all.IsFinal()
 	var requeue []message.Message
 	written := map[message.Origin]Store{}
 	c.mu.Lock()
 	_, now := q.clock()
 	isRecovering, inDoubt := c.isRecovering(), q.originsWithoutLease()
+	aliased := c.resolveAliases(&all)
 	for i, r := range all.Jobs {
-		f, slot := c.reportedFlight(&all, r)
+		f, slot := c.reportedFlight(&all, r, aliased)
 		switch {
 		case f == nil && !isFinal && c.recovery.interruptions().names(r, now):
 			results[i] = WasInterrupted
@@ -122,14 +131,42 @@ func (c *Channel) isRecovering() bool {
 	return c.pausedBy&joining != 0 || slices.ContainsFunc(c.contents.stores, func(s store) bool { return s.recovering })
 }
 
-// reportedFlight returns the delivery that a report is about and its slot, or nil. c.mu is held.
-func (c *Channel) reportedFlight(all *Reports, r Report) (*flight, uint32) {
-	for _, id := range [...]message.ID{r.ID, (r.ID + 1) | aliasBit} { // a proxy uses the alias if the consumer is on this node
+// resolveAliases finds the messages whose receipts have an alias, because another job had their id. It returns their ids in
+// flight by those aliases, and mostly nil. c.mu is held.
+func (c *Channel) resolveAliases(all *Reports) map[message.ID]message.ID {
+	if !slices.ContainsFunc(all.Jobs, func(r Report) bool { return r.ID&aliasBit != 0 }) {
+		return nil
+	}
+	tags, timestamps := map[uint16]bool{}, map[int64]bool{} // they spare the hash of most bodies
+	for _, r := range all.Jobs {
+		if r.ID&aliasBit != 0 {
+			tags[r.Tag], timestamps[r.Timestamp] = true, true
+		}
+	}
+	ids := map[message.ID]message.ID{}
+	for f := range c.contents.inFlight.all {
+		if m := &f.message; f.isOwn() && (tags[message.HeldTag(m.Due)] || timestamps[m.Timestamp]) {
+			ids[aliasOf(m)] = f.id
+		}
+	}
+	return ids
+}
+
+// reportedFlight returns the delivery that a report is about and its slot, or nil. aliased is the result of resolveAliases.
+// c.mu is held.
+func (c *Channel) reportedFlight(all *Reports, r Report, aliased map[message.ID]message.ID) (*flight, uint32) {
+	ids := []message.ID{r.ID, (r.ID + 1) | aliasBit} // a proxy uses the second if the consumer is on this node
+	id, isAlias := aliased[r.ID]
+	if isAlias {
+		ids = append(ids[:0], id)
+	}
+	for _, id := range ids {
 		f, slot := c.contents.inFlight.get(id)
-		if f == nil || !f.isOwn() || f.consumer.forDeadLetters || f.message.ID != r.ID || f.message.Attempts != r.Attempt {
+		if f == nil || !f.isOwn() || f.consumer.forDeadLetters || (f.message.ID != r.ID && !isAlias) || f.message.Attempts != r.Attempt {
 			continue
 		}
-		if (f.isHeld() && message.HeldTag(f.message.Due) == r.Tag) || (all.Outcome == Kept && f.mayBeAt(all.Node)) {
+		isOfItsNode := all.Outcome == Kept && f.message.Timestamp == r.Timestamp && f.mayBeAt(all.Node)
+		if isOfItsNode || (f.isHeld() && message.HeldTag(f.message.Due) == r.Tag) {
 			return f, slot
 		}
 	}
@@ -164,12 +201,20 @@ func (c *Channel) hold(slot uint32, all *Reports, r Report, now int64) Reported 
 		q.inFlight.markRestarted(f, now)
 	}
 	deadline := now + int64(min(r.Time, c.options.MaxMsgTimeout))
+	q.inFlight.annotate(f, func(d *flightDetails) {
+		d.bypassesNode, d.isOrphan = all.Outcome == Touched, d.isOrphan || r.IsOrphan
+		if d.worker == "" && r.Worker != "" {
+			d.worker = Failure{Worker: r.Worker}.Cleaned().Worker
+		}
+		if r.ID != f.message.ID {
+			d.alias = r.ID
+		}
+	})
 	if all.Outcome == Touched {
 		c.reclaim(f, all.Worker, now)
-		q.inFlight.annotate(f, func(d *flightDetails) { d.isOrphan = r.IsOrphan })
 		deadline = min(deadline, q.inFlight.timeoutStart(f)+int64(c.options.MaxMsgTimeout))
 	}
-	if f.message.Durable() && !requeuesOnDisconnect(c.policy) {
+	if f.message.Durable() && !requeuesOnDisconnect(c.policy) && !seeded.Sometimes(seeded.ForgetHeld, 1) {
 		due := message.HeldUntil(deadline+q.clockDiff, r.Tag)
 		if due > f.message.Due || message.HeldTag(f.message.Due) != r.Tag {
 			f.message.Due = due
@@ -194,7 +239,7 @@ func (c *Channel) reclaim(f *flight, worker string, now int64) {
 	c.contents.inFlight.annotate(f, func(d *flightDetails) {
 		d.reclaimedAt, d.failure = max(now, 1), Failure{ID: d.failure.ID, Worker: d.failure.Worker}
 		if f.consumer.zone == remote { // it only stands in for the worker
-			d.failure.Worker = cmp.Or(d.failure.Worker, worker)
+			d.failure.Worker = cmp.Or(d.failure.Worker, d.worker, worker)
 		}
 	})
 	if p, isProxy := f.consumer.consumer.(*proxy); isProxy {

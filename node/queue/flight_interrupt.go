@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"cmp"
 	"maps"
 	"time"
 
@@ -8,8 +9,8 @@ import (
 )
 
 // A cancel or a drop may ask the worker to end its job. The node that stores the job tells all nodes that have its topic.
-// So the worker's node knows it at the next touch, and so does any node that is asked after a failover. The job is gone
-// from its journal, so an interruption that is lost only lets the handler run to its end.
+// So the worker's node knows it at the next touch, and so does any node that is asked after a failover. Each also stores
+// it for its next start. The job is gone from its journal, so an interruption that is lost only lets the handler run to its end.
 
 // Interruption names a delivery whose worker should end its job. It travels between nodes.
 type Interruption struct {
@@ -25,8 +26,8 @@ type Interruption struct {
 }
 
 const (
-	// interruptionTime is far above the time between two touches. A restored copy of the job must not be interrupted.
-	interruptionTime = 10 * time.Minute
+	// InterruptionTime is far above the time between two touches. A restored copy of the job must not be interrupted.
+	InterruptionTime = 10 * time.Minute
 
 	// maxInterruptions limits those that a channel remembers.
 	maxInterruptions = 10_000
@@ -63,7 +64,11 @@ func (c *Channel) interruptRunning(wants filter) (all []Interruption) {
 	c.mu.Lock()
 	for f := range c.contents.inFlight.all {
 		if m := &f.message; f.isOwn() && !f.consumer.forDeadLetters && wants(m) {
-			all = append(all, Interruption{ID: m.ID, Timestamp: m.Timestamp, Attempt: m.Attempts, Tag: message.HeldTag(m.Due)})
+			one := Interruption{ID: m.ID, Timestamp: m.Timestamp, Attempt: m.Attempts, Tag: message.HeldTag(m.Due)}
+			all = append(all, one)
+			if one.ID = cmp.Or(c.contents.inFlight.detailsOf(f).alias, f.id); one.ID != m.ID && one.ID == aliasOf(m) { // as its receipt has it
+				all = append(all, one)
+			}
 		}
 	}
 	c.mu.Unlock()
@@ -91,7 +96,7 @@ func (c *Channel) NoteInterruptions(all []Interruption) {
 		clear(r.interruptions)
 	}
 	for _, one := range all {
-		one.until = now + int64(interruptionTime)
+		one.until = now + int64(InterruptionTime)
 		r.interruptions[one.ID] = one
 	}
 }

@@ -2,6 +2,7 @@ package receiver
 
 import (
 	"cmp"
+	"encoding/hex"
 	"slices"
 	"sync"
 	"time"
@@ -20,9 +21,19 @@ type Keepers interface {
 	// IsDurable reports whether a topic's jobs are in journals.
 	IsDurable(topic string) bool
 
-	// Report returns a result for each job. queue.NotHere is final only if isComplete is set.
-	Report(topic, channel string, all queue.Reports) (_ []queue.Reported, isComplete bool)
+	// Report returns a result for each job.
+	Report(topic, channel string, all queue.Reports) ([]queue.Reported, Reach)
 }
+
+// Reach says which nodes have answered a report.
+type Reach int
+
+// The reaches. Only with Complete is queue.NotHere final.
+const (
+	Complete Reach = iota // all that may store its jobs
+	Partial
+	Minority // less than half of the mesh, so that the others may go on without this node
+)
 
 const (
 	reportPeriod = time.Second
@@ -30,8 +41,8 @@ const (
 	// reportAge is the least age of a job at its first report.
 	reportAge = 500 * time.Millisecond
 
-	// perReport is how many jobs fit into one call.
-	perReport = 2500
+	// perReport is how many jobs fit into one call, with the longest names of workers.
+	perReport = 700
 )
 
 // A receipt must tell the node that stores its job all that is needed. Receipts keep their layout, so that a node of
@@ -80,6 +91,7 @@ func (s *Service) HandOver() {
 		w.mu.Lock()
 		for id, j := range w.jobs {
 			if j.isHeld {
+				j.from.HandOver(id)
 				delete(w.jobs, id)
 			}
 		}
@@ -131,26 +143,26 @@ func (s *Service) report(name channelName, jobs []reportedJob) {
 	all := queue.Reports{Outcome: queue.Kept, Node: s.o.Node, Jobs: make([]queue.Report, len(jobs))}
 	for i, j := range jobs {
 		r := j.worker.origin.report(j.delivery)
-		r.Time, r.Renew = j.left, j.isRenewed
+		r.Timestamp, r.Worker, r.Time, r.Renew = j.timestamp, j.worker.name, j.left, j.isRenewed
 		all.Jobs[i] = r
 	}
-	results, isComplete := s.o.Keepers.Report(name.topic, name.channel, all)
+	results, reach := s.o.Keepers.Report(name.topic, name.channel, all)
 	for i, result := range results {
-		if result > queue.NotKnownYet || (result == queue.NotHere && isComplete) {
-			jobs[i].worker.noteResult(jobs[i].job, result)
-		}
+		jobs[i].worker.noteResult(jobs[i].job, result, reach)
 	}
 }
 
 // noteResult records what has become of the report of a job.
-func (w *worker) noteResult(reported job, result queue.Reported) {
+func (w *worker) noteResult(reported job, result queue.Reported, reach Reach) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	j, exists := w.jobs[reported.id]
 	if !exists || j.number != reported.number {
 		return
 	}
-	j.isReported = j.deadline == reported.deadline
+	isCertain := result > queue.NotKnownYet || (result == queue.NotHere && reach == Complete)
+	j.isReported = isCertain && j.deadline == reported.deadline
+	j.isCutOff = !isCertain && reach == Minority
 	j.isHeld = j.isHeld || result == queue.Held
 	j.isCancelled = j.isCancelled || result == queue.Interrupted || result == queue.WasInterrupted
 	w.jobs[j.id] = j
@@ -183,11 +195,11 @@ func (s *Service) reclaim(a Answer, receipts []Receipt, causes []Cause) {
 		calls.Go(func() {
 			all := queue.Reports{Outcome: a.outcome(), Worker: a.Worker, Error: a.Error, Trace: a.Trace}
 			for _, at := range positions {
-				all.Jobs = append(all.Jobs, a.reportOf(receipts[at], causes[at]))
+				all.Jobs = append(all.Jobs, a.reportOf(receipts[at], s.isOrphan(receipts[at], causes[at])))
 			}
-			results, isComplete := s.o.Keepers.Report(name.topic, name.channel, all)
+			results, reach := s.o.Keepers.Report(name.topic, name.channel, all)
 			for i, at := range positions {
-				causes[at] = s.causeAfter(causes[at], results[i], isComplete)
+				causes[at] = s.causeAfter(causes[at], results[i], reach)
 			}
 		})
 	}
@@ -195,7 +207,7 @@ func (s *Service) reclaim(a Answer, receipts []Receipt, causes []Cause) {
 }
 
 // causeAfter returns the cause for a receipt that was passed to the nodes that store jobs. Only certainty is final.
-func (s *Service) causeAfter(before Cause, result queue.Reported, isComplete bool) Cause {
+func (s *Service) causeAfter(before Cause, result queue.Reported, reach Reach) Cause {
 	switch {
 	case result == queue.Interrupted || result == queue.WasInterrupted:
 		return Cancelled
@@ -205,7 +217,7 @@ func (s *Service) causeAfter(before Cause, result queue.Reported, isComplete boo
 		return Unanswered
 	case before == TimedOut:
 		return TimedOut
-	case !isComplete:
+	case reach != Complete:
 		return NodeGone // it may come back with the job
 	case before == NodeGone:
 		return Ended
@@ -223,10 +235,15 @@ func (a Answer) outcome() queue.Outcome {
 	return outcomes[a.Verb]
 }
 
-// reportOf describes the answer to a receipt, which its own node has not taken for some cause.
-func (a Answer) reportOf(r Receipt, cause Cause) queue.Report {
+// isOrphan reports whether the run of a node that has given out a receipt has certainly ended.
+func (s *Service) isOrphan(r Receipt, cause Cause) bool {
+	return cause == NodeRestarted || (cause == NodeGone && s.o.HasStopped != nil && s.o.HasStopped(hex.EncodeToString(r.node[:])))
+}
+
+// reportOf describes the answer to a receipt, which its own node has not taken.
+func (a Answer) reportOf(r Receipt, isOrphan bool) queue.Report {
 	report := r.report(r.delivery)
-	report.Renew, report.IsOrphan = a.Renew, cause == NodeRestarted
+	report.Renew, report.IsOrphan = a.Renew, isOrphan
 	switch {
 	case a.Verb == Touch:
 		report.Time = r.timeout()
