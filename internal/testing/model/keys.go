@@ -290,6 +290,9 @@ func (m *Model) Lagged() { m.lastLag = m.now() }
 
 // holds reports whether a delivery surely takes one of the places of its key now. Only an answer, the timeout or an operator frees it.
 func (m *Model) holds(msg *message, d *debt, t delivery) bool {
+	if d.heldBy.isHeld() {
+		return true
+	}
 	if m.dueTimeError(msg) > 0 && !m.survivesFailover(msg, t) { // the end of its timeout may come from a disk
 		return false
 	}

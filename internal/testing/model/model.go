@@ -138,6 +138,9 @@ type Model struct {
 	// lastFault is when there last was a fault other than the end of a node.
 	lastFault time.Duration
 
+	// lastNetworkFault is when the network was last split or bad.
+	lastNetworkFault time.Duration
+
 	// lastLag is when the program of the consumers was last held up.
 	lastLag time.Duration
 
@@ -200,6 +203,11 @@ func (m *Model) CatalogGroup(nonVoters int) { m.hasCatalog, m.nonVoters = true, 
 // Members returns the numbers of all nodes, sorted.
 func (m *Model) Members() []int { return slices.Sorted(maps.Keys(m.up)) }
 
+// Running returns the numbers of the nodes that are up, sorted.
+func (m *Model) Running() []int {
+	return slices.DeleteFunc(m.Members(), func(node int) bool { return !m.up[node] })
+}
+
 // Breach returns the first promise that was broken, or nil. It returns a known misjudgement only if
 // there is no other breach, so that one cannot hide a later fault.
 func (m *Model) Breach() *Breach { return cmp.Or(m.breach, m.sharing.misjudged) }
@@ -233,6 +241,9 @@ func (m *Model) passTime() {
 	for name := range m.faults {
 		if !strings.HasPrefix(name, "stop ") {
 			m.lastFault = m.now()
+		}
+		if name == Split || name == BadLinks {
+			m.lastNetworkFault = m.now()
 		}
 	}
 	for _, c := range m.changes {

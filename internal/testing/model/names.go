@@ -69,7 +69,10 @@ type topic struct {
 
 	// ids and jobs hold its messages by those fields of their bodies, and removals the calls about each job.
 	ids, jobs map[string][]*message
-	removals  map[string][]*removal
+
+	// interrupted holds the jobs and bodies that any call has asked to interrupt.
+	interrupted map[string]bool
+	removals    map[string][]*removal
 }
 
 type channel struct {
@@ -123,7 +126,8 @@ func (m *Model) topic(name string) *topic {
 	if m.topics[name] == nil {
 		m.topics[name] = &topic{channels: map[string]*channel{}, config: map[int]Settings{}, parsed: map[policyKey]policy{},
 			ids: map[string][]*message{}, trimmed: map[string]int{}, jobs: map[string][]*message{}, removals: map[string][]*removal{},
-			general: m.everyTopic}
+			interrupted: map[string]bool{},
+			general:     m.everyTopic}
 		if ephemeral(name) {
 			m.topics[name].general = Settings{"durability": "memory", "dead-letter-topic": "off"}
 		}

@@ -96,6 +96,9 @@ func (m *Model) Gone(node int) {
 	m.fewestMembers = min(m.fewestMembers, len(m.up))
 }
 
+// BadLinks is the name of the Fault in which the network is slow or loses packets.
+const BadLinks = "links"
+
 // Fault says that a fault of the network or of a disk begins or ends. That excuses nothing either.
 func (m *Model) Fault(name string, begins bool) {
 	if m.faults[name] == begins {

@@ -107,7 +107,10 @@ func (m *Model) expectGone(t *topic, channel string, messages []*message) func(O
 
 // Disturb takes messages of a topic back from their consumers. That loses none.
 func (m *Model) Disturb(topic string) func(Outcome) {
-	return m.during(func() { m.disturb(m.topic(topic)) })
+	return m.during(func() {
+		takeBackHeld(m.topic(topic).messages, anyChannel)
+		m.disturb(m.topic(topic))
+	})
 }
 
 // Move moves messages to another topic. They are as safe as that topic's then.
@@ -117,6 +120,7 @@ func (m *Model) Move(topic, channel, to string) func(Outcome) {
 
 func (m *Model) move(messages []*message, channel string, target *topic) {
 	target.used = m.now()
+	takeBackHeld(messages, channel)
 	for _, msg := range messages {
 		for name, d := range msg.debts {
 			if name != channel && name != anyChannel && (channel != "" || !msg.mayBeInTopicQueue) {
@@ -226,7 +230,7 @@ func (m *Model) Replay(topic, channel string, age time.Duration) func(Outcome) {
 // allowAgain lets a channel deliver a message once more, as if it were new.
 func (msg *message) allowAgain(channel string) {
 	d := msg.debt(channel)
-	d.forbidden, d.deleted, d.exact, d.confirmed, d.delivery = "", nil, false, 0, delivery{}
+	d.forbidden, d.deleted, d.exact, d.confirmed, d.delivery, d.heldBy = "", nil, false, 0, delivery{}, nil
 }
 
 // noOperatorSince reports whether no operator's call has been under way after some time.

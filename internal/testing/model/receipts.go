@@ -6,14 +6,12 @@ import (
 	"github.com/nsqmesh/nsqmesh/internal/invariants"
 )
 
-// A worker that uses HTTP is a consumer like any other. It is promised four things more:
+// A worker that uses HTTP is a consumer like any other. It is promised three things more, and long jobs some others (held.go):
 //
 //   - Any node accepts the receipt of a delivery that has not ended ("receipt").
 //   - No node accepts that of a delivery that has ended ("receipt"). The model does not count such an answer, so it also
 //     objects to any effect of it.
 //   - A poll gets no job once its node can know that the worker has hung up ("hang-up").
-//   - A held job goes to nobody else while its touches are accepted in time, whatever happens to nodes ("held"). Unless a
-//     node has said that it is stale, its receipt may even outlast its timeout if nodes have failed.
 
 // Verdict is an answer to a delivery over HTTP, named like its route.
 type Verdict string
@@ -45,8 +43,7 @@ type Receipt struct {
 	// answered is set once a verdict other than Touch was sent, and spent once one was accepted.
 	answered, spent bool
 
-	// heldUntil is the time before which the job must go to nobody else, or 0 unless it is surely held.
-	heldUntil time.Duration
+	hold hold
 }
 
 // Poll is Connect for a worker that uses HTTP. Its subscription lasts between its requests, and until its last receipt
@@ -84,7 +81,7 @@ func (r *Receipt) Answer(v Verdict, delay time.Duration) func(Outcome) {
 	if r.spent || (m.now() > r.expires+transit && !r.mayOutlastTimeout()) {
 		return func(o Outcome) { r.checkStale(v, o) }
 	}
-	liveUntil, began := time.Duration(0), m.now()
+	liveUntil, judgeHeld := time.Duration(0), r.beginHeldAnswer(v)
 	if !r.answered { // otherwise it repeats a request whose outcome is unknown
 		liveUntil = r.apply(v, delay)
 	}
@@ -92,14 +89,12 @@ func (r *Receipt) Answer(v Verdict, delay time.Duration) func(Outcome) {
 	return func(o Outcome) {
 		m.passTime()
 		r.checkLive(v, o, liveUntil)
+		judgeHeld(o)
 		switch {
 		case v != Touch:
 			r.spent = r.spent || o == OK
 		case o == OK:
 			r.expires = max(r.expires, m.now()+m.timeout)
-			if r.heldUntil > 0 {
-				r.heldUntil = began + m.timeout - transit
-			}
 		case o == Unknown: // it may yet arrive, until the last moment
 			r.expires += m.timeout + transit
 		}
@@ -113,26 +108,6 @@ func (r *Receipt) Answer(v Verdict, delay time.Duration) func(Outcome) {
 func (r *Receipt) mayOutlastTimeout() bool {
 	isLatest := r.msg != nil && r.msg.debt(r.consumer.Channel).deliveries == r.delivery
 	return isLatest && r.msg.durable && !r.m.undisturbedSince(r.msg.topic, r.seen-Settle)
-}
-
-// HoldTime is the age by which a node has reported a job, and its journal has stored that, when there is no fault.
-const HoldTime = 3 * transit
-
-// ExpectHeld says that the worker has had its job for HoldTime, and goes on touching it. The promise needs a durable
-// message whose delivery has been undisturbed. The caller knows that no operator takes the job back, and that no disk is lost.
-func (r *Receipt) ExpectHeld() {
-	m := r.m
-	m.passTime()
-	if r.msg != nil && r.msg.durable && m.now() >= r.seen+HoldTime && m.undisturbedSince(r.msg.topic, r.seen) {
-		r.heldUntil, r.msg.debt(r.consumer.Channel).heldBy = r.seen+m.timeout-transit, r
-	}
-}
-
-// checkHeld checks a delivery against an earlier one that is held.
-func (m *Model) checkHeld(c Consumer, msg *message, d *debt) {
-	if r := d.heldBy; r != nil && !r.answered && m.now() < r.heldUntil {
-		m.Broken("held", "%s/%s delivered %s on node %d, although a worker keeps touching it", c.Topic, c.Channel, msg, c.Node)
-	}
 }
 
 // AnswerTime is the time in which any node answers a request with receipts, when there is no fault.

@@ -18,6 +18,7 @@ func (m *Model) Reported(node int, q invariants.Queue, deed invariants.Deed, bod
 	m.passTime()
 	t, msg := m.topics[q.Topic], m.messages[body]
 	if msg != nil && msg.topic == t {
+		m.checkDeedOfHeld(node, msg, q.Channel, deed)
 		m.checkRemoved(node, msg, q.Channel, deed)
 	}
 	switch {

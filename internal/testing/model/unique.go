@@ -105,7 +105,7 @@ func (msg *message) hasStandIn(channel string, seen map[*message]bool) bool {
 }
 
 // noteSkip records that a publish of a message has ended, and whether it had to be left out: in a calm mesh, an earlier
-// message of its job has waited untouched in every channel.
+// message of its job has waited untouched in every channel, or is held there.
 func (m *Model) noteSkip(msg *message, o Outcome) {
 	t := msg.topic
 	p, one := m.onlyPolicy(t)
@@ -118,7 +118,11 @@ func (m *Model) noteSkip(msg *message, o Outcome) {
 		for name, c := range t.channels {
 			isUntouched = isUntouched && s.owes(name) && m.unsent(s.message, name) && len(c.policy) == 0
 		}
-		if isUntouched {
+		isHeld := m.Settled() && m.faultFreeFor(m.now()-msg.began+Settle) && !s.mayBeRemoved() && len(t.channels) > 0
+		for name, c := range t.channels {
+			isHeld = isHeld && s.debts[name] != nil && s.debts[name].heldBy.isHeld() && s.debts[name].heldBy.seen < msg.began && len(c.policy) == 0
+		}
+		if isUntouched || isHeld {
 			invariants.Sometimes("check: unique leaves a publish out")
 			msg.keptOutBy = s.message
 		}
@@ -129,6 +133,6 @@ func (m *Model) noteSkip(msg *message, o Outcome) {
 // checkKeptOut checks that a message which is stored did not have to be left out.
 func (m *Model) checkKeptOut(msg *message) {
 	if msg.keptOutBy != nil && msg.knownStored {
-		m.Broken("duplicate", "%s is stored, although %s of its job was waiting in every channel", msg, msg.keptOutBy)
+		m.Broken("duplicate", "%s is stored, although %s of its job was waiting or held in every channel", msg, msg.keptOutBy)
 	}
 }

@@ -225,6 +225,7 @@ func (w *Worker) inFlight() (n int) {
 
 // takeBack records that an operator ends the deliveries of some jobs.
 func (m *Model) takeBack(topic, channel string, jobs []*message) {
+	takeBackHeld(jobs, channel)
 	if pool := m.sharing.pools[m.topic(topic).channels[channel]]; pool != nil {
 		for _, w := range pool.workers {
 			for i, job := range w.arrivals {

@@ -314,7 +314,7 @@ func (w *world) applyCuts() {
 
 // degradeLinks slows down the whole network, for clients too. Loss is in packets of a thousand.
 func (w *world) degradeLinks(s Step) {
-	w.tell(func(m *model.Model) { m.Fault("links", true) })
+	w.tell(func(m *model.Model) { m.Fault(model.BadLinks, true) })
 	w.setLinks(s)
 	w.degraded = true
 	invariants.Sometimes("fault: slow or lossy links")
@@ -354,6 +354,6 @@ func (w *world) heal(Step) {
 	}
 	w.tell(func(m *model.Model) {
 		m.Fault(model.Split, false)
-		m.Fault("links", false)
+		m.Fault(model.BadLinks, false)
 	})
 }

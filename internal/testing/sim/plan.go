@@ -85,6 +85,9 @@ func Plan(seed uint64) Script {
 	if p.nodes <= 5 && p.IntN(2) == 0 {
 		p.take(pick(p, p.plannedChanges()...))
 	}
+	if p.nodes <= 5 && p.storage != inMemory && seed%7 == 3 {
+		p.keepLongJobs()
+	}
 	p.add("{look,wait for=2s,wait for=2s,wait for=7s}")
 
 	if p.replicated() && !p.weakened && p.IntN(2) == 0 { // first, while each node still leads a journal

@@ -23,8 +23,7 @@ import (
 // it answers at each node in turn, and with stale=yes it also sends receipts that it has used.
 //
 // Only this worker has the answers reject, postpone late and keep. Late finishes a job after its timeout. Keep treats
-// a long job as the packages do: it touches at any node that works, and ends early if it is interrupted. A script with keep
-// must not take jobs back or lose disks, because the model expects each job to stay with its worker.
+// a long job as the packages do (longjobs.go).
 const pollArgs = " by=http wait=D hang-up=D at=any stale=yes"
 
 // poller is a consumer that uses HTTP.
@@ -40,6 +39,7 @@ type poller struct {
 
 	// The world's lock guards these.
 	interrupted map[string]bool // receipts that a touch has listed as cancelled
+	lost        map[string]bool // receipts that are stale for good
 	requests    int             // with receipts
 	seen        map[string]bool // bodies that have had the answer postpone or late
 	spent       []polledJob     // the last one that was answered, if any
@@ -47,8 +47,8 @@ type poller struct {
 
 // polledJob is a delivery to a poller.
 type polledJob struct {
-	body, receipt string
-	known         *model.Receipt
+	id, body, receipt string
+	known             *model.Receipt
 }
 
 func newPoller(c *consumer, s Step) *poller {
@@ -58,7 +58,7 @@ func newPoller(c *consumer, s Step) *poller {
 	return &poller{
 		consumer: c, name: fmt.Sprint("worker", s.number("id", 1)), wait: s.duration("wait", 4*time.Second),
 		hangUp: s.duration("hang-up", 0), atAnyNode: s.text("at", "") != "", sendsStale: s.text("stale", "") != "",
-		busy: make(chan struct{}, max(c.ready, 1)), seen: map[string]bool{}, interrupted: map[string]bool{},
+		busy: make(chan struct{}, max(c.ready, 1)), seen: map[string]bool{}, interrupted: map[string]bool{}, lost: map[string]bool{},
 	}
 }
 
@@ -202,7 +202,7 @@ func (p *poller) receive(status int, text string) (jobs []polledJob) {
 	for _, one := range got.Messages {
 		p.delivered(one.ID, one.Body, one.Attempts, one.Timestamp)
 		p.w.tell(func(m *model.Model) {
-			jobs = append(jobs, polledJob{one.Body, one.Receipt, m.Receipt(p.Consumer, one.Body)})
+			jobs = append(jobs, polledJob{one.ID, one.Body, one.Receipt, m.Receipt(p.Consumer, one.Body)})
 		})
 	}
 	return jobs
@@ -281,24 +281,6 @@ func (p *poller) handle(working context.Context, answer string, jobs []polledJob
 	return accepted && verdicts[answer] == model.Finish
 }
 
-// keep touches some jobs until their work is done or all are interrupted, and then finishes them.
-func (p *poller) keep(working context.Context, jobs []polledJob) (finished bool) {
-	end, goesOn := time.Now().Add(p.work), true
-	sleep.For(working, model.HoldTime)
-	p.w.tell(func(*model.Model) {
-		for _, j := range jobs {
-			j.known.ExpectHeld()
-		}
-	})
-	for goesOn && time.Now().Before(end) && sleep.For(working, time.Second) {
-		p.submit(working, model.Touch, jobs)
-		p.w.tell(func(*model.Model) {
-			goesOn = slices.ContainsFunc(jobs, func(j polledJob) bool { return !p.interrupted[j.receipt] })
-		})
-	}
-	return working.Err() == nil && p.submit(working, model.Finish, jobs)
-}
-
 // submit sends a verdict, and once more to the worker's own node if the outcome is unknown. It reports whether a node
 // has accepted the receipts of all jobs that had had no answer.
 func (p *poller) submit(working context.Context, v model.Verdict, jobs []polledJob) (accepted bool) {
@@ -345,7 +327,7 @@ func (p *poller) submitOver(conn net.Conn, v model.Verdict, jobs []polledJob) (k
 	status, text := p.w.request(conn, "/"+string(v), query, strings.Join(receipts[1:], "\n"), model.AnswerTime)()
 	p.w.say("  %v is told of %v: %d %.300s", p, names, status, text)
 
-	type refusal struct{ Receipt string }
+	type refusal struct{ Receipt, Cause string }
 	var got struct {
 		Accepted  int
 		Stale     []refusal
@@ -355,25 +337,30 @@ func (p *poller) submitOver(conn net.Conn, v model.Verdict, jobs []polledJob) (k
 	if known && (got.Accepted+len(got.Stale) != len(jobs) || (status == http.StatusGone) != (got.Accepted == 0)) {
 		p.w.broken("receipt", "a %s of %d jobs is answered with %d %s", v, len(jobs), status, text)
 	}
-	if len(got.Cancelled) > 0 && !strings.Contains(p.w.script.String(), "by=interrupt") {
-		p.w.broken("receipt", "a %s is answered with %s, although nobody has asked for an interruption", v, text)
+	causes := map[string]string{}
+	for _, one := range got.Stale {
+		causes[one.Receipt] = one.Cause
 	}
+	isSettled := known
 	p.w.tell(func(*model.Model) {
-		for _, receipt := range got.Cancelled {
-			p.interrupted[receipt] = true
-		}
-		for i, end := range ends {
-			switch {
-			case !known:
-				end(model.Unknown)
-			case slices.Contains(got.Stale, refusal{receipts[i]}):
-				end(model.Refused)
+		for i, j := range jobs {
+			if slices.Contains(got.Cancelled, j.receipt) {
+				p.interrupted[j.receipt] = true
+				j.known.Cancelled()
+			}
+			switch cause := causes[j.receipt]; {
+			case !known, cause == "node_gone" && p.answer == "keep": // that node may come back
+				isSettled = false
+				ends[i](model.Unknown)
+			case cause != "":
+				p.lost[j.receipt] = true
+				ends[i](model.Refused)
 			default:
-				end(model.OK)
+				ends[i](model.OK)
 			}
 		}
 	})
-	return known
+	return isSettled
 }
 
 // request sends a worker's POST. It returns the function that reads the answer and closes the connection. The status is 0

@@ -23,13 +23,25 @@ func (w *world) cancel(s Step) {
 	var last int
 	w.tell(func(*model.Model) { last = w.published })
 	for i := range min(s.number("count", 1), last+1) {
-		job := cmp.Or(w.jobOf(last-i), "none")
-		var end func(model.Outcome, string)
-		w.tell(func(m *model.Model) { end = m.Cancel(s.node(), s.topic(), job) })
-		a := w.sendCancel(s, job)
-		w.say("  %s answers the cancel of %s: %s", nodeName(s.node()), job, a.text)
-		w.tell(func(*model.Model) { end(a.outcome, a.text) })
+		w.cancelJob(s, cmp.Or(w.jobOf(last-i), "none"))
 	}
+}
+
+func (w *world) cancelJob(s Step, job string) {
+	var end func(model.Outcome, string)
+	wasRunning := func() {}
+	w.tell(func(m *model.Model) {
+		if end = m.Cancel(s.node(), s.topic(), job); s.text("by", "") == "interrupt" {
+			wasRunning = m.Interrupt(s.topic(), job)
+		}
+	})
+	a := w.sendCancel(s, job)
+	w.say("  %s answers the cancel of %s: %s", nodeName(s.node()), job, a.text)
+	w.tell(func(*model.Model) {
+		if end(a.outcome, a.text); a.outcome == model.OK && a.text == model.Running {
+			wasRunning()
+		}
+	})
 }
 
 // sendCancel makes one call. The text of an OK is the result alone.

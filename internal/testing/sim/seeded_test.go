@@ -36,6 +36,11 @@ func stopDuring(settings, job string) string {
 		"; wait for=1s; consume id=2 node=2; stop; start"
 }
 
+// longJobs returns the beginning of a script in which a worker over HTTP holds a job. It fails the job if that is interrupted.
+func longJobs(settings string) string {
+	return "mesh keys=2 jobs=4; policy " + settings + "; create; wait for=6s; consume by=http ready=3 answer=keep work=1m; publish; wait for=4s; "
+}
+
 // controls are listed by the subjects of the guarantees.
 var controls = map[string][]control{
 	"durability=memory": {
@@ -103,6 +108,9 @@ var controls = map[string][]control{
 		{"stay with a connected consumer", seeded.ForgetDeliveries, "flight", restartDuring("answer=touch")},
 		{"The consumer's FIN", seeded.ForgetDeliveries, "flight", restartDuring("work=5s")},
 		{"REQ and TOUCH still take effect", seeded.ForgetDeliveries, "flight", restartDuring("work=5s answer=requeue delay=15s")},
+	},
+	"Long jobs": {
+		{"A living worker over HTTP keeps its job", seeded.ForgetHeld, "held", longJobs("max-attempts=5") + "stop how=kill; wait for=25s; start; wait for=15s"},
 	},
 	"A rolling restart": {
 		{"repeats no job", seeded.SkipGrace, "grace", stopDuring("durability=memory", "work=6s")},
@@ -187,6 +195,8 @@ var controls = map[string][]control{
 		{"a stop moves what its disk refuses", seeded.SkipRescue, missing, "stop-moves-what-its-disk-refuses"},
 		{"a full channel repeats no job of another", fillStopRoom, "again",
 			"mesh durability=memory nodes=2 disk-size=1000000 mem-queue-size=3; create; create channel=audit; consume work=1ms; wait; pile-up"},
+		{"an interrupted job is no dead letter", seeded.RetryRevoked, "interrupt", longJobs("unique=/job max-attempts=1") + "interrupt; wait for=6s"},
+		{"an interruption outlives all nodes", seeded.ForgetInterruptions, "interrupt", longJobs("max-attempts=5") + "interrupt by=field; stop how=kill; start; wait for=6s"},
 		{"a find is current", ignoring("POST /find"), "find", "mesh keys=2 jobs=1; policy replace=/job; create; wait for=6s; publish count=2; find count=2"},
 		{"max-depth", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-depth=2; wait for=6s; publish count=3"},
 		{"max-attempts", ignoring("POST /policy/set"), "limit", "mesh; create; policy max-attempts=1; wait for=6s; publish; consume answer=requeue; wait for=1s"},

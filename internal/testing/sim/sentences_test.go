@@ -28,7 +28,7 @@ var withoutControl = map[string][]string{
 		"At most 64 MB", "stores nothing either", "a key has no order", "An id is forgotten early",
 		"passes new messages to them", "The publish does not wait for that", "In a mesh of more than 31 nodes",
 		"younger than 1.5 s at a crash", "may count as older", "only makes needless letters", "while its request is open makes none"},
-	"the model checks it in scripts, and no fault is seeded yet": {"A living worker over HTTP keeps its job", "compares the time of the delete"},
+	"the model checks it in scripts, and no fault is seeded yet": {"compares the time of the delete"},
 	"the model allows any time; deliveries_test.go and the tests of packages set these cases up": {"While a node does not answer", "the node is silent",
 		"until its last known timeout", "this was its last attempt"},
 	"plans do not restart a node that buffers before its first join; newcomers_test.go does": {"gets all channels that the mesh has"},

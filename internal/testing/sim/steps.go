@@ -63,6 +63,7 @@ var verbs = map[string]verb{
 	"look":      {(*world).look, "node=N"},
 	"backup":    {(*world).backUp, backupArgs},
 
+	"interrupt":     {(*world).interrupt, "node=N topic=S by=cancel|field|drop"},
 	"drop-by-id":    {(*world).dropByID, choiceArgs},
 	"move-by-id":    {(*world).moveByID, choiceArgs + "to=S"},
 	"release-by-id": {(*world).releaseByID, choiceArgs},

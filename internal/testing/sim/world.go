@@ -127,6 +127,7 @@ type world struct {
 	used         map[string]bool // HTTP routes as "POST /pub", and TCP commands
 	published    int
 	publications []publication
+	kept         []keptJob // the oldest first
 }
 
 // node is a machine.
