@@ -12,6 +12,7 @@ import (
 // create registers the name with lookups and creates the topic on the named nodes. If none are named, a channel is created on the
 // nodes that have its topic, and a topic that no permanent node has is created on one.
 func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]NodeResult, error) {
+	existed := !act.asNsqadmin && a.exists(ctx, mesh, act)
 	all := a.onLookupd(ctx, mesh, act, "known to lookups")
 	if a.lacksLookupd() && hasStatus(all[0].err, http.StatusNotFound) { // a new name has no place to be stored
 		all[0].err = errNoLookupd
@@ -42,7 +43,31 @@ func (a *Admin) create(ctx context.Context, mesh memberList, act Action) ([]Node
 			all[0].note = fmt.Sprintf("lookups may name no node for %s until it is used, because %s failed to create it: %v", act.Topic, first.Name, err)
 		}
 	}
+	for i := range all {
+		n := &all[i]
+		if !existed || !n.OK {
+			continue
+		}
+		if len(act.Nodes) > 0 && slices.ContainsFunc(mesh, func(m *member) bool { return m.Name == n.Node && !m.hasTopic(act.Topic) }) {
+			n.Text = "it existed already, and is now also"
+		} else {
+			n.Text, n.unchanged = "it existed already", true
+		}
+	}
 	return all, nil
+}
+
+// exists reports whether a node has the topic of an action, and lookups know its channel, if it names one.
+func (a *Admin) exists(ctx context.Context, mesh memberList, act Action) bool {
+	isOnNode := slices.ContainsFunc(mesh, func(m *member) bool { return m.hasTopic(act.Topic) })
+	if !isOnNode || act.Channel == "" {
+		return isOnNode
+	}
+	var known struct {
+		Channels []string `json:"channels"`
+	}
+	_ = a.own.lookupd.get(ctx, "/channels"+Query("topic", act.Topic), &known) // if lookups do not answer, the create fails too
+	return slices.Contains(known.Channels, act.Channel)
 }
 
 // awaitNewTopic waits until this node knows of a topic that an action may have created on another member. The next

@@ -51,7 +51,7 @@ func (e AuditEntry) abridged() AuditEntry {
 	}
 	e.Result = Result{
 		OK: e.Result.OK, Complete: e.Result.Complete, Partial: e.Result.Partial,
-		Summary: clip(e.Result.Account(), longestText), Nodes: e.Result.Nodes, Key: e.Result.Key,
+		Summary: clip(e.Result.Account(), longestText), Nodes: e.Result.Nodes,
 	}
 	e.Result.Plan.AddDrop(sum)
 	act := e.Action
@@ -106,11 +106,11 @@ func shortResults(all []NodeResult) []NodeResult {
 	return all
 }
 
-// clone returns what a file holds of a bounded entry, and its key. The copy shares no memory with a
+// clone returns what a file holds of a bounded entry. The copy shares no memory with a
 // request, of which a short substring would keep all alive.
 func (e AuditEntry) clone() (c AuditEntry) {
 	_ = json.Unmarshal(encodeLines(e), &c) // bounded has encoded it before
-	c.When, c.Result.Key, c.crash = e.When, e.Result.Key, e.crash
+	c.When, c.crash = e.When, e.crash
 	return c
 }
 

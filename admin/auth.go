@@ -5,6 +5,7 @@ import (
 	"crypto/subtle"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 
@@ -36,6 +37,9 @@ type visitor struct {
 
 	// refused says why the caller of an nsqd or lookup port may do nothing at all, or is nil.
 	refused error
+
+	// outdatedForm is the address to which the visitor has sent a form of an earlier login, or empty.
+	outdatedForm string
 
 	// refresh identifies the user again, so that a long request notices a change of her rights. It may
 	// be nil.
@@ -71,6 +75,11 @@ const TokenField = login.TokenField
 // FormToken returns the value for TokenField. It is empty for requests that do not come from a browser.
 func FormToken(ctx context.Context) string { return visitorOf(ctx).csrfToken }
 
+// OutdatedForm returns the address to which a browser has sent a form that it got during an earlier login, or "". The
+// request has become a GET, so that it cannot act, and the page can show its fields again. If nobody is logged in now,
+// it asks for the login page.
+func OutdatedForm(ctx context.Context) string { return visitorOf(ctx).outdatedForm }
+
 // identify authenticates each request, redirects unknown users to the login page, and rejects cross-site request forgery.
 func (a *Admin) identify(h http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
@@ -84,7 +93,16 @@ func (a *Admin) identify(h http.Handler) http.Handler {
 			limitForm(req, &v.user)
 		}
 		forged := !passesCSRF(req, v, isAPI)
+		isOutdated := !isAPI && (forged || !v.admitted && !a.isPublic(req.URL.Path)) && isOwnForm(req)
 		switch {
+		case isOutdated:
+			v.outdatedForm = req.URL.RequestURI()
+			get := req.Clone(context.WithValue(req.Context(), visitorKey{}, v))
+			get.Method = http.MethodGet
+			if !v.admitted {
+				get.URL = &url.URL{Path: a.BasePath + "/login"}
+			}
+			h.ServeHTTP(w, get)
 		case forged && isAPI:
 			writeError(w, errForbidden)
 		case forged:
@@ -182,12 +200,22 @@ func passesCSRF(req *http.Request, v visitor, isAPI bool) bool {
 	if v.csrfToken != "" && subtle.ConstantTimeCompare([]byte(login.SentToken(req)), []byte(v.csrfToken)) == 1 {
 		return sameSite || req.Header.Get("Sec-Fetch-Site") == ""
 	}
-	tokenIsOptional := !v.needsCSRFToken || strings.HasSuffix(req.URL.Path, "/login")
+	name := path.Base(req.URL.Path)
+	worksInOldTab := (name == "logout" || name == "theme" || name == "zone") && isOwnForm(req) // these change only the browser's own state
+	tokenIsOptional := !v.needsCSRFToken || name == "login" || worksInOldTab
 	return sameSite && tokenIsOptional
+}
+
+// isOwnForm reports whether a browser has sent a form with some token, and says that it comes from these pages.
+func isOwnForm(req *http.Request) bool {
+	return req.Method == http.MethodPost && req.Header.Get("Origin") != "" && !access.CrossSite(req) && login.SentToken(req) != ""
 }
 
 // Proxy says which header names the user, and which addresses may send it.
 type Proxy = login.Proxy
+
+// FailedLoginName returns the name with which a browser has just failed to log in, or "".
+func FailedLoginName(req *http.Request) string { return login.FailedName(req) }
 
 // LocalPath returns next if it is a path of these pages, and the first page otherwise.
 func (a *Admin) LocalPath(next string) string { return a.sessions.LocalPath(next) }

@@ -96,7 +96,7 @@ func reasonOf(err error, statuses ...int) (why string, has bool) {
 		return "", false
 	}
 	code, why, _ := strings.Cut(e.text, ": ")
-	return cmp.Or(why, code), true
+	return cmp.Or(why, wordsFor(code)), true
 }
 
 // DescribePlace says where a message is: "in flight in billing on node1 to mailer-2 (10.0.0.9:5) via

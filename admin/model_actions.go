@@ -218,8 +218,8 @@ type Result struct {
 	// Policy has the settings before and after an action on a policy. It is absent for other actions.
 	Policy *api.PolicyChange `json:"policy,omitempty"`
 
-	// Key lets a page find the result again after a redirect, with RecentResult.
-	Key string `json:"-"`
+	// Unchanged is set if the action had nothing to do, because its queue or its message was there already.
+	Unchanged bool `json:"-"`
 
 	// Job is the whole id of the job that was cancelled or rescheduled.
 	Job string `json:"-"`
@@ -253,6 +253,9 @@ type NodeResult struct {
 	stock bool
 
 	err error
+
+	// unchanged is set if Text says why there was nothing to do. That is then the summary too.
+	unchanged bool
 
 	// note is added to the notes of the action's plan, unless it is empty.
 	note string

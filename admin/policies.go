@@ -39,7 +39,7 @@ func (a *Admin) Policies(ctx context.Context) (*PolicyList, error) {
 	if err != nil {
 		return nil, err
 	}
-	replies := askAll[policyAnswer](ctx, a, s.members.withoutStock(), "/policy") // each node adds those of its config file
+	replies := askAll[policyAnswer](a.freshIfMarked(ctx), a, s.members.withoutStock(), "/policy") // each adds those of its config file
 	covered := replies.coverage("does not support policies")
 	list := &PolicyList{Coverage: covered, Rules: []PolicyRule{}, Settings: []PolicySetting{}}
 	for _, one := range policy.Settings() {
@@ -153,7 +153,8 @@ func (a *Admin) changePolicy(ctx context.Context, mesh memberList, act Action) (
 	}), nil
 }
 
-func describeChange(kind Kind, r api.PolicyChange) string {
+// DescribePolicyChange says what an action has made of a policy, with its warnings and notes.
+func DescribePolicyChange(kind Kind, r api.PolicyChange) string {
 	values := fmt.Sprintf("before: %s; after: %s", cmp.Or(policy.Policy(r.Before).String(), "none"), cmp.Or(policy.Policy(r.After).String(), "none"))
 	return strings.Join(slices.Concat([]string{actions[kind].done, values}, r.Warnings(), r.Notes), "; ")
 }

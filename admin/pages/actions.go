@@ -41,6 +41,8 @@ func parseAction(req *http.Request) admin.Action {
 	}
 	if a.Kind == admin.CreateTopic && a.Channel != "" {
 		a.Kind = admin.CreateChannel
+	} else if a.Kind == admin.CreateChannel && a.Channel == "" { // one form serves both
+		a.Kind = admin.CreateTopic
 	}
 	return a
 }
@@ -105,8 +107,8 @@ type confirmation struct {
 	// Messages has the first of those that the action names.
 	Messages []chosenMessage
 
-	// TypedDue is the new due time as the user typed it.
-	TypedDue string
+	// TypedDue and TypedDelay are the new due time of a job and the delay of a publish, as the user typed them.
+	TypedDue, TypedDelay string
 
 	// Switch is nil unless a change of a policy only switches an entry of a schedule.
 	Switch *entrySwitch
@@ -158,13 +160,18 @@ func (p *Pages) confirm(v *visit, a admin.Action, problem string) error {
 	if !a.Kind.Known() {
 		return fmt.Errorf("there is no action %s: %w", a.Kind, admin.ErrNotFound)
 	}
-	if err := p.Admin.Allow(v.ctx(), a.Kind.Need(a.Topic, a.Channel)); err != nil {
+	need := a.Kind.Need(a.Topic, a.Channel)
+	if v.wasPosted() && (a.Kind == admin.CreateTopic || a.Kind == admin.CreateChannel) { // she may correct the names
+		need = a.Kind.Need("", "")
+	}
+	if err := p.Admin.Allow(v.ctx(), need); err != nil {
 		return err
 	}
 	if !a.HasSubject() {
 		return fmt.Errorf("this address does not name the right topic, channel or node for the action %s: %w", a.Kind, admin.ErrNotFound)
 	}
 	form := confirmation{Action: a, Problem: problem, Back: p.cameFrom(v, a), Switch: switchOf(v.req, a)}
+	form.TypedDelay = v.param("defer")
 	err := p.loadSubject(v, &form)
 	if err == nil {
 		err = p.loadChoices(v, &form)
@@ -348,76 +355,67 @@ func (v *visit) explain(err error) string {
 	return fmt.Sprintf("This needs the role %s, and %s has the role %s.", r.Need.Rights.Role(), v.User.Name, v.User.Role)
 }
 
-// outcome is the result of an action, shown on top of the page that the user came from.
-type outcome struct {
-	*admin.Result
-	Text string
-}
+// errAskAgain means that a form must be shown again before its action runs.
+var errAskAgain = errors.New("the form must be shown again")
 
-// doneParam returns the value of ?done= by which the next page shows a result. A result does not say that it was a
-// switch, so that follows its key.
-func doneParam(r *admin.Result, s *entrySwitch) string {
-	if s == nil {
-		return r.Key
-	}
-	return r.Key + ":" + s.To
-}
-
-// lastOutcome returns the outcome that a request's ?done= names, or nil.
-func (p *Pages) lastOutcome(req *http.Request) *outcome {
-	key, switchedTo, _ := strings.Cut(req.URL.Query().Get("done"), ":")
-	if key == "" {
-		return nil
-	}
-	switch r := p.Admin.RecentResult(req.Context(), key); {
-	case r == nil:
-		return nil
-	case r.OK && (switchedTo == "off" || switchedTo == "on"): // its summary would quote the whole schedule several times
-		return &outcome{r, "The entry is switched " + switchedTo + "."}
-	default:
-		return &outcome{r, kindLabel(r.Action.Kind) + " " + subject(r.Action) + ": " + r.Summary + "."}
-	}
-}
-
-// succeeded reports whether an action has done all that was asked.
-func succeeded(r *admin.Result) bool { return r.OK || r.Complete }
-
-// do performs a confirmed action and redirects to the page that the user came from. If the action is rejected, it shows the form
+// do performs a confirmed action and redirects to the page that the user came from. If the action is refused, it shows the form
 // again with the submitted values.
 func (p *Pages) do(w http.ResponseWriter, req *http.Request) {
-	v := p.visit(req)
 	a, problem := p.readAction(req)
+	done, err := p.forms.once(req, func() (*outcome, error) {
+		if problem != "" {
+			return nil, errAskAgain
+		}
+		return p.perform(req, a)
+	})
+	_, gone := admin.NotFound(err)
+	switch {
+	case err == nil && done.next != "":
+		http.Redirect(w, req, done.link(), http.StatusSeeOther)
+		return
+	case gone && (a.Kind == admin.DeleteTopic || a.Kind == admin.DeleteChannel):
+		p.render(w, p.visit(req), http.StatusOK, "error", "Nothing left to delete", subject(a)+" is already gone.")
+		return
+	}
+	p.page("confirm", "", func(v *visit) error {
+		switch {
+		case err == nil:
+			problem = done.Text
+		case errors.Is(err, admin.ErrForbidden):
+			problem, v.refused = "Not allowed. "+v.explain(err), true
+		case !errors.Is(err, errAskAgain):
+			problem = notDone(admin.Cause(err))
+		}
+		return p.confirm(v, a, problem)
+	})(w, req)
+}
+
+// perform carries out the action of a form. After an error nothing has changed.
+func (p *Pages) perform(req *http.Request, a admin.Action) (*outcome, error) {
+	back := p.Admin.LocalPath(req.FormValue("back"))
+	if a.Kind == admin.ChangePolicy && len(a.Policy)+len(a.Unset) == 0 {
+		return unchangedPolicy(req, back)
+	}
+	if mustAsk, err := p.needsConsent(req, a); mustAsk {
+		return nil, errAskAgain
+	} else if err != nil {
+		return nil, err
+	}
 	what := a
 	if a.Kind == admin.Disconnect { // a connection belongs to a node; the channel only serves the redirect
 		what.Topic, what.Channel = "", ""
 	}
 	what.Skip = a.Kind == admin.Replay && acceptsLosses(req, a)
-	mustAsk, err := p.needsConsent(req, a)
-	if mustAsk || problem != "" {
-		p.page("confirm", "", p.showConfirmation)(w, req)
-		return
-	}
-	var result *admin.Result
-	if err == nil {
-		result, err = p.Admin.Do(req.Context(), what)
-	}
-	if errors.Is(err, admin.ErrForbidden) {
-		p.fail(w, v, err)
-		return
-	}
-	if _, gone := admin.NotFound(err); gone && (a.Kind == admin.DeleteTopic || a.Kind == admin.DeleteChannel) { // as after a double click
-		p.render(w, v, http.StatusOK, "error", "Nothing left to delete", subject(a)+" is already gone.")
-		return
-	}
+	result, err := p.Admin.Do(req.Context(), what)
 	if err != nil {
-		p.page("confirm", "", func(v *visit) error { return p.confirm(v, a, "Not done: "+err.Error()) })(w, req)
-		return
+		return nil, err
 	}
-	back, err := url.Parse(p.pageAfter(a, succeeded(result), pageOfJob(p.Admin.LocalPath(req.FormValue("back")), result)))
-	if err != nil {
-		back = &url.URL{Path: p.BasePath + "/"}
+	if problem := failureOf(result); problem != "" {
+		return &outcome{Class: failed, Text: problem}, nil
 	}
-	http.Redirect(w, req, withParams(back, "done", doneParam(result, switchOf(req, a))), http.StatusSeeOther)
+	done := outcomeOf(result, switchOf(req, a))
+	done.next = p.pageAfter(a, succeeded(result), pageOfJob(back, result))
+	return done, nil
 }
 
 // pageAfter returns the page to redirect to: back, unless the action created something or may have removed the subject

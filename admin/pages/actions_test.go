@@ -147,7 +147,7 @@ func TestActionDoesNotRunIfItsWarningsAreUnknown(t *testing.T) {
 	node := withPolicies(&posted)
 	node["POST /policy/preview"] = failure(http.StatusInternalServerError)
 	text := send(t, site(t, node, admin.AdminRole), "/actions/delete-policy", "pattern=ord*")
-	if len(posted) > 0 || !strings.Contains(text, "FAILED") {
+	if len(posted) > 0 || !strings.Contains(text, "Not done: failed.") {
 		t.Errorf("the node got %q, and the page says %s", posted, text)
 	}
 }

@@ -84,7 +84,7 @@ func foldRollouts(latestFirst []admin.AuditEntry) (folded []admin.AuditEntry) {
 func eventRow(e admin.AuditEntry) event {
 	row := event{
 		When: e.When,
-		Who:  e.Who, From: e.From, What: kindLabel(e.Action.Kind), On: subject(e.Action), Text: e.Result.Account(), Node: e.Via,
+		Who:  e.Who, From: e.From, What: kindLabel(e.Action.Kind), On: subject(e.Action), Text: admin.InWords(e.Result.Account()), Node: e.Via,
 	}
 	if e.Through != "" {
 		row.Node = e.Through + " on " + e.Via

@@ -2,7 +2,7 @@
 //
 // It gets its data from package admin, which also carries out all actions and checks rights. Every
 // page works without the scripts, one of which asks for the page again every two seconds. A Pages
-// never changes after New, so it needs no lock.
+// keeps no state but the outcomes of the latest forms.
 //
 // A page is a row in Pages.routes, a function that fills in a visit, and a file in templates.
 //
@@ -12,6 +12,7 @@
 //
 //	pages       the routes, the visit, rendering, and the functions for templates
 //	navigation  the tabs
+//	forms       making a form act only once; notices words its outcome
 //	list        the filter, order and page of a table
 //	rows        rows, tags and tiles
 //	history     graphs and sparklines

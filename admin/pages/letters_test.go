@@ -205,6 +205,9 @@ var confirmedGroup = "?count=1&last=0&group=" + letters.GroupKey(&lettersWith("r
 func serve(ctx context.Context, h http.Handler, method, path string) string {
 	w := httptest.NewRecorder()
 	h.ServeHTTP(w, httptest.NewRequestWithContext(ctx, method, path, nil))
+	if w.Code == http.StatusSeeOther && ctx.Err() == nil {
+		return serve(ctx, h, http.MethodGet, w.Header().Get("Location"))
+	}
 	return w.Body.String()
 }
 
@@ -303,10 +306,10 @@ func TestCountOfLettersReadsEveryPageOrSaysWhyNot(t *testing.T) {
 		{counts, one, "1 dead letter"},
 		{counts, more, "It has only the oldest letters"},
 		{counts, varied, "leaves out 1 letter"},
-		{counts, failure(400), "FAILED"},
-		{counts, failure(500), "FAILED"},
+		{counts, failure(400), "Failed."},
+		{counts, failure(500), "cannot be shown failed"},
 		{drop, one, "Drop 1 dead letter?"},
-		{drop, failure(500), "FAILED"},
+		{drop, failure(500), "cannot be shown failed"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			answer := inTurn(more, c.secondPage)
@@ -321,7 +324,7 @@ func TestCountOfLettersReadsEveryPageOrSaysWhyNot(t *testing.T) {
 			if !strings.Contains(text, c.says) {
 				t.Errorf("%s lacks %q: %s", c.path, c.says, text)
 			}
-			if c.says == "FAILED" && strings.Contains(text, "0 dead letters") {
+			if strings.Contains(strings.ToLower(c.says), "failed") && strings.Contains(text, "0 dead letters") {
 				t.Errorf("%s counts letters that it could not read: %s", c.path, text)
 			}
 		})

@@ -3,6 +3,7 @@ package pages
 import (
 	"bytes"
 	"context"
+	"crypto/rand"
 	"crypto/sha256"
 	"embed"
 	"encoding/hex"
@@ -32,6 +33,8 @@ type Pages struct {
 
 	// templates returns the template of each page, by its file's name without ".html".
 	templates func() map[string]*template.Template
+
+	forms sentForms
 }
 
 // New returns the pages. Their templates are parsed for the first visitor: at a start that would keep publishers waiting.
@@ -115,6 +118,9 @@ type visit struct {
 	Body any
 
 	req *http.Request
+
+	// refused makes the page answer with the status 403, because it shows a form that was not allowed.
+	refused bool
 
 	// withoutHistory names the nodes that the page's graphs lack. A name may repeat.
 	withoutHistory []string
@@ -201,7 +207,7 @@ func (p *Pages) Handler() http.Handler {
 	mux.HandleFunc("GET "+p.BasePath+"/messages/body", p.guarded(readsMessages, p.download))
 	mux.HandleFunc("GET "+p.BasePath+"/login", p.login)
 	mux.HandleFunc("POST "+p.BasePath+"/actions/{kind}", p.guarded(admin.ViewsSome, p.do))
-	mux.HandleFunc("POST "+p.BasePath+letterErrorsPath+"/{kind}", p.guarded(readsMessages, p.page("letters_action", "", p.actOnGroup)))
+	mux.HandleFunc("POST "+p.BasePath+letterErrorsPath+"/{kind}", p.guarded(readsMessages, p.page("letters_action", "", p.doOnGroup)))
 	mux.HandleFunc("POST "+p.BasePath+"/users", p.guarded(admin.ManagesUsers, p.changeUser))
 	mux.HandleFunc("POST "+p.BasePath+"/theme", p.setTheme)
 	mux.HandleFunc("POST "+p.BasePath+"/zone", p.setZone)
@@ -270,12 +276,20 @@ func (p *Pages) visit(req *http.Request) *visit {
 		LacksRights: !admin.UserOf(req.Context()).May(access.Need{Rights: access.AllRights}),
 	}
 	v.Nav, v.HasNode = p.tabsFor(v), p.InNode()
-	if req.Method != http.MethodGet {
+	if v.wasPosted() {
 		v.Back = p.BasePath + "/"
 	}
 	v.NextTheme = map[string]string{"": "dark", "dark": "light", "light": "auto"}[v.Theme]
-	v.Done = p.lastOutcome(req)
+	v.Done = p.forms.recent(req)
+	if admin.OutdatedForm(req.Context()) != "" {
+		v.Done, v.refused = outdatedForm, true
+	}
 	return v
+}
+
+// wasPosted reports whether the page answers a form, so that its address does not lead to it again.
+func (v *visit) wasPosted() bool {
+	return v.req.Method == http.MethodPost || admin.OutdatedForm(v.ctx()) != ""
 }
 
 // page returns a handler that calls draw and renders the named template. Browsers request it every two seconds (live.js).
@@ -300,13 +314,17 @@ func (p *Pages) page(name, here string, draw pageFunc) http.HandlerFunc {
 func (p *Pages) fail(w http.ResponseWriter, v *visit, err error) {
 	status := http.StatusBadGateway
 	title := "This page cannot be shown"
-	text := err.Error()
+	text := admin.Cause(err)
 	to, isRedirect := errors.AsType[redirect](err)
 	missingText, missing := admin.NotFound(err)
 	switch {
 	case isRedirect:
 		http.Redirect(w, v.req, string(to), http.StatusSeeOther)
 		return
+	case missing && v.wasPosted():
+		status, v.Done = http.StatusNotFound, nil
+		title = "This form is out of date"
+		text = notDone(admin.Cause(err))
 	case missing:
 		status = http.StatusNotFound
 		title = "Not found"
@@ -339,6 +357,9 @@ func (p *Pages) render(w http.ResponseWriter, v *visit, status int, name, title 
 	h.Set("Content-Type", "text/html; charset=utf-8")
 	h.Set("Cache-Control", "no-store")
 	h.Set("Vary", "Accept, Cookie")
+	if v.refused && status == http.StatusOK {
+		status = http.StatusForbidden
+	}
 	w.WriteHeader(status)
 	_, _ = io.WriteString(w, showInvisible(page.String()))
 }
@@ -382,8 +403,9 @@ var templateFiles embed.FS
 // functions returns the functions that templates can call.
 func (p *Pages) functions() template.FuncMap {
 	return template.FuncMap{
-		"asset":       func(name string) string { return p.BasePath + "/assets/" + name + "?v=" + assetHash() },
-		"tokenField":  func() string { return admin.TokenField },
+		"asset":      func(name string) string { return p.BasePath + "/assets/" + name + "?v=" + assetHash() },
+		"tokenField": func() string { return admin.TokenField },
+		"onceField":  func() string { return onceField }, "random": rand.Text,
 		"namePattern": func() string { return `[.a-zA-Z0-9_\-]{1,64}(#ephemeral)?` }, // it fits topics and channels
 
 		"mentionLink": p.mentionLink,
@@ -499,13 +521,25 @@ func serveAsset(w http.ResponseWriter, req *http.Request) {
 }
 
 // login holds the data of the login form, which package admin processes.
-type login struct{ Problem, Next string }
+type login struct{ Problem, Name, Next string }
+
+// heldForm is a form that was sent after its user was logged out.
+type heldForm struct {
+	Path   string
+	Fields url.Values
+}
 
 // login shows the form, or redirects if no login is required or the user is already logged in.
 func (p *Pages) login(w http.ResponseWriter, req *http.Request) {
 	v := p.visit(req)
 	if p.Users == nil || v.User.Name != "" {
 		http.Redirect(w, req, p.Admin.LocalPath(req.FormValue("next")), http.StatusSeeOther)
+		return
+	}
+	v.Nav = nil
+	if path := admin.OutdatedForm(v.ctx()); path != "" {
+		v.Done = nil
+		p.render(w, v, http.StatusForbidden, "logged_out", "Log in again", heldForm{p.Admin.LocalPath(path), sentFields(req)})
 		return
 	}
 	body := login{Next: req.FormValue("next")}
@@ -516,6 +550,8 @@ func (p *Pages) login(w http.ResponseWriter, req *http.Request) {
 	default:
 		body.Problem = "Wrong name or password."
 	}
-	v.Nav = nil
+	if body.Problem != "" {
+		body.Name = admin.FailedLoginName(req)
+	}
 	p.render(w, v, http.StatusOK, "login", "Log in", body)
 }

@@ -152,7 +152,7 @@ func TestActionRedirectsToPreviousPage(t *testing.T) {
 		t.Errorf("redirected to another site: %s", text)
 	}
 	text = send(t, h, "/actions/publish", "topic=orders&body=&defer=7")
-	if !strings.Contains(text, "Not done: INVALID_BODY") {
+	if !strings.Contains(text, "Not done: the message has no body.") {
 		t.Errorf("an empty message: %s", text)
 	}
 }

@@ -1,6 +1,8 @@
 package pages
 
 import (
+	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -8,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/nsqmesh/nsqmesh/admin"
+	"github.com/nsqmesh/nsqmesh/admin/internal/fresh"
 )
 
 type policies struct {
@@ -87,16 +90,72 @@ func parsePolicy(req *http.Request) (set map[string]string, unset []string) {
 	return set, unset
 }
 
+// unchangedPolicy returns the outcome of a policy's form in which the user has changed no setting.
+func unchangedPolicy(req *http.Request, back string) (*outcome, error) {
+	for field := range req.Form {
+		if strings.HasPrefix(field, "was.") {
+			return &outcome{Class: notAllDone, Text: "You have changed no setting, so the policy stays as it is.", next: back}, nil
+		}
+	}
+	return nil, errors.New("a policy needs at least one setting")
+}
+
+// meshPolicy returns the list of policies from no cache, and the mesh's policy for a pattern, which is zero if there is
+// none. While a change spreads, it is the version of this node, on which the next change builds.
+func (p *Pages) meshPolicy(ctx context.Context, pattern string) (*admin.PolicyList, admin.PolicyRule, error) {
+	all, err := p.Admin.Policies(fresh.Ask(ctx))
+	if err != nil {
+		return nil, admin.PolicyRule{}, err
+	}
+	var found admin.PolicyRule
+	for _, r := range all.Rules {
+		if r.Pattern == pattern && r.Source == meshSource && (found.Pattern == "" || slices.Contains(r.Nodes, p.Name)) {
+			found = r
+		}
+	}
+	return all, found, nil
+}
+
+// policyConflict returns the problem of a policy's form that would overwrite or remove a setting which somebody has changed
+// since the form was opened, or "". The form then comes back with the present values, so it can be sent again.
+func (p *Pages) policyConflict(req *http.Request, a admin.Action) string {
+	if req.PostFormValue("pattern") == "" { // only a form that was sent can be out of date
+		return ""
+	}
+	_, now, err := p.meshPolicy(req.Context(), a.Pattern)
+	if err != nil {
+		return notDone(admin.Cause(err))
+	}
+	touched := slices.Concat(slices.Collect(maps.Keys(a.Policy)), a.Unset)
+	if a.Kind == admin.DeletePolicy {
+		touched = slices.Collect(maps.Keys(now.Policy))
+	}
+	var changed []string
+	for _, name := range touched {
+		wasShown := req.Form.Has("was."+name) || req.Form.Get("opened") == a.Pattern // not if the pattern was typed
+		present := admin.SettingLines(name, now.Policy[name])
+		if wasShown && present != admin.SettingLines(name, req.Form.Get("was."+name)) {
+			changed = append(changed, name)
+		}
+	}
+	if len(changed) == 0 {
+		return ""
+	}
+	slices.Sort(changed)
+	return notDone("this form was out of date, because somebody has changed " + joinNames(changed) + " since you opened it. " +
+		"Compare it with the present settings below, and send it again")
+}
+
 // preparePolicy fills in the form of a policy: the current settings with the user's changes.
 func (p *Pages) preparePolicy(v *visit, form *confirmation) error {
-	all, err := p.Admin.Policies(v.ctx())
+	all, rule, err := p.meshPolicy(v.ctx(), form.Pattern)
 	if err != nil {
 		return err
 	}
-	form.Settings = slices.DeleteFunc(all.Settings, func(s admin.PolicySetting) bool { return strings.Contains(form.Pattern, ":") && !s.ForChannels })
-	if i := slices.IndexFunc(all.Rules, func(r admin.PolicyRule) bool { return r.Pattern == form.Pattern && r.Source == meshSource }); i >= 0 {
-		form.Rule = all.Rules[i]
-	} else if form.Kind == admin.DeletePolicy {
+	form.Settings = slices.DeleteFunc(all.Settings, func(s admin.PolicySetting) bool { // a field that was filled in stays, to be emptied
+		return strings.Contains(form.Pattern, ":") && !s.ForChannels && form.Policy[s.Name] == ""
+	})
+	if form.Rule = rule; rule.Pattern == "" && form.Kind == admin.DeletePolicy {
 		return fmt.Errorf("the mesh has no policy for %s: %w", form.Pattern, admin.ErrNotFound)
 	}
 	if form.Kind == admin.SetPolicy { // the form shows all settings, and sends only those that change

@@ -46,7 +46,7 @@ func (p *Pages) previewReplay(v *visit, form *confirmation) error {
 	previews, errs := p.previewChoices(v, form)
 	if custom && errs[0] != nil && !errors.Is(errs[0], admin.ErrNotRetained) { // it may be an id that no node has
 		form.Since = text
-		form.Problem = fmt.Sprintf("%q cannot be used: the node %v.", text, errs[0])
+		form.Problem = fmt.Sprintf("%q cannot be used: %s.", text, admin.Cause(errs[0]))
 		form.Choices = form.Choices[1:]
 		previews = previews[1:]
 		errs = errs[1:]
@@ -56,7 +56,7 @@ func (p *Pages) previewReplay(v *visit, form *confirmation) error {
 	}
 	for _, n := range previews[0].Nodes {
 		if n.Error != "" && form.Problem == "" {
-			form.Problem = "These numbers do not include " + n.Node + ": " + n.Error + "."
+			form.Problem = "These numbers do not include " + n.Node + ": " + admin.InWords(n.Error) + "."
 		}
 	}
 	return cmp.Or(errs...)

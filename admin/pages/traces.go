@@ -66,7 +66,7 @@ func (p *Pages) fetchTraces(v *visit, of api.QueueName) channelTraces {
 
 func newChannelTraces(list *admin.TraceList, err error) channelTraces {
 	if err != nil {
-		return channelTraces{missing: []string{err.Error()}}
+		return channelTraces{missing: []string{admin.Cause(err)}}
 	}
 	return channelTraces{list.Traces, mapSlice(list.Missing, func(m api.Unsearched) string { return m.Node + " " + m.Reason })}
 }

@@ -27,8 +27,14 @@ type usersPage struct {
 	// Changed is the result of the change that was just made, or nil.
 	Changed *api.UserChanged
 
-	// NewToken is the token that this change has created. It is shown once, and stored nowhere.
+	// NewToken is the token that this change has created. Only sentForms keeps it, for a moment.
 	NewToken string
+
+	// Repeated is set if the form of that change was sent again.
+	Repeated bool
+
+	// HadPassword is set if the form has come back without the password that was typed.
+	HadPassword bool
 }
 
 // Roles returns the choices of the form.
@@ -46,6 +52,10 @@ func (p *Pages) users(v *visit) (err error) {
 	}
 	if err != nil {
 		return err
+	}
+	if v.wasPosted() { // the form is that of an earlier login
+		page.refill(v.req)
+		return nil
 	}
 	i := slices.IndexFunc(page.List.Users, func(u api.ListedUser) bool { return u.Name == v.param("name") })
 	switch verb := v.param("verb"); {
@@ -71,27 +81,60 @@ func (p *Pages) userVersion(name string) string {
 	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, account.Login(), account.Role, account.Grants)))
 }
 
-// changeUser applies the form and renders the list. It cannot redirect, because a new token is shown once and stored
-// nowhere. So a reload sends the form again, which is then refused, because its user has changed.
+// refill shows the form of a request again.
+func (page *usersPage) refill(req *http.Request) {
+	page.Form, page.Version, page.HadPassword = typedUser(req), req.PostFormValue("version"), req.PostFormValue("password") != ""
+}
+
+// errUserChanged means that the user of a form has changed since it was opened.
+var errUserChanged = errors.New("the user has changed")
+
+// changeUser applies the form and renders the list. It cannot redirect, because a user who gives herself a new token is
+// logged out by that.
 func (p *Pages) changeUser(w http.ResponseWriter, req *http.Request) {
-	v, page := p.visit(req), &usersPage{Version: req.PostFormValue("version")}
+	v, page := p.visit(req), &usersPage{}
 	v.Here = "/users"
-	change, token, err := readUserForm(req)
-	if page.Version != "" && page.Version != p.userVersion(change.Name) {
-		page.Problem = "Nothing was changed this time: the form was already sent, or " + change.Name + " has changed since it was opened."
+	page.refill(req)
+	name := page.Form.Name
+	done, err := p.forms.once(req, func() (*outcome, error) {
+		if page.Version != "" && page.Version != p.userVersion(name) {
+			return nil, errUserChanged
+		}
+		change, token, err := withLogin(page.Form, req.PostFormValue("password"))
+		if err != nil {
+			return nil, err
+		}
+		changed, err := p.Admin.ChangeUser(v.ctx(), change)
+		if err != nil {
+			return nil, err
+		}
+		return &outcome{user: changed, newToken: token}, nil
+	})
+	switch {
+	case err == nil:
+		p.renderUsers(w, v, http.StatusOK, &usersPage{Changed: done.user, NewToken: done.newToken, Repeated: done.Repeated})
+	case !errors.Is(err, errUserChanged):
+		page.Problem = notDone(admin.Cause(err))
+		p.renderUsers(w, v, http.StatusBadRequest, page)
+	case p.userVersion(name) == "":
+		p.renderUsers(w, v, http.StatusConflict, &usersPage{Problem: notDone("the form was out of date, because " + name + " no longer exists")})
+	default:
+		page.Version = p.userVersion(name)
+		page.Problem = notDone("this form was out of date, because " + name + " has changed since you opened it" + p.presentRights(v, name))
 		p.renderUsers(w, v, http.StatusConflict, page)
-		return
 	}
-	if err == nil {
-		page.Changed, err = p.Admin.ChangeUser(v.ctx(), change)
+}
+
+// presentRights returns a sentence with a user's login and rights, to be appended to another.
+func (p *Pages) presentRights(v *visit, name string) string {
+	if list, err := p.Admin.ListUsers(v.ctx()); err == nil {
+		for _, u := range list.Users {
+			if u.Name == name {
+				return ". The login is now by " + u.Login + ", and the rights are: " + u.Rights()
+			}
+		}
 	}
-	if err != nil {
-		page.Form, page.Problem = change, err.Error()
-		p.render(w, v, http.StatusBadRequest, "users", "Users", page)
-		return
-	}
-	page.NewToken = token
-	p.renderUsers(w, v, http.StatusOK, page)
+	return ""
 }
 
 func (p *Pages) renderUsers(w http.ResponseWriter, v *visit, status int, page *usersPage) {
@@ -99,17 +142,27 @@ func (p *Pages) renderUsers(w http.ResponseWriter, v *visit, status int, page *u
 	p.render(w, v, status, "users", "Users", page)
 }
 
-// readUserForm returns the change that a form asks for, with the hash of its password or of a new
-// token. That token is returned too, to be shown once.
-func readUserForm(req *http.Request) (c api.UserChange, token string, err error) {
+// typedUser returns the change that a form asks for, without a hash. If no login is chosen, a password that was typed decides.
+func typedUser(req *http.Request) api.UserChange {
 	field := req.PostFormValue
-	c.Verb = field("verb")
+	c := api.UserChange{Verb: field("verb")}
 	c.User = api.User{Name: strings.TrimSpace(field("name")), Role: field("role"), Login: field("login"), Grants: strings.Fields(field("grants"))}
+	if c.Login == "" && field("password") != "" {
+		c.Login = access.WithPassword
+	}
+	return c
+}
+
+// withLogin adds the hash of a password or of a new token to a change. It also returns that token.
+func withLogin(c api.UserChange, password string) (_ api.UserChange, token string, err error) {
+	if c.Login == "" && c.Verb == api.CreateUser {
+		c.Login = access.WithToken
+	}
 	var login access.Login
 	switch {
 	case c.Login == access.WithPassword:
-		login, err = access.NewPassword(field("password"))
-	case field("password") != "":
+		login, err = access.NewPassword(password)
+	case password != "":
 		err = errors.New("choose the login with a password, or leave the password empty")
 	case c.Login == access.WithToken:
 		token, login = access.NewToken()

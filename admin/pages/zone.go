@@ -45,8 +45,9 @@ func (p *Pages) setZone(w http.ResponseWriter, req *http.Request) {
 		name = "UTC"
 	}
 	if name != "" && loadZone(name) == nil {
-		problem := fmt.Sprintf("There is no zone %.80q. Write it like America/New_York, Europe/Paris or UTC.", name)
-		p.render(w, p.visit(req), http.StatusBadRequest, "error", "Unknown time zone", problem)
+		v := p.visit(req)
+		v.Back = p.Admin.LocalPath(req.FormValue("back"))
+		p.render(w, v, http.StatusBadRequest, "zone", "Unknown time zone", req.FormValue("zone"))
 		return
 	}
 	p.setPreference(w, req, chosenZoneCookie, name)
@@ -85,4 +86,4 @@ func timeElement(t time.Time, text string) template.HTML {
 }
 
 // Reloadable reports whether zone.js may reload the page. It must not after a POST, which would submit the form again.
-func (v *visit) Reloadable() bool { return v.req.Method == http.MethodGet }
+func (v *visit) Reloadable() bool { return !v.wasPosted() }

@@ -77,7 +77,7 @@ func TestSupportFindsReschedulesAndCancelsAJob(t *testing.T) {
 	seen := o.job("cart-17").ID
 	o.submits(0, "reschedule-job", seen, "cannot be read", "due", "soon")
 	o.submits(0, "reschedule-job", seen, "must not be in the past", "due", "yesterday")
-	o.submits(0, "reschedule-job", seen, "INVALID_DEFER", "due", "in 31d")
+	o.submits(0, "reschedule-job", seen, `Not done: [^<_]*max-defer.*value="in 31d"`, "due", "in 31d")
 	schedule("cart-17")
 	o.submits(0, "cancel-job", seen, "rescheduled meanwhile")
 

@@ -1,7 +1,9 @@
 package main
 
 import (
+	"html"
 	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -34,7 +36,7 @@ func TestOwnerSeesAndSteersTheEntriesOfASchedule(t *testing.T) {
 	o.await(0, `@every 1s +20\S+Z +20\S+Z +\{"job":"a;b"\}\n0 0 29 2 \* +\d+-02-29T00:00:00Z +none recorded +\{"job":"<i>"\}`, "topic", "info", "t")
 	o.await(0, "no channel gets the scheduled ticks of the topic t", "status")
 	o.says(0, "schedule = '''\n"+often+"\n"+rare+"\n'''\n", "export")
-	o.shows("/topics/t", `href="/actions/publish\?[^"]*body=%7B%22at%22%3A%2220[^"]*job%22%3A%22a%3Bb%22%7D[^>]*>Run now`)
+	o.shows(o.runNowLink(), `>\n\{&#34;at&#34;:&#34;20[^&]*Z&#34;,&#34;job&#34;:&#34;a;b&#34;\}</textarea>`)
 	o.shows("/topics/t", `<code>\{&#34;job&#34;:&#34;&lt;i&gt;&#34;\}</code>`)
 
 	o.run("channel", "create", "t/c")
@@ -56,7 +58,18 @@ func TestRunNowHasTheZoneOfAnEntryThatIsOff(t *testing.T) {
 	o := startOperator(t)
 	o.run("topic", "create", "t")
 	o.run("policy", "change", "t", "schedule=off CRON_TZ=Asia/Kolkata 30 2 * * *")
-	o.shows("/topics/t", `%2B05%3A30%22%7D[^>]*>Run now`)
+	o.shows(o.runNowLink(), `&#43;05:30&#34;\}</textarea>`)
+}
+
+// runNowLink returns the address behind the first "Run now" of the topic t, and checks that it has no time.
+func (o operator) runNowLink() string {
+	o.Helper()
+	page := o.serves(o.nodes[0].AdminHTTP+"/topics/t", ">Run now")
+	link := html.UnescapeString(regexp.MustCompile(`href="([^"]*)"[^>]*>Run now`).FindStringSubmatch(page)[1])
+	if strings.Contains(link, "%22at%22") {
+		o.Errorf("each update of the page would replace the link %s", link)
+	}
+	return link
 }
 
 // A policy of the mesh would hide all later edits of the file.

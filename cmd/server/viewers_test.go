@@ -3,7 +3,6 @@ package server
 import (
 	"encoding/json"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"testing"
 
@@ -53,18 +52,13 @@ func TestViewerSeesNoJobIDAndNoPassword(t *testing.T) {
 	job := receiveOne(t, root, at.HTTP+"/receive?topic=pay&channel=mail")
 	mustPost(t, root, at.HTTP+"/api/v1/actions", `{"kind":"cancel-job","topic":"pay","ids":["`+job.ID+`"]}`)
 	recordCancel(n)
-	log, err := n.admin.Audit(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
 	wantSecret := func(token, url string, want bool) {
 		t.Helper()
 		if got := strings.Contains(wantAnswer(t, token, "GET", url, 200), "private"); got != want {
 			t.Errorf("%s shows the secret: %t, want %t", url, got, want)
 		}
 	}
-	result := "/topics?done=" + strconv.FormatInt(log.Entries[0].When.UnixNano(), 36)
-	for _, url := range []string{at.HTTP + "/api/v1/audit", at.AdminHTTP + "/events", at.AdminHTTP + result} {
+	for _, url := range []string{at.HTTP + "/api/v1/audit", at.AdminHTTP + "/events"} {
 		wantSecret(viewer, url, false)
 		wantSecret(publisher, url, false)
 		wantSecret(worker, url, true)

@@ -97,12 +97,12 @@ func (s *Sessions) LogIn(w http.ResponseWriter, req *http.Request) {
 	}
 	if !s.limiter.try(name, from, isRight) {
 		s.Log.Warn("too many failed logins", "user", name, "from", from)
-		http.Redirect(w, req, s.PagePath("later", next), http.StatusSeeOther)
+		s.refuse(w, req, name, s.PagePath("later", next))
 		return
 	}
 	if account == nil {
 		s.Log.Warn("failed to log in", "user", name, "from", from)
-		http.Redirect(w, req, s.PagePath("1", next), http.StatusSeeOther)
+		s.refuse(w, req, name, s.PagePath("1", next))
 		return
 	}
 	s.Log.Info("logged in", "user", name, "from", from)
@@ -110,6 +110,27 @@ func (s *Sessions) LogIn(w http.ResponseWriter, req *http.Request) {
 	c.MaxAge = int(access.SessionLife.Seconds())
 	http.SetCookie(w, c)
 	http.Redirect(w, req, next, http.StatusSeeOther)
+}
+
+// refuse returns to the login page. A browser keeps the name briefly in a cookie, and not in the address, because
+// people type a password there by mistake.
+func (s *Sessions) refuse(w http.ResponseWriter, req *http.Request, name, page string) {
+	if SentToken(req) != "" { // a program has no form to fill in
+		c := s.cookie(req, nameCookie, url.QueryEscape(name))
+		c.Path, c.MaxAge = s.BasePath+"/login", 60
+		http.SetCookie(w, c)
+	}
+	http.Redirect(w, req, page, http.StatusSeeOther)
+}
+
+// FailedName returns the name with which a browser has just failed to log in, or "".
+func FailedName(req *http.Request) string {
+	c, err := req.Cookie(nameCookie)
+	if err != nil {
+		return ""
+	}
+	name, _ := url.QueryUnescape(c.Value) // it is empty after an error
+	return name
 }
 
 // LogOut ends the session on all nodes, so that a copy of its cookie is worthless too.
@@ -148,6 +169,7 @@ func (s *Sessions) LocalPath(next string) string {
 const (
 	SessionCookie = "nsqmesh_session"
 	formCookie    = "nsqmesh_form"
+	nameCookie    = "nsqmesh_name"
 
 	// tokenHeader carries the CSRF token for scripts, instead of TokenField.
 	tokenHeader = "X-Csrf-Token"

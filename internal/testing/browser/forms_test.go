@@ -2,8 +2,12 @@ package browser
 
 import (
 	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/chromedp/chromedp"
@@ -23,7 +27,7 @@ func testReloadKeepsANewToken(t *testing.T, b *browser) {
 	token := page.text("main pre")
 
 	page.run(chromedp.Reload())
-	if text := page.text("main"); !strings.Contains(text, "already sent") || strings.Contains(text, "nsq_") {
+	if text := page.text("main"); !strings.Contains(text, "was sent again") || !strings.Contains(text, token) {
 		t.Errorf("after a reload the page says: %s", text)
 	}
 	req, _ := http.NewRequest(http.MethodGet, page.base+"/api/v1/topics", nil)
@@ -49,5 +53,70 @@ func testPublishFormKeepsLineBreaks(t *testing.T, b *browser) {
 	page.done("published")
 	if found := get(t, node.nsqd("/messages/find?topic=poems")); !strings.Contains(found, `"\none\ntwo\n"`) {
 		t.Errorf("the topic has %s", found)
+	}
+}
+
+// The second click comes while the answer to the first is on its way, so the browser never sees that.
+func testSecondClickOverASlowLinkPublishesOnce(t *testing.T, b *browser) {
+	node := startNode(t)
+	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node.addr.AdminHTTP})
+	var posts atomic.Int64
+	published := make(chan struct{})
+	link := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+		switch {
+		case req.URL.Path == "/published":
+			select {
+			case <-published:
+			case <-t.Context().Done():
+			}
+		case req.Method == http.MethodPost && posts.Add(1) == 1:
+			proxy.ServeHTTP(httptest.NewRecorder(), req)
+			close(published)
+			<-t.Context().Done()
+		default:
+			proxy.ServeHTTP(w, req)
+		}
+	}))
+	t.Cleanup(link.Close)
+	page := b.open(link.URL, 375, 700)
+	page.visit("/actions/publish?topic=orders")
+	page.fill("body", "one")
+	page.value(`fetch("/published").then(() => document.querySelector("main button").click())`)
+	page.press("Publish")
+	page.done("published")
+	page.done("sent again")
+	page.checkAccessibility()
+	page.run(chromedp.Reload())
+	page.done("published")
+	if got := node.topic("orders").MessageCount; got != 1 || posts.Load() != 2 {
+		t.Errorf("%d requests have published %d messages, want 2 and 1", posts.Load(), got)
+	}
+}
+
+func testRefusedPublishComesBack(t *testing.T, b *browser) {
+	node := startNode(t)
+	post(t, node.nsqd("/policy/change?pattern=jobs"), `{"unique": "/id", "max-defer": "1h"}`)
+	page := b.open("http://"+node.addr.AdminHTTP, 375, 700)
+	const form, body = "/actions/publish?topic=jobs", `{"id":1}`
+	page.visit(form)
+	page.fill("body", body)
+	for delay, cause := range map[string]string{"1 huor": "must be a duration", "2h": "max-defer"} {
+		page.fill("defer", delay)
+		page.press("Publish")
+		page.checkAccessibility()
+		typed := page.value(`[...document.querySelectorAll("[name=body], [name=defer]")].map(e => e.value)`)
+		if problem := page.text(".notice.bad"); !strings.Contains(problem, cause) || typed != body+","+delay {
+			t.Errorf("after the delay %s the form says %q, and has %s", delay, problem, typed)
+		}
+	}
+	page.fill("defer", "")
+	page.press("Publish")
+	page.done("published")
+
+	page.visit(form)
+	page.fill("body", body)
+	page.press("Publish")
+	if notice := page.text("[data-key=result].warn"); !strings.Contains(notice, "left out as a duplicate") {
+		t.Errorf("after a duplicate the page says: %s", page.text("main"))
 	}
 }

@@ -64,7 +64,6 @@ func TestDeadLettersAreSentBackAndDroppedByTheirError(t *testing.T) {
 	page.says(page.path(), "Send back 3 dead letters?")
 	page.press("Send back")
 	page.done("Sent back 3 dead letters")
-	page.press("Back to the errors")
 	page.press("Drop")
 	page.says(page.path(), "Drop 2 dead letters?", invalid)
 	page.press("Drop")

@@ -105,6 +105,8 @@ func TestPagesTellTheTruth(t *testing.T) {
 	run("updates keep the focus on its item", testUpdatesKeepTheFocusOnItsItem)
 	run("a reload keeps a new token", testReloadKeepsANewToken)
 	run("the publish form keeps line breaks", testPublishFormKeepsLineBreaks)
+	run("a second click over a slow link publishes once", testSecondClickOverASlowLinkPublishesOnce)
+	run("a refused publish comes back", testRefusedPublishComesBack)
 	run("a hung worker is no reason for more", testHungWorkerIsNoReasonForMore)
 	run("actions succeed beside a dead node", testActionsSucceedBesideADeadNode)
 }
