@@ -74,11 +74,12 @@ func (p *Pages) userVersion(name string) string {
 	if p.Users == nil {
 		return ""
 	}
-	account := p.Users.ByName(name)
-	if account == nil {
-		return ""
+	for _, account := range p.Users.List() { // ByName would miss a user with a token
+		if account.Name == name {
+			return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, account.Login(), account.Role, account.Grants)))
+		}
 	}
-	return fmt.Sprintf("%.8x", sha256.Sum256(fmt.Append(nil, account.Login(), account.Role, account.Grants)))
+	return ""
 }
 
 // refill shows the form of a request again.

@@ -303,6 +303,10 @@ func TestFormsOfUsers(t *testing.T) {
 	old := tab.open(set)
 	tab.open(set).submit("role", "viewer").says("Set ci")
 	old.refuses("out of date.* viewer", "grants", "view=t\n").submit().says("Set ci")
+	const replace = "/users?verb=replace&name=ci"
+	otherTab := tab.open(replace)
+	tab.open(replace).submit().says("Copy the token")
+	otherTab.refuses("out of date")
 	tab.open("/users?verb=delete&name=ci").submit().says("Deleted ci")
 	old.submit().says("out of date.* no longer exists")
 

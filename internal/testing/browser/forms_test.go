@@ -1,6 +1,7 @@
 package browser
 
 import (
+	"context"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/chromedp/chromedp"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 func testReloadKeepsANewToken(t *testing.T, b *browser) {
@@ -81,8 +83,14 @@ func testSecondClickOverASlowLinkPublishesOnce(t *testing.T, b *browser) {
 	page := b.open(link.URL, 375, 700)
 	page.visit("/actions/publish?topic=orders")
 	page.fill("body", "one")
-	page.value(`fetch("/published").then(() => document.querySelector("main button").click())`)
-	page.press("Publish")
+	page.evaluate(`{ const b = document.querySelector("main button"); fetch("/published").then(() => b.click()); setTimeout(() => b.click()) } ""`)
+	testkit.WaitWithin(t, patience, "the page with the result", func() bool {
+		ctx, cancel := context.WithTimeout(page.ctx, patience)
+		defer cancel()
+		const isThere = `document.readyState === "complete" && location.search.includes("done=")`
+		there, _ := chromedp.Run(ctx, chromedp.Evaluate[bool](isThere)) // it fails while the page changes
+		return there
+	})
 	page.done("published")
 	page.done("sent again")
 	page.checkAccessibility()
