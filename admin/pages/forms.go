@@ -43,6 +43,9 @@ const (
 type outcome struct {
 	Class, Text string
 
+	// Notes lists the further effects of a policy.
+	Notes []string
+
 	// Nodes is empty unless the action has concerned several.
 	Nodes []nodeOutcome
 
@@ -190,9 +193,10 @@ func (o *outcome) link() string {
 var outdatedForm = &outcome{Class: failed, Text: "Not done: this form was out of date, because you have logged in again since " +
 	"you opened it. You can send it now."}
 
-// sentFields returns the fields of a form that was sent, but no password.
+// sentFields returns the fields of a form that was sent, without a password, and with a token that cannot act.
 func sentFields(req *http.Request) url.Values {
 	fields := req.PostForm.Clone()
 	fields.Del("password")
+	fields.Set(admin.TokenField, "outdated")
 	return fields
 }

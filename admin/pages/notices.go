@@ -1,7 +1,6 @@
 package pages
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -25,12 +24,13 @@ func outcomeOf(r *admin.Result, switched *entrySwitch) *outcome {
 	}
 	act, summary := r.Action, admin.InWords(r.Summary)
 	act.Policy = nil // the summary has it
-	if r.Policy != nil && cmp.Or(r.Policy.Before[policy.ScheduleSetting], r.Policy.After[policy.ScheduleSetting]) != "" {
-		summary = admin.DescribePolicyChange(act.Kind, withCountedSchedules(*r.Policy))
+	if c := r.Policy; c != nil {
+		summary = admin.DescribePolicyChange(act.Kind, api.PolicyChange{Before: withCountedSchedule(c.Before), After: withCountedSchedule(c.After)})
+		o.Notes = slices.Concat(c.Warnings(), c.Notes)
 	}
 	o.Text = kindLabel(act.Kind) + " " + subject(act) + ": " + summary + "."
 	if r.OK && switched != nil {
-		o.Text = "The entry is switched " + switched.To + "."
+		o.Text, o.Notes = "The entry is switched "+switched.To+".", nil
 	}
 	if n := emptied(r); n > 0 {
 		o.Text += " That has dropped " + plural(n, "message") + "."
@@ -60,16 +60,14 @@ func nodeOutcomes(r *admin.Result) []nodeOutcome {
 	})
 }
 
-// withCountedSchedules replaces the schedules of a change by their numbers of entries. Its notes quote each entry.
-func withCountedSchedules(c api.PolicyChange) api.PolicyChange {
-	c.Before, c.After = maps.Clone(c.Before), maps.Clone(c.After)
-	for _, settings := range []map[string]string{c.Before, c.After} {
-		if schedule := settings[policy.ScheduleSetting]; schedule != "" && schedule != "off" {
-			lines := strings.Count(admin.SettingLines(policy.ScheduleSetting, schedule), "\n") + 1
-			settings[policy.ScheduleSetting] = "(" + plural(lines, "line") + ")"
-		}
+// withCountedSchedule returns a policy with the length of its schedule in place of the entries, which the notes quote.
+func withCountedSchedule(settings map[string]string) map[string]string {
+	if schedule := settings[policy.ScheduleSetting]; schedule != "" && schedule != "off" {
+		lines := strings.Count(admin.SettingLines(policy.ScheduleSetting, schedule), "\n") + 1
+		settings = maps.Clone(settings)
+		settings[policy.ScheduleSetting] = "(" + plural(lines, "line") + ")"
 	}
-	return c
+	return settings
 }
 
 // emptied returns how many unfinished messages have gone with a queue that was deleted or emptied.
