@@ -50,21 +50,21 @@ var pools = []library{
 	{variant("nsqmesh", "nsqmesh for Python, processes", startNsqmesh), "python-with-celery", "pool.py", "", "nsqmesh"},
 }
 
+// nodeTasks and pythonTasks compare the named tasks of each package with the usual library of its language.
+var nodeTasks = []library{
+	{variant("redis-server", "BullMQ, tasks", startRedis), "node", "worker.js", "publisher.js", "bullmq"},
+	{variant("nsqmesh", "nsqmesh for Node.js, tasks", startNsqmesh), "node", "worker.js", "publisher.js", "tasks"},
+}
+
+var pythonTasks = []library{
+	{variant("redis-server", "Celery, tasks", startRedis), "python-with-celery", "task_worker.py", "task_publisher.py", "celery"},
+	{variant("nsqmesh", "nsqmesh for Python, tasks", startNsqmesh), "python-with-celery", "task_worker.py", "task_publisher.py", "nsqmesh"},
+}
+
 // djangoBackends run the tasks of a Django project.
 var djangoBackends = []library{
 	{variant("redis-server", "Django with Celery", startRedis), "python-with-django", "django_worker.py", "django_publisher.py", "celery"},
-	{variant("nsqmesh", "Django with nsqmesh", startNsqmeshForResults), "python-with-django", "django_worker.py", "django_publisher.py", "nsqmesh"},
-}
-
-// startNsqmeshForResults adds the policies that Django's results need. They leave the topic of the tasks alone.
-func startNsqmeshForResults(v *server, l level) (broker, error) {
-	b, err := startNsqmesh(v, l)
-	if err != nil {
-		return nil, err
-	}
-	_, web := addressesOf(b)
-	return b, errors.Join(post(web+"/policy/set?pattern=bench-*", `{"replace":"/id"}`),
-		post(web+"/policy/set?pattern=bench-results", `{"message-ttl":"7d"}`))
+	{variant("nsqmesh", "Django with nsqmesh", startNsqmesh), "python-with-django", "django_worker.py", "django_publisher.py", "nsqmesh"},
 }
 
 // startLoneRedis has one Redis with fsync stand in for replicas, because Redis confirms before it replicates.
@@ -96,6 +96,15 @@ var poolLoads = []libraryLoad{
 	{"ten children", memory, workingWith(10)},
 }
 
+var taskLoads = []libraryLoad{
+	{"with fsync, enqueue", fsync, publishingWith(1, 1)},
+	{"run, ten handlers", fsync, workingWith(10)},
+	{"one handler", fsync, workingWith(1)},
+	{"with results, enqueue", fsync, withResults(publishingWith(1, 1))},
+	{"with results, ten handlers", fsync, withResults(workingWith(10))},
+	{"with results, one handler", fsync, withResults(workingWith(1))},
+}
+
 var djangoLoads = []libraryLoad{
 	{"with fsync, enqueue", fsync, publishingWith(1, 1)},
 	{"run", fsync, workingWith(1)},
@@ -103,7 +112,7 @@ var djangoLoads = []libraryLoad{
 	{"with results, run", fsync, withResults(workingWith(1))},
 }
 
-// withResults makes a Django project keep the results of its tasks.
+// withResults makes a program keep the results of its tasks.
 func withResults(run libraryWork) libraryWork {
 	return func(lib library, v *server, b broker, turn time.Duration) (programRun, error) {
 		lib.argument += "+results"
@@ -176,7 +185,7 @@ func (r programRun) cellWithMemory(peer programRun) string {
 	return fmt.Sprintf("%s, %.0f MB", r.cell(peer), r.last.Memory/1e6)
 }
 
-// measurePackages prints a table for workers, two for publishers, one for pools and one for Django, and returns the systems.
+// measurePackages prints a table for workers, two for publishers, one for pools, two for tasks and one for Django, and returns the systems.
 func measurePackages(w io.Writer, chosen *regexp.Regexp, rounds int, turn time.Duration) (measured []system) {
 	choose := func(all []library) (here []library) {
 		for _, lib := range all {
@@ -189,13 +198,15 @@ func measurePackages(w io.Writer, chosen *regexp.Regexp, rounds int, turn time.D
 	turn = cmp.Or(turn, packagesTurn)
 	fmt.Fprint(w, "\n`packages`: jobs a second, their ratio to BullMQ, and the CPU for a job in the program and in the servers. "+
 		"For replicas, BullMQ and Celery have one Redis with fsync. "+
-		"A pool has its ratio to Celery, and the CPU and the proportional set size of all its processes. Django has its ratio to Celery too.\n")
+		"A pool has its ratio to Celery, and the CPU and the proportional set size of all its processes. Tasks in Python and Django have their ratio to Celery too.\n")
 	here, peer := choose(libraries), libraries[0].name
 	libraryTable{"worker", workerLoads, peer, programRun.cell}.print(w, here, rounds, turn)
 	here = slices.DeleteFunc(here, func(lib library) bool { return lib.publisher == "" })
 	libraryTable{"publisher", publisherLoads(memory, "in memory"), peer, programRun.cell}.print(w, here, rounds, turn)
 	libraryTable{"publisher", publisherLoads(copies, "three replicas"), peer, programRun.cell}.print(w, here, rounds, turn)
 	libraryTable{"pool", poolLoads, pools[0].name, programRun.cellWithMemory}.print(w, choose(pools), rounds, turn)
+	libraryTable{"tasks in Node.js", taskLoads, nodeTasks[0].name, programRun.cell}.print(w, choose(nodeTasks), rounds, turn)
+	libraryTable{"tasks in Python", taskLoads, pythonTasks[0].name, programRun.cell}.print(w, choose(pythonTasks), rounds, turn)
 	libraryTable{"project", djangoLoads, djangoBackends[0].name, programRun.cell}.print(w, choose(djangoBackends), rounds, turn)
 	return measured
 }

@@ -1,5 +1,12 @@
 // What worker.js and publisher.js share.
 
+const {Client, Tasks} = require('nsqmesh')
+
+const [argument] = process.argv.slice(2)
+const keepsResults = argument.endsWith('+results')
+
+exports.library = argument.replace('+results', '')
+
 const note = 'x'.repeat(80)
 
 /** @param {number} count */
@@ -17,6 +24,17 @@ exports.openBullMQ = address => {
   const {Queue} = require('bullmq')
   const [host, port] = address.split(':')
   const connection = {host, port: Number(port)}
-  // Like a channel, the queue keeps no finished jobs.
-  return {connection, queue: new Queue('bench', {connection, defaultJobOptions: {removeOnComplete: true}})}
+  // Like a channel, the queue keeps no finished jobs, unless they hold the results.
+  const defaultJobOptions = {removeOnComplete: !keepsResults}
+  return {connection, queue: new Queue('bench', {connection, defaultJobOptions})}
+}
+
+/**
+ * @param {string} url
+ * @param {(order: unknown) => void} run
+ */
+exports.openTasks = (url, run) => {
+  const mesh = new Client(url)
+  const tasks = new Tasks('bench', mesh)
+  return {mesh, tasks, bill: tasks.task('bill', run, {result: keepsResults})}
 }

@@ -1,10 +1,10 @@
 // Publishes for a while, and prints two readings of the process as JSON. Each caller awaits one call after another.
-// Usage: node publisher.js LIBRARY TCP_ADDRESS HTTP_URL CALLERS JOBS_IN_A_CALL SECONDS
+// Usage: node publisher.js LIBRARY[+results] TCP_ADDRESS HTTP_URL CALLERS JOBS_IN_A_CALL SECONDS
 
 const {Client} = require('nsqmesh')
-const {openBullMQ, orders, printReading} = require('./common')
+const {library, openBullMQ, openTasks, orders, printReading} = require('./common')
 
-const [library, address, url] = process.argv.slice(2)
+const [address, url] = process.argv.slice(3)
 const [callers, size, seconds] = process.argv.slice(5).map(Number)
 const batch = orders(size)
 
@@ -13,6 +13,13 @@ const libraries = {
   nsqmesh() {
     const mesh = new Client(url)
     const publish = () => (size === 1 ? mesh.publish('bench', batch[0]) : mesh.publishMany('bench', batch))
+    return {publish, close: () => mesh.close()}
+  },
+
+  tasks() {
+    const {mesh, bill} = openTasks(url, () => {})
+    const publish = () =>
+      size === 1 ? bill.enqueue(batch[0]) : bill.enqueueMany(batch.map(order => [order]))
     return {publish, close: () => mesh.close()}
   },
 

@@ -1,10 +1,10 @@
 // Fills a queue, works it off with empty handlers, and prints two readings of the process as JSON.
-// Usage: node worker.js LIBRARY TCP_ADDRESS HTTP_URL HANDLERS THOUSANDS_OF_JOBS
+// Usage: node worker.js LIBRARY[+results] TCP_ADDRESS HTTP_URL HANDLERS THOUSANDS_OF_JOBS
 
 const {Client} = require('nsqmesh')
-const {openBullMQ, orders, printReading} = require('./common')
+const {library, openBullMQ, openTasks, orders, printReading} = require('./common')
 
-const [library, address, url] = process.argv.slice(2)
+const [address, url] = process.argv.slice(3)
 const [concurrency, thousands] = process.argv.slice(5).map(Number)
 const batch = orders(1000)
 
@@ -21,6 +21,13 @@ const libraries = {
   async nsqmesh(handle) {
     const mesh = await fillMesh()
     await mesh.work('bench', 'c', async job => handle(job.json()), {concurrency})
+    return () => mesh.close()
+  },
+
+  async tasks(handle) {
+    const {mesh, tasks, bill} = openTasks(url, async order => handle(order))
+    for (let i = 0; i < thousands; i++) await bill.enqueueMany(batch.map(order => [order]))
+    await tasks.work({concurrency})
     return () => mesh.close()
   },
 
