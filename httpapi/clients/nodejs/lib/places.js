@@ -1,5 +1,7 @@
 'use strict'
 
+const {MAX_BATCH} = require('./answer.js')
+
 /** @import {Delivery} from './delivery.js' */
 
 /**
@@ -16,7 +18,10 @@ class Places {
   #stuck = 0
   /** Whether jobs wait for their turn to begin. Nobody asks for others meanwhile. */
   #hasLine = false
-  #isPolling = false
+  /** How many jobs the poll that is under way has asked for. */
+  #polled = 0
+  /** Whether the last poll got all that it asked for, and no finish has asked beside a poll since. */
+  #suspectsBacklog = false
   #stopping = new AbortController()
   /** @type {(() => void)[]} */
   #waiters = []
@@ -43,16 +48,17 @@ class Places {
     return [...this.#unanswered]
   }
 
-  /** Waits for free places, and returns their number, or 0 once the worker stops. */
+  /** Waits for free places, and returns how many jobs to ask for, or 0 once the worker stops. */
   async beginPoll() {
     while (!this.stopping.aborted && (this.#hasLine || this.#free() <= 0)) await this.#nextChange()
-    this.#isPolling = !this.stopping.aborted
-    return this.#isPolling ? this.#free() : 0
+    this.#polled = this.stopping.aborted ? 0 : Math.min(this.#free(), MAX_BATCH)
+    return this.#polled
   }
 
   /** @param {Delivery[]} arrived */
   endPoll(arrived) {
-    this.#isPolling = false
+    this.#suspectsBacklog = arrived.length === this.#polled
+    this.#polled = 0
     this.replace([], arrived)
   }
 
@@ -61,8 +67,11 @@ class Places {
    * @param {number} finished
    */
   forFinish(finished) {
-    // While a poll waits, the channel is probably empty, and a finish would wait for nothing.
-    return this.#isPolling || this.#hasLine || this.stopping.aborted ? 0 : finished
+    // While a poll waits, the channel is probably empty, and a finish would wait for nothing. But with a backlog,
+    // the places of such a finish would go to the next poll, and the two would take turns for good.
+    const seemsEmpty = this.#polled > 0 && !this.#suspectsBacklog
+    if (this.#polled > 0) this.#suspectsBacklog = false
+    return seemsEmpty || this.#hasLine || this.stopping.aborted ? 0 : finished
   }
 
   /**

@@ -36,6 +36,24 @@ test('a finish goes alone while a poll waits', async t => {
   assert.deepEqual(proxy.requests('/finish')[0].query, {})
 })
 
+test('a finish asks for jobs beside a poll, if the last poll came back full', async t => {
+  const {rig, proxy, mesh} = await withBacklog(t, 1)
+  const ends = []
+  const hold = () => new Promise(resolve => Object.assign(proxy.faults, {'/receive': resolve}))
+  const handler = () => new Promise(resolve => ends.push(resolve))
+  await mesh.work('t', 'c', handler, {concurrency: 2})
+  await rig.put('fills the poll')
+  await wait(() => ends.length === 2)
+  const held = hold()
+  proxy.faults['/finish'] = ({respond}) => respond(200, '{"stale": []}')
+  ends[0]()
+  await held
+  ends[1]()
+  await rig.awaitCount('finish', 1)
+  await (await held).passOn()
+  assert.equal(proxy.requests('/finish')[1].query.next, '1')
+})
+
 test('a finish overtakes one that waits unusually long', async t => {
   const {rig, proxy, mesh} = await withBacklog(t, 2)
   const held = new Promise(resolve => Object.assign(proxy.faults, {'/finish': resolve}))
