@@ -1,6 +1,9 @@
 package traces
 
-import "strings"
+import (
+	"slices"
+	"strings"
+)
 
 // The frames around a handler say how our package happened to call it: on a thread or in a child, after a
 // poll or after a finish, in this release or the last. They differ from job to job, and say nothing about
@@ -63,7 +66,7 @@ func (s *pythonStack) isPlumbing(indent int, line string) bool {
 func isPythonPlumbing(path string) bool {
 	folder, file := splitPath(path)
 	isPrivate := strings.HasPrefix(file, "_") && !strings.HasPrefix(file, "__")
-	return isPrivate && (endsIn(folder, "nsqmesh") || endsIn(folder, "nsqmesh/django") || endsIn(folder, "concurrent/futures"))
+	return isPrivate && endsInAny(folder, "nsqmesh", "nsqmesh/_tasks", "nsqmesh/django", "concurrent/futures")
 }
 
 // jsStack reads the stacks of Node.js line by line. Each begins with its innermost frame.
@@ -86,7 +89,7 @@ func (s *jsStack) isPlumbing(indent int, line string) bool {
 	place := strings.TrimPrefix(strings.TrimRight(frame, ")\r\n"), "async ")
 	folder, _ := splitPath(place)
 	switch {
-	case endsIn(folder, "node_modules/nsqmesh/lib"), endsIn(folder, "httpapi/clients/nodejs/lib"): // npm links to a clone
+	case isOurJSFolder(folder):
 		s.isOutsideHandler = s.hasUsersFrame
 		return true
 	case isInRuntime(place):
@@ -94,6 +97,14 @@ func (s *jsStack) isPlumbing(indent int, line string) bool {
 	}
 	s.hasUsersFrame = true
 	return s.isOutsideHandler
+}
+
+// isOurJSFolder also knows the package's place in a clone, to which npm links.
+func isOurJSFolder(folder string) bool {
+	if parent, name := splitPath(folder); name == "tasks" {
+		folder = parent
+	}
+	return endsInAny(folder, "node_modules/nsqmesh/lib", "httpapi/clients/nodejs/lib")
 }
 
 // isInRuntime reports whether a frame, without its closing bracket, is in Node.js itself or in a built-in function.
@@ -106,6 +117,10 @@ func isInRuntime(frame string) bool {
 func splitPath(path string) (folder, file string) {
 	i := strings.LastIndexAny(path, `/\`)
 	return path[:max(i, 0)], path[i+1:]
+}
+
+func endsInAny(folder string, endings ...string) bool {
+	return slices.ContainsFunc(endings, func(names string) bool { return endsIn(folder, names) })
 }
 
 // endsIn reports whether a folder of any system ends with some whole names, which have slashes between them.
