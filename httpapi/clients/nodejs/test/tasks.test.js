@@ -278,6 +278,24 @@ test('large arguments stay out of a record, and a large value is a failure', asy
   await assert.rejects(task.result(large, PATIENT), /its return value cannot be kept/)
 })
 
+test('records of one turn share a request, and none is refused because of another', async t => {
+  const {proxy, tasks, recordOf} = await withTasks(t, {flags: ['--max-msg-size=2000']})
+  const task = tasks.task('a', () => {}, {result: true})
+  const enqueueAll = texts => Promise.all(texts.map(text => task.enqueue(text)))
+  await task.enqueue('checks the topic')
+  await enqueueAll(['a', 'b', 'c'])
+  const writes = proxy.seen.filter(({route, query}) => query.topic === RESULTS && route !== '/find')
+  assert.deepEqual(
+    writes.map(({route}) => route),
+    ['/pub', '/mpub'],
+  )
+  const records = await Promise.all((await enqueueAll(['small', 'x'.repeat(1880)])).map(recordOf))
+  assert.deepEqual(
+    records.map(record => record.args),
+    [['small'], null],
+  )
+})
+
 test('while results are out of reach, their tasks are postponed and others run', async t => {
   const {proxy, tasks, awaitRequest} = await withTasks(t, {retryForMs: 600_000})
   const kept = tasks.task('kept', assert.fail, {result: true})

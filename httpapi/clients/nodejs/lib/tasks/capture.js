@@ -73,6 +73,11 @@ class Capture {
     return {resent: false, duplicates: 0}
   }
 
+  /** @type {Mesh['store']} */
+  store(topic, body) {
+    return this.publish(topic, body)
+  }
+
   /** @type {Mesh['publishMany']} */
   publishMany(topic, bodies) {
     return Promise.all(bodies.map(body => this.publish(topic, body)))

@@ -4,6 +4,7 @@ const {ReceivedJob} = require('../delivery.js')
 const {RequestError} = require('../errors.js')
 const {internals} = require('../internals.js')
 const {asSearch, checkSearch, countsRequest, findRequest} = require('../queues.js')
+const {Batches} = require('./batches.js')
 const {ID_FIELD} = require('./message.js')
 
 const UNUSED_ID = 'check'
@@ -21,6 +22,7 @@ class RealMesh {
   #client
   #send
   #briefMs
+  #batches
   /**
    * The topics that are known to have ids.
    * @type {Set<string>}
@@ -33,6 +35,7 @@ class RealMesh {
     if (!settings || !send) throw new TypeError('the second argument must be a Client of this package')
     this.#client = client
     this.#send = send
+    this.#batches = new Batches(client)
     this.#briefMs = BRIEF * settings.timeoutMs
     this.log = settings.log
     /** After this time a publish has been carried out or given up. */
@@ -45,6 +48,16 @@ class RealMesh {
    */
   publish(topic, body, delayMs = 0) {
     return this.#client.publish(topic, body, delayMs ? {delayMs} : {})
+  }
+
+  /**
+   * Publishes to a topic with `replace`, perhaps in one request with others.
+   * @param {string} topic
+   * @param {string} body
+   * @returns {Promise<unknown>}
+   */
+  store(topic, body) {
+    return this.#batches.publish(topic, body)
   }
 
   /**

@@ -175,10 +175,10 @@ class Results {
   async #publish(record) {
     const topic = await this.topic()
     try {
-      await this.#mesh.publish(topic, JSON.stringify(record))
+      await this.#mesh.store(topic, JSON.stringify(record))
     } catch (error) {
       if (!isTooBig(error)) throw error
-      await this.#mesh.publish(topic, JSON.stringify(shortened(record)))
+      await this.#mesh.store(topic, JSON.stringify(shortened(record)))
     }
   }
 }
