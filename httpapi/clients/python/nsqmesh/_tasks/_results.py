@@ -146,6 +146,8 @@ class Results:
             fail = Record.fail_as_vanished
         else:
             return record
+        if (other := self._read_earlier(record.id)) and other.record.finished_at:
+            return other.record  # Its worker had not yet seen the project's new policy.
         latest = self.read(id)  # A worker may have written its outcome just before its task went.
         if latest and latest == record:
             fail(latest, ended_at)

@@ -10,7 +10,7 @@ from harness import LAST_RELEASE, PATIENCE, start_node
 from project import Project, classes_of, reach
 from shop import tasks
 
-from nsqmesh import Tasks
+from nsqmesh import Client, Tasks
 
 UNIQUE = "nsqmesh-unique"
 
@@ -48,6 +48,18 @@ def test_no_result_is_lost_when_a_project_sets_its_own_policy(fresh, monkeypatch
     fresh.set_policy("-*", "replace=/id")
     after = reach(tasks.echo.enqueue(), "SUCCESSFUL")
     assert fresh.mesh.find(f"{fresh.prefix}-results", f"{after.id}.ok") and reach(before, "SUCCESSFUL")
+
+
+def test_a_success_counts_although_its_worker_had_not_seen_the_new_policy(fresh, monkeypatch):
+    monkeypatch.setattr("nsqmesh._tasks._results._CHOICE_TIME", 0)
+    monkeypatch.setattr(Client, "_longest_publish", lambda _: 0)
+    fresh.set_policy("-*", "replace=/id")
+    ready = {"id": "a" * 32, "task": "shop.tasks.echo", "queue": "default", "args": [], "kwargs": {}}
+    ready |= {"enqueued_at": 1e9}
+    success = {"id": "a" * 32 + ".ok", "status": "SUCCESSFUL", "return_value": 17, "finished_at": 1e9}
+    fresh.mesh.publish(f"{fresh.prefix}-results", ready)
+    fresh.mesh.publish(f"{fresh.prefix}-nsqmesh-results", ready | success)
+    assert reach(tasks.echo.get_result("a" * 32), "SUCCESSFUL").return_value == 17
 
 
 def test_the_last_release_keeps_no_results_without_a_policy(tmp_path):
