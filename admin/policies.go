@@ -102,7 +102,14 @@ func (s *Safeties) effectivePolicy(topic, channel string) []HeldSetting {
 func (s *Safeties) reportedSettings(topic, channel string) (all []policy.Effective, nodesWith map[policy.Effective][]string) {
 	nodesWith = map[policy.Effective][]string{}
 	for m, answer := range s.policies.answered() {
-		for _, e := range policy.NewRules(answer.Rules).EffectiveForChannel(topic, channel) {
+		rules := policy.NewRules(answer.Rules)
+		effective := rules.EffectiveForChannel(topic, channel)
+		for _, e := range policy.DefaultsAt(topic, s.atHome(topic, rules.For(topic))) {
+			if e.Setting == "replicas" { // no rule knows of them
+				effective = append(effective, e)
+			}
+		}
+		for _, e := range effective {
 			if e.Source == policy.Default && len(answer.Defaults) == 0 {
 				continue
 			}

@@ -268,13 +268,21 @@ func (s *Safeties) limitsOf(topic string) policy.Limits {
 	case !s.hasDefaults:
 		return s.index.For(topic).WithoutDefault()
 	}
-	return s.index.For(topic)
+	return s.atHome(topic, s.index.For(topic))
+}
+
+// atHome adds the replicas that a topic has by the size of the mesh to the limits that rules give it.
+func (s *Safeties) atHome(topic string, l policy.Limits) policy.Limits {
+	if !l.FollowsMesh() {
+		return l
+	}
+	return l.AtHome(policy.ParseHome(s.homeStatus(topic).At))
 }
 
 // safetyOn returns how safely a node stores a topic whose limits on this node are l.
 func (s *Safeties) safetyOn(node, topic string, l policy.Limits) policy.Safety {
 	if rules, differs := s.otherRules[node]; differs {
-		l = rules.For(topic)
+		l = s.atHome(topic, rules.For(topic))
 	}
 	if s.withoutDefaults[node] {
 		l = l.WithoutDefault()

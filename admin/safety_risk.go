@@ -374,7 +374,8 @@ func (s *MeshState) DrainWarnings(node string) (all []string) {
 	for _, replicas := range []int{3, 5} {
 		var topics []string
 		for i := range s.Topics {
-			if t := &s.Topics[i]; t.Safety.Replicas == replicas && remaining < replicas {
+			t := &s.Topics[i]
+			if t.Safety.Replicas == replicas && remaining < replicas && !s.durability.limitsOf(t.Name).FollowsMesh() {
 				topics = append(topics, t.Name)
 			}
 		}

@@ -37,7 +37,7 @@ var (
 		Errors: openapi.Errors{
 			400: "INVALID_TOPIC, MSG_EMPTY, INVALID_DEFER, INVALID_PRODUCER_EPOCH, MISSING_FIELD",
 			404: "TOPIC_NOT_FOUND, by auto-create=false",
-			409: "GIVEN_UP, after a later producer_epoch",
+			409: "GIVEN_UP, after a later producer_epoch; NEEDS_UPGRADE, for a reserved name beside a node of 1.2",
 			413: "MSG_TOO_BIG, BODY_TOO_BIG",
 			429: "QUEUE_FULL by a policy, LIMIT_REACHED by a limit",
 			503: "DRAINING, RESTORING, NO_QUORUM; EXITING, as in NSQ also if the disk refuses, and `reason` then says why",
@@ -74,7 +74,7 @@ var (
 		Errors: openapi.Errors{
 			400: "INVALID_TOPIC, INVALID_ID, INVALID_FIELD, INVALID_PRODUCER_EPOCH; MISSING_FIELD, if the id has another number of parts than the setting",
 			404: "TOPIC_NOT_FOUND, by auto-create=false",
-			409: "NO_REPLACE, if the topic has neither setting; NEEDS_UPGRADE, for field beside a node of 1.2; GIVEN_UP, after a later producer_epoch, or if a client that sends one has hung up",
+			409: "NO_REPLACE, if the topic has neither setting; NEEDS_UPGRADE, for field or a reserved name beside a node of 1.2; GIVEN_UP, after a later producer_epoch, or if a client that sends one has hung up",
 			503: "DRAINING, RESTORING, NO_QUORUM, EXITING, INCOMPLETE; the job may be cancelled, even after your next publish of its id",
 		},
 	}
@@ -89,7 +89,7 @@ var (
 			400: "INVALID_TOPIC, INVALID_ID, INVALID_FIELD; MISSING_FIELD, if the id has another number of parts than the setting",
 			403: "FORBIDDEN, also for a dead letter from a channel that you may not consume",
 			404: opCancelJob.Errors[404],
-			409: "NO_REPLACE, if the topic has neither setting",
+			409: "NO_REPLACE, if the topic has neither setting; NEEDS_UPGRADE, for a reserved name beside a node of 1.2",
 			503: "RESTORING, NO_QUORUM, EXITING, INCOMPLETE",
 		},
 	}
@@ -98,7 +98,7 @@ var (
 		Summary: "Create a topic",
 		Details: "The nsqd port creates it on this node. The lookup port makes its name known to all nodes.",
 		Args:    []openapi.Arg{topicArg},
-		Errors:  openapi.Errors{429: "LIMIT_REACHED"},
+		Errors:  openapi.Errors{409: "NEEDS_UPGRADE, for a reserved name beside a node of 1.2", 429: "LIMIT_REACHED"},
 	}
 	opDeleteTopic = openapi.Operation{
 		ID: "deleteTopic", Route: "POST /topic/delete", Tag: openapi.Queues, Stock: true,

@@ -2,6 +2,7 @@ package node
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/node/message"
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
+	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
 // actAsLastRelease makes old keep topics in memory without a policy, and n take it for a node of release 1.2.
@@ -84,8 +86,9 @@ func TestReservedNamesAreRefusedBesideTheLastRelease(t *testing.T) {
 			n.actAsLastRelease(old)
 			n.mesh.lowestProtocol.Store(gossip.OldestProtocol)
 			errs := map[string]error{
-				"topic create": n.CreateTopic(t.Context(), name),
-				"a publish":    n.Publish(existing, []message.Message{{Body: `{"id":1,"name":1}`}}),
+				"topic create":                n.CreateTopic(t.Context(), name),
+				"a create at the lookup port": n.Lookup().CreateTopic(t.Context(), name),
+				"a publish":                   n.Publish(existing, []message.Message{{Body: `{"id":1,"name":1}`}}),
 			}
 			_, errs["a first publish"] = n.Topic(name)
 			_, _, errs["a find"] = n.FindJob(t.Context(), name, "1")
@@ -100,4 +103,22 @@ func TestReservedNamesAreRefusedBesideTheLastRelease(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSidecarOfTheLastReleaseStopsNoReservedTopicThatIsInUse(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n, old := newNode(t, 1), newNode(t, 2)
+		n.put(t, "used-nsqmesh-results", `{"id":1}`)
+		old.registry.SetNode(registry.Node{Name: "old", Sidecar: true})
+		link(t, n, old)
+		syncRegistries(t, n, old)
+		n.actAsLastRelease(old)
+		n.mesh.lowestProtocol.Store(gossip.OldestProtocol)
+		if m, _, err := n.FindJob(t.Context(), "used-nsqmesh-results", "1"); m == nil {
+			t.Errorf("the result is not found: %v", err)
+		}
+		if _, err := n.Topic("new-nsqmesh-results"); !errors.Is(err, queue.ErrNeedsUpgrade) || !strings.HasSuffix(err.Error(), "upgrade old") {
+			t.Errorf("a first use is answered with %v", err)
+		}
+	})
 }

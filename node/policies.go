@@ -13,6 +13,9 @@ import (
 // Policies returns all policies in force on this node, the most general first.
 func (n *Node) Policies() policy.Rules { return n.policies.Rules() }
 
+// PolicyOf returns the effective policy of a topic on this node.
+func (n *Node) PolicyOf(topic string) policy.Limits { return n.policies.For(topic) }
+
 // PoliciesKeepMessages reports whether any policy in force keeps messages or their ids, as retain,
 // dedupe and dead-letter do. Its cost does not grow with the number of policies.
 func (n *Node) PoliciesKeepMessages() bool { return n.policies.KeepsMessages() }

@@ -61,8 +61,8 @@ func newReplication(o *Options, p *peers.Peers, rules *policies.Store, homes fun
 	rn.replicas = replicas.New(replicas.Options{
 		DataPath: o.Queues.dir, Disk: o.Queues.volume, Node: o.Registry.ID(), Mesh: o.Mesh, Forgotten: o.Mesh.Forgotten, Nodes: rn.nodes,
 		Announce: func(note string) { o.Registry.SetNote(registry.JournalNote, []byte(note)) },
-		Wanted:   rules.Replicas,
-		Homes:    homes, InUse: rn.inUse, Names: rn.names, Synced: o.Queues.synced, Sidecar: o.Sidecar, Vacate: rn.vacate,
+		Wanted:   rules.Replicas, HasReserved: rules.HasReserved,
+		Homes: homes, InUse: rn.inUse, Names: rn.names, Synced: o.Queues.synced, Sidecar: o.Sidecar, Vacate: rn.vacate,
 		Open: rn.open, Space: o.Disk.SpaceForReplicas, Broker: o.Queues.Journals, Grace: o.Replicas.Grace, Log: o.Log,
 	})
 	o.Mesh.Handle(replicas.CallKind, rn.replicas.Answer)

@@ -22,6 +22,7 @@ import (
 //  2. Tell the mesh, so that publishers' lookups drop this node.
 //  3. Hand over the leadership of the catalog and the replicated journals, and then store no more publishes.
 //     Consumers keep their jobs, about which the new leaders ask this node (queue.Channel.Claims).
+//     First, the reserved topics that would lose their quorum move to a single node.
 //  4. Wait for the running jobs, whatever their durability and their workers' protocol.
 //     They may need to publish, so publishes are forwarded to other nodes until this step ends.
 //     Meanwhile a sidecar moves its messages to permanent nodes, because its disk may go with it.
@@ -103,6 +104,9 @@ func (s *Server) finishWork() {
 	s.broker.Suspend(true) // also for the channels that are created from now on
 
 	s.yieldCatalog()
+	half, cancelHalf := context.WithTimeout(grace, s.opts.StopGrace/2) // the other journals need the rest
+	defer cancelHalf()
+	s.node.AwaitHomes(half)
 	s.node.Replication.Yield(grace)
 	s.broker.Refuse(queue.ErrExiting)
 

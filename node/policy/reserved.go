@@ -3,6 +3,7 @@ package policy
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -17,7 +18,38 @@ const (
 
 	// ResultTTL is the message-ttl of results, unless a policy names another.
 	ResultTTL = 7 * 24 * time.Hour
+
+	// ReservedReplicas is the number of replicas that reserved topics get in a mesh with as many permanent nodes.
+	// They have a home, so that all tasks would otherwise stop with one node.
+	ReservedReplicas = 3
 )
+
+// FollowsMesh reports whether a topic gets ReservedReplicas or none, as the size of the mesh allows. Rules know
+// nothing of that, so AtHome completes their limits.
+func (l Limits) FollowsMesh() bool { return l.followsMesh && l.Replicas <= ReservedReplicas }
+
+// AtHome returns the limits of a topic in a home, which may be none. If it follows the mesh, it has that home's replicas.
+func (l Limits) AtHome(h Home) Limits {
+	if !l.FollowsMesh() {
+		return l
+	}
+	l.Replicas = 0
+	if h.Replicas > 1 {
+		l.Replicas = ReservedReplicas
+	}
+	return l
+}
+
+// DefaultsAt returns the defaults that a topic with the limits l has, each with the pattern under which users see it.
+// They include the replicas that l has from AtHome.
+func DefaultsAt(topic string, l Limits) []Effective {
+	found := inForce{}
+	found.addDefaults(topic)
+	if l.FollowsMesh() && l.Replicas > 1 {
+		found[replicas] = Effective{replicas, strconv.Itoa(l.Replicas), reservedPattern(topic), Default}
+	}
+	return found.inOrder()
+}
 
 // IsResults reports whether a topic has the name that is reserved for the results of tasks.
 func IsResults(topic string) bool { return strings.HasSuffix(topic, resultsSuffix) }
@@ -38,20 +70,6 @@ func reservedPattern(topic string) string {
 		return topic
 	}
 	return "*." + uniqueQueue
-}
-
-// BuiltIn returns the settings that reserved topics have beyond those of all others, as rules that users can be shown.
-func BuiltIn() (all Rules) {
-	for _, pattern := range []string{"*" + resultsSuffix, "*." + uniqueQueue, uniqueQueue} {
-		own := Policy{}
-		for _, e := range (Rules{}).Effective(pattern) {
-			if e.Pattern == pattern {
-				own[e.Setting] = e.Value
-			}
-		}
-		all = append(all, Rule{pattern, own, Default})
-	}
-	return all
 }
 
 // changesIDs reports whether a setting would change the ids of a reserved topic, or turn them off.

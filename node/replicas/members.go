@@ -174,8 +174,9 @@ func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (catchingUp 
 	if mg.g.o.Vacate != nil && !isMember(st, s.Owner) { // the messages of a journal without an owner move to another
 		mg.g.o.Vacate(s.ID)
 	}
-	unused := !mg.g.isWanted(st) && mg.g.currentState().delivering && mg.replica.Idle()
-	if mg.since.Lasts("unused", unused) > 2*gossipDelay && mg.g.majorityWouldEnd(ctx, mg.member.Status()) {
+	isEmpty := mg.g.currentState().delivering && mg.replica.Idle()
+	isOver := mg.since.Lasts("unused", isEmpty && !mg.g.isWanted(st)) > 2*gossipDelay || (isEmpty && mg.g.isLastChanceToEnd(st, nodes))
+	if isOver && mg.g.majorityWouldEnd(ctx, mg.member.Status()) {
 		mg.end(errUnused)
 	}
 	return err == nil && (voters(st) < len(st.Members) || mg.g.currentState().move == noteMoving)

@@ -31,9 +31,10 @@ usage: nsqmesh apply FILE    - is standard input
 
     nsqmesh apply mesh.toml --prune
         also remove the settings, policies, topics and channels that the file
-        does not have, except ephemeral names, its dead-letter topics, and
-        topics and channels that have a consumer, with their policies; while a
-        permanent node is down, all that may have messages stay too
+        does not have, except ephemeral names, its dead-letter topics, the
+        results of tasks, and topics and channels that have a consumer, with
+        their policies; while a permanent node is down, all that may have
+        messages stay too
 
 nsqmesh export writes such a file, and nsqmesh policy --help has the settings.
 --prune needs [end] at the bottom, which shows that the file is whole.

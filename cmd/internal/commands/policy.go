@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -51,6 +52,9 @@ usage: nsqmesh policy list [TOPIC]    all policies, or those of a topic
 
     nsqmesh policy info orders.eu
         most general first; for each setting, the most specific policy wins
+
+The topics *-nsqmesh-results and *.nsqmesh-unique keep the results and unique
+calls of tasks. They have ids by default, and replicas=3 from three nodes on.
 
 A change that removes stored messages or makes topics less safe says how many
 messages it concerns. It also warns if it ends order or de-duplication, and set
@@ -290,7 +294,7 @@ func listPolicies(ctx context.Context, c *cluster.Cluster, topic string, std cli
 	}
 	table := &cli.Table{Head: []string{"PATTERN", "SOURCE", "SETTINGS"}}
 	if topic != "" && len(answer.Defaults) > 0 {
-		table.Add("*", policy.Default, policy.Policy(answer.Defaults).String())
+		addDefaults(table, name, answer)
 	}
 	for _, r := range answer.Rules {
 		table.Add(r.Pattern, r.Source, policy.Policy(r.Policy).String())
@@ -300,6 +304,25 @@ func listPolicies(ctx context.Context, c *cluster.Cluster, topic string, std cli
 		table.Add(s.Topic, inheritedSource, fmt.Sprintf("%s=%s (it gets the dead letters of %s)", s.Setting, s.Value, s.From))
 	}
 	return table.Show(std, map[string]any{"rules": answer.Rules, "inherited": inherited}, "no policies")
+}
+
+// addDefaults adds a row for the defaults that all topics have, and one for those of a reserved name.
+func addDefaults(table *cli.Table, topic string, answer api.Policies) {
+	var rules []policy.Rule
+	for _, r := range answer.Rules {
+		rules = append(rules, policy.Rule{Pattern: r.Pattern, Policy: r.Policy, Source: r.Source})
+	}
+	limits := policy.NewRules(rules).For(topic).AtHome(policy.ParseHome(answer.Homes[topic].At))
+	byPattern := map[string]policy.Policy{}
+	for _, e := range policy.DefaultsAt(topic, limits) {
+		if byPattern[e.Pattern] == nil {
+			byPattern[e.Pattern] = policy.Policy{}
+		}
+		byPattern[e.Pattern][e.Setting] = e.Value
+	}
+	for _, pattern := range slices.Sorted(maps.Keys(byPattern)) {
+		table.Add(pattern, policy.Default, byPattern[pattern].String())
+	}
 }
 
 // inheritedSource stands for the source of a setting that a dead-letter topic has from the topics that send to it.

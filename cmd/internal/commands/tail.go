@@ -15,6 +15,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
 	"github.com/nsqmesh/nsqmesh/internal/names"
 	"github.com/nsqmesh/nsqmesh/node/client"
+	"github.com/nsqmesh/nsqmesh/node/queue"
 )
 
 const tailManual = `nsqmesh tail prints the messages of topics, each with a newline, as they arrive.
@@ -82,10 +83,15 @@ func (t *tailTool) run(ctx context.Context, words []string, std cli.Stdio) error
 	case t.until.Given:
 		return cli.WrongUsage("--until needs --from")
 	case !t.consume && !names.Ephemeral(t.source.channel):
-		queue := t.source.topics[0] + "/" + t.source.channel
-		return cli.WrongUsage("this would remove messages from %s: add --consume, or only look at them with nsqmesh message list %s", queue, queue)
+		name := t.source.topics[0] + "/" + t.source.channel
+		return cli.WrongUsage("this would remove messages from %s: add --consume, or only look at them with nsqmesh message list %s", name, name)
 	case t.limit > 0:
 		t.source.maxInFlight = min(t.source.maxInFlight, t.limit)
+	}
+	for _, topic := range t.source.topics {
+		if err := queue.CheckConsumable(topic); err != nil { // the consumer would try again for good
+			return err
+		}
 	}
 	if err := t.source.open(ctx, std); err != nil {
 		return err

@@ -97,7 +97,7 @@ func (a arrival) checkOffer() error {
 	if err := h.o.Broker.Refusal(); err != nil {
 		return err
 	}
-	limits, members := h.policyOf(a.Topic), h.o.Peers.Members()
+	limits, members := h.policyOf(a.Topic).AtHome(to.home()), h.o.Peers.Members()
 	settled := to
 	if to.safety == h.o.Peers.SafetyOnAll(limits) { // a node of release 1.2 offers less than the default, so the home is raised here
 		settled.safety = limits.Safety()

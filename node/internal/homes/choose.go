@@ -120,7 +120,8 @@ func (h *Homes) checkLowering(ctx context.Context, topic string, at location, to
 			return fmt.Errorf("the policy of node %s asks for %v", a.From.Name, a.Value.Safety)
 		}
 	}
-	if mayDifferByNode(h.o.Policies(), topic, at.safety) {
+	followsMesh := h.policyOf(topic).FollowsMesh() && at.safety == policy.ReservedReplicas
+	if !followsMesh && mayDifferByNode(h.o.Policies(), topic, at.safety) {
 		return missing.Err()
 	}
 	return nil
@@ -132,7 +133,8 @@ func (h *Homes) chooseNext(ctx context.Context, topic string, at location, limit
 	if pinned := h.pinned(limits, members); !pinned.isZero() && (h.mayStay(at, limits) || !h.isDown(pinned, members)) {
 		return pinned, nil
 	}
-	eligible := h.holdersFirst(topic, ranked(topic, members.Where(h.canTake)))
+	knowsPolicy := func(m peers.Member) bool { return !policy.IsReserved(topic) || !h.o.Peers.LacksDurableDefault(m.ID) }
+	eligible := h.holdersFirst(topic, ranked(topic, members.Where(h.canTake).Where(knowsPolicy)))
 	selfFirst := append(eligible.Where(func(m peers.Member) bool { return m.Self }), eligible...)
 	return h.locationOn(ctx, selfFirst, limits)
 }

@@ -62,9 +62,13 @@ var errNoSpace = errors.New("no other node has the same policy, and space for it
 // topic's size. The margin keeps the move from causing a move back.
 func (h *Homes) moveToAny(ctx context.Context, topic string, nodes peers.Members, reason string) error {
 	r, bytes := h.recordOf(topic), h.o.Disk.Bytes(topic)
-	disagrees := func(a peers.Answer[voteReply]) bool { return a.Value.Safety != r.at.safety || a.Value.Room <= 2*bytes }
-	agree := func(asked peers.Members) bool {
-		replies, missing := voteCall.AskAll(ctx, h.o.Peers, asked, voteRequest{Topic: topic})
+	asked := r.at.safety
+	if l := h.policyOf(topic); l.FollowsMesh() {
+		asked = h.askedSafety(l)
+	}
+	disagrees := func(a peers.Answer[voteReply]) bool { return a.Value.Safety != asked || a.Value.Room <= 2*bytes }
+	agree := func(all peers.Members) bool {
+		replies, missing := voteCall.AskAll(ctx, h.o.Peers, all, voteRequest{Topic: topic})
 		return len(missing) == 0 && !slices.ContainsFunc(replies, disagrees)
 	}
 	for node := range slices.Chunk(nodes[:min(len(nodes), maxVoters)], 1) { // each node as a list of one

@@ -101,7 +101,7 @@ func (h *Homes) answerVote(_ context.Context, q voteRequest) (voteReply, error) 
 		a.Vote = h.stateOf(q.Topic).voteFor(parseRecord(q.Proposal), r).String()
 	}
 	if l := h.o.PolicyOf(q.Topic); l.Homed() && !h.o.Sidecar {
-		a.Safety = h.o.Peers.SafetyOnAll(l)
+		a.Safety = h.askedSafety(l)
 	}
 	if t := h.o.Broker.FindTopic(q.Topic); t != nil {
 		a.Messages = t.Holding()
@@ -209,7 +209,7 @@ func (h *Homes) elect(ctx context.Context, topic string, after record) error {
 			present = append(present, voter)
 		}
 	}
-	at, err := h.chooseFirst(ctx, topic, limits, replies, members)
+	at, err := h.chooseFirstOrSingle(ctx, topic, replies, members)
 	if err != nil {
 		return err
 	}
@@ -262,7 +262,7 @@ func (h *Homes) chooseFirst(ctx context.Context, topic string, limits policy.Lim
 		byShortage := cmp.Compare(min(b.Value.Room, 0), min(a.Value.Room, 0)) // all nodes with enough room are equal
 		return cmp.Or(cmp.Compare(b.Value.Messages, a.Value.Messages), byShortage)
 	}
-	safety := h.o.Peers.SafetyOnAll(limits)
+	safety := h.askedSafety(limits)
 	replies = slices.DeleteFunc(replies, func(a peers.Answer[voteReply]) bool {
 		samePolicy := a.Value.Safety == safety || a.From.Self
 		return !samePolicy || !h.canTake(a.From)
@@ -343,8 +343,8 @@ func (h *Homes) GiveUp(ctx context.Context, topic string) error {
 	if !limits.Homed() || !h.isDown(current.at, members) {
 		return nil
 	}
-	at, err := h.chooseFirst(ctx, topic, limits, replies, members)
-	if err == nil && at.id != current.at.id { // a more specific policy may still name the old home
+	at, err := h.chooseFirst(ctx, topic, limits.AtHome(policy.Home{}), replies, members) // its own journal may be the one that is down
+	if err == nil && at.id != current.at.id {                                            // a more specific policy may still name the old home
 		h.announceElected(ctx, topic, current.replaced(at, h.o.Broker.Clock().Now()), e.voters)
 	}
 	return err

@@ -46,7 +46,8 @@ func (h *Homes) handOver(ctx context.Context, topic string) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	current, limits, members := h.recordOf(topic), h.policyOf(topic), h.o.Peers.Members()
+	current, members := h.recordOf(topic), h.o.Peers.Members()
+	limits := h.goalOf(topic, current.at, members)
 	if !limits.Homed() || !h.leads(current.at) || h.isWellPlaced(current.at, limits, members) {
 		return nil
 	}

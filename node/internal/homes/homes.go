@@ -4,6 +4,7 @@
 //	reconcile.go  compares each record with the policy and the members
 //	workqueue.go  the topics for which that is due
 //	choose.go     where a home should be
+//	follow.go     the replicas of reserved topics follow the size of the mesh
 //	diskspace.go  a home leaves a full disk
 //	spread.go     homes leave the node with the most, and journals without an owner
 //	election.go   the vote on a first home
@@ -143,6 +144,9 @@ type state struct {
 	// home moves.
 	diskFull condition
 
+	// unformed measures for how long the election has found no place for the home.
+	unformed condition
+
 	// parsed caches the result of the last recordOf.
 	parsed atomic.Pointer[parsedRecord]
 
@@ -255,6 +259,7 @@ func (h *Homes) Limit(topic string, l policy.Limits) policy.Limits {
 	if at.isZero() {
 		at = unknown
 	}
+	l = l.AtHome(at.home())
 	l.Home, l.HomeSafety = at.home(), at.safety
 	return l
 }
@@ -274,7 +279,8 @@ const needTime = time.Hour
 // Need raises a home's durability or replicas, for needTime, to what a forwarding node asks for. During a rolling
 // restart that node may have a new config file first, and its publishers rely on it.
 func (h *Homes) Need(topic string, safety policy.Safety) {
-	if !h.Leads(topic) || !mayDifferByNode(h.o.Policies(), topic, safety) {
+	hasMissedHandover := safety == policy.ReservedReplicas && h.policyOf(topic).FollowsMesh()
+	if hasMissedHandover || !h.Leads(topic) || !mayDifferByNode(h.o.Policies(), topic, safety) {
 		return
 	}
 	s := h.stateOf(topic)

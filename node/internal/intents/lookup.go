@@ -1,6 +1,7 @@
 package intents
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -23,7 +24,7 @@ func (l Lookup) CreateTopic(ctx context.Context, topic string) error {
 // CreateChannel makes a channel and its topic known on every node: one that creates the topic later creates the channel with it. The
 // nodes that have the topic create the channel before this returns.
 func (l Lookup) CreateChannel(ctx context.Context, topic, channel string) error {
-	if err := l.intents.policies.CheckNewName(topic, channel); err != nil {
+	if err := cmp.Or(l.intents.policies.CheckNewName(topic, channel), l.intents.o.Peers.CheckReserved(topic)); err != nil {
 		return err
 	}
 	release, err := l.intents.o.Twins.Reserve(topic, channel)

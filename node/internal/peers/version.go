@@ -1,6 +1,7 @@
 package peers
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 
@@ -38,17 +39,25 @@ func (p *Peers) AllKnowCreationTimes() bool { return p.Protocol() >= durableDefa
 // AllHoldJobs reports whether every member takes reports about the jobs of polling workers, and interruptions.
 func (p *Peers) AllHoldJobs() bool { return p.Protocol() >= durableDefaultProtocol }
 
+// AllKnowReserved reports whether every member gives the reserved topics their ids.
+func (p *Peers) AllKnowReserved() bool { return p.Protocol() >= durableDefaultProtocol }
+
 // CheckReserved returns a queue.ErrNeedsUpgrade for a topic with a reserved name while some member would take it for an
-// ordinary one, and so would store a unique call twice, or keep outdated results.
+// ordinary one, and so would store a unique call twice, or keep outdated results. An older sidecar only prevents
+// the first use: it can never lead the home, and must not stop the tasks of all other hosts by joining.
 func (p *Peers) CheckReserved(topic string) error {
-	if !policy.IsReserved(topic) || p.Protocol() >= durableDefaultProtocol {
+	if !policy.IsReserved(topic) || p.AllKnowReserved() {
 		return nil
 	}
-	older := "some nodes"
-	if all := p.Members().Where(func(m Member) bool { return p.LacksDurableDefault(m.ID) }); len(all) > 0 {
-		older = "node " + all[0].Name + ", and any other with an older release"
+	older := p.Members().Where(func(m Member) bool { return p.LacksDurableDefault(m.ID) })
+	if len(older) > 0 && p.registry.Home(topic) != "" {
+		if older = older.Where(func(m Member) bool { return !m.NoReplicas }); len(older) == 0 {
+			return nil
+		}
 	}
-	return fmt.Errorf("the topic %s %w, also those that are down: upgrade or forget %s", topic, queue.ErrNeedsUpgrade, older)
+	const maxNamed = 5
+	which := cmp.Or(strings.Join(older.Names()[:min(len(older), maxNamed)], ", "), "the others")
+	return fmt.Errorf("the topic %s %w, also on those that are down: upgrade %s", topic, queue.ErrNeedsUpgrade, which)
 }
 
 // AllDropJobs reports whether every member removes the jobs that another has found by a field.

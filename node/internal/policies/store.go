@@ -54,6 +54,9 @@ type Options struct {
 	// creates it if necessary.
 	OwnJournal func(ctx context.Context, node string, replicas int) (id string, err error)
 
+	// HomeOf returns the present home of a topic, or none.
+	HomeOf func(topic string) policy.Home
+
 	// Now returns the time on which the clocks of most nodes agree. New schedules start from it.
 	Now func() time.Time
 
@@ -119,15 +122,22 @@ func (p *Store) Rules() policy.Rules { return p.now.Load().Rules() }
 func (p *Store) RulesOf(topic string) policy.Rules { return p.now.Load().RulesOf(topic) }
 
 // For returns the effective policy of a topic.
-func (p *Store) For(topic string) policy.Limits { return p.now.Load().For(topic) }
+func (p *Store) For(topic string) policy.Limits { return p.ForChannel(topic, "") }
 
 // ForChannel returns the effective policy of a channel.
 func (p *Store) ForChannel(topic, channel string) policy.Limits {
-	return p.now.Load().ForChannel(topic, channel)
+	l := p.now.Load().ForChannel(topic, channel)
+	if l.FollowsMesh() {
+		return l.AtHome(p.o.HomeOf(topic))
+	}
+	return l
 }
 
 // Replicas returns the distinct replica counts above 1 that the policies ask for.
 func (p *Store) Replicas() []int { return slices.Sorted(maps.Keys(p.now.Load().replicas)) }
+
+// HasReserved reports whether this node has heard of a topic with a reserved name since its start.
+func (p *Store) HasReserved() bool { return p.hasReserved.Load() }
 
 // Homed reports whether any topic may have a home, by a policy or by its reserved name.
 func (p *Store) Homed() bool { return p.now.Load().homed > 0 || p.hasReserved.Load() }

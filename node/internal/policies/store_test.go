@@ -5,7 +5,10 @@ import (
 	"log/slog"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/queue"
@@ -127,4 +130,24 @@ func TestEntryWhoseTicksCannotBeMessagesIsRefused(t *testing.T) {
 			t.Errorf("%s: got %v", value, err)
 		}
 	}
+}
+
+func TestFirstReservedTopicWakesTheLoopsForHomesAndExpiry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newTestStore(t, "search-results")
+		var sweeps atomic.Int32
+		go p.Sweep(t.Context(), policy.MessageTTL, func(time.Duration) { sweeps.Add(1) })
+		view := p.NoticeSince(p.o.Registry.Lookups.View())
+		p.Notice(view.Topics()...)
+		time.Sleep(time.Hour)
+		if p.Homed() || p.JudgesByAge() || sweeps.Load() > 0 {
+			t.Errorf("a mesh without reserved topics has had %d sweeps, and may have homes: %v", sweeps.Load(), p.Homed())
+		}
+		p.o.Registry.Intents.Intend(registry.Intent{Kind: registry.Create, Topic: "shop-nsqmesh-results"})
+		p.NoticeSince(view)
+		time.Sleep(time.Hour)
+		if !p.Homed() || !p.JudgesByAge() || sweeps.Load() < 2 {
+			t.Errorf("a mesh with results has had %d sweeps, and may have homes: %v", sweeps.Load(), p.Homed())
+		}
+	})
 }
