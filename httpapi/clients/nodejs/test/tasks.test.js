@@ -397,16 +397,21 @@ test('a unique queue joins calls by the same names as in Python', async t => {
   assert.ok(await mesh.find(UNIQUE, '87ce6115f2dbb39930d072266c640928'))
 })
 
-test('a unique call whose response was lost keeps its id and its record', async t => {
-  const {proxy, tasks} = await withTasks(t)
-  const task = tasks.task('a', () => {}, {queue: 'nsqmesh-unique', result: true})
-  proxy.faults['/pub'] = record => {
-    proxy.faults['/pub'] = call => call.loseResponse()
-    return record.passOn()
-  }
-  await assert.rejects(task.result(await task.enqueue(), NOW), UNFINISHED)
-  assert.equal(proxy.requests('/pub').length, 3)
-})
+for (const [event, fault] of Object.entries({
+  'response was lost': call => call.loseResponse(),
+  'publish was carried out twice': call => call.askNode().then(call.passOn),
+})) {
+  test(`a unique call whose ${event} keeps its id and its record`, async t => {
+    const {proxy, tasks} = await withTasks(t)
+    const task = tasks.task('a', () => {}, {queue: 'nsqmesh-unique', result: true})
+    proxy.faults['/pub'] = record => {
+      proxy.faults['/pub'] = fault
+      return record.passOn()
+    }
+    await assert.rejects(task.result(await task.enqueue(), NOW), UNFINISHED)
+    assert.equal(proxy.faults['/pub'], undefined)
+  })
+}
 
 for (const fails of [false, true]) {
   test(`a unique call never joins one whose ${fails ? 'failure' : 'success'} is stored`, async t => {
