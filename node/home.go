@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"slices"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/node/policy"
@@ -31,6 +32,14 @@ func (o *Options) ownJournal(ctx context.Context, node string, replicas int) (st
 
 // Homes describes the home of each topic that has one, or that of one topic.
 func (n *Node) Homes(topic string) map[string]api.Home { return n.homes.Status(topic) }
+
+// homesChanged wakes the parts that wait for topics to get another home.
+func (n *Node) homesChanged(topics []string) {
+	n.intents.Missing.Wake(topics...)
+	if slices.ContainsFunc(topics, policy.IsReserved) { // the journal that they have left may have to end at once
+		n.Replication.Look()
+	}
+}
 
 // homeOf returns the home in the policy of a queue. p may be nil.
 func homeOf(p *policy.Limits) policy.Home {

@@ -149,7 +149,7 @@ func (mg *manager) warnOfNoLeader(st raftstore.MemberStatus) {
 }
 
 // lead transfers the leadership if another member should have it. Otherwise it adjusts the members, and ends a journal
-// that is unused. It reports whether the group has a non-voter or moves a replica, so that the next step is due soon.
+// that is unused. It reports whether the group has a non-voter, moves a replica or must end, so that the next step is due soon.
 func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (catchingUp bool) {
 	st := mg.member.Status()
 	if st.Term != mg.term { // a new term: this node did not watch the members while it was not leading
@@ -175,11 +175,12 @@ func (mg *manager) lead(ctx context.Context, nodes map[string]Node) (catchingUp 
 		mg.g.o.Vacate(s.ID)
 	}
 	isEmpty := mg.g.currentState().delivering && mg.replica.Idle()
-	isOver := mg.since.Lasts("unused", isEmpty && !mg.g.isWanted(st)) > 2*gossipDelay || (isEmpty && mg.g.isLastChanceToEnd(st, nodes))
+	mustHurry := mg.g.isLastChanceToEnd(st, nodes)
+	isOver := mg.since.Lasts("unused", isEmpty && !mg.g.isWanted(st)) > 2*gossipDelay || (isEmpty && mustHurry)
 	if isOver && mg.g.majorityWouldEnd(ctx, mg.member.Status()) {
 		mg.end(errUnused)
 	}
-	return err == nil && (voters(st) < len(st.Members) || mg.g.currentState().move == noteMoving)
+	return mustHurry || (err == nil && (voters(st) < len(st.Members) || mg.g.currentState().move == noteMoving))
 }
 
 // adjustMembers takes the next step in repairing the group or, if it needs no repair, in moving a replica.
