@@ -114,6 +114,9 @@ func (k *keepers) Report(topic, channel string, all queue.Reports) ([]queue.Repo
 // isInMinority reports whether most of the members that have not stopped are down, or have just failed to answer.
 func (k *keepers) isInMinority(missing peers.Missing) bool {
 	running := k.node.peers.Members().Where(func(m peers.Member) bool { return !m.Left })
+	if permanent := running.Permanent(); len(permanent) >= 3 { // only they can elect a new leader, wherever the sidecars are
+		running = permanent
+	}
 	silent := running.Where(func(m peers.Member) bool {
 		return !m.Alive || slices.ContainsFunc(missing, func(a peers.Absence) bool { return a.ID == m.ID })
 	})

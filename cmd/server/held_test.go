@@ -156,6 +156,26 @@ func TestLongJobKeepsItsIDWhenItsNodeIsCutOff(t *testing.T) {
 	}
 }
 
+func TestLongJobOutlivesANodeThatIsCutOffWithItsSidecars(t *testing.T) {
+	t.Parallel()
+	onVirtualTime(t, func(_ *testing.T, m virtualMesh) {
+		nodes := []virtualNode{m.start(1), m.start(2), m.start(3)}
+		isSidecar := func(o *Options) { o.Sidecar = true }
+		cutOff := []*simnet.Host{nodes[0].host, m.start(4, isSidecar).host, m.start(5, isSidecar).host}
+		job := beginLongJob(nodes[1], nodes[0], `{"replicas":"3","home":"n2"}`)
+		m.net.Split(cutOff, []*simnet.Host{nodes[1].host, nodes[2].host})
+		at := 0
+		for range 3 * longTimeout / time.Second {
+			if status, _ := nodes[at].call("POST", "/touch?renew=true&receipt="+job.Receipt, ""); status != http.StatusOK {
+				at = (at + 1) % len(nodes)
+			}
+			nodes[2].wantNoLongJob(time.Second)
+		}
+		nodes[2].keepAndFinish(job)
+		m.net.Heal()
+	})
+}
+
 func TestLongJobOutlivesADrain(t *testing.T) {
 	t.Parallel()
 	onVirtualTime(t, func(_ *testing.T, m virtualMesh) {
