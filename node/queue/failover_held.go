@@ -55,7 +55,8 @@ type Report struct {
 	ID      message.ID `json:"id"`
 	Attempt uint16     `json:"attempt"`
 
-	// Timestamp tells messages with one id apart, and Worker names who has the job. Both are set for Kept.
+	// Timestamp tells messages with one id apart, and Worker names who has the job. Both are set for Kept, unless the tag
+	// is known to be stored.
 	Timestamp int64  `json:"timestamp,omitempty"`
 	Worker    string `json:"worker,omitempty"`
 
@@ -197,11 +198,11 @@ func (c *Channel) isReclaimed(f *flight) bool {
 func (c *Channel) hold(slot uint32, all *Reports, r Report, now int64) Reported {
 	q := &c.contents
 	f := q.inFlight.at(slot)
-	if r.Renew {
-		q.inFlight.markRestarted(f, now)
-	}
 	deadline := now + int64(min(r.Time, c.options.MaxMsgTimeout))
 	q.inFlight.annotate(f, func(d *flightDetails) {
+		if r.Renew {
+			d.restarted = now
+		}
 		d.bypassesNode, d.isOrphan = all.Outcome == Touched, d.isOrphan || r.IsOrphan
 		if d.worker == "" && r.Worker != "" {
 			d.worker = Failure{Worker: r.Worker}.Cleaned().Worker

@@ -143,7 +143,10 @@ func (s *Service) report(name channelName, jobs []reportedJob) {
 	all := queue.Reports{Outcome: queue.Kept, Node: s.o.Node, Jobs: make([]queue.Report, len(jobs))}
 	for i, j := range jobs {
 		r := j.worker.origin.report(j.delivery)
-		r.Timestamp, r.Worker, r.Time, r.Renew = j.timestamp, j.worker.name, j.left, j.isRenewed
+		r.Time, r.Renew = j.left, j.isRenewed
+		if !j.isKnownByTag {
+			r.Timestamp, r.Worker = j.timestamp, j.worker.name
+		}
 		all.Jobs[i] = r
 	}
 	results, reach := s.o.Keepers.Report(name.topic, name.channel, all)
@@ -160,7 +163,8 @@ func (w *worker) noteResult(reported job, result queue.Reported, reach Reach) {
 	if !exists || j.number != reported.number {
 		return
 	}
-	isCertain := result > queue.NotKnownYet || (result == queue.NotHere && reach == Complete)
+	isCertain := result > queue.NotKnownYet || (result == queue.NotHere && reach == Complete && !reported.isKnownByTag)
+	j.isKnownByTag = result == queue.Held
 	j.isReported = isCertain && j.deadline == reported.deadline
 	j.isCutOff = !isCertain && reach == Minority
 	j.isHeld = j.isHeld || result == queue.Held

@@ -67,7 +67,7 @@ func TestOnlyLongJobsAreReported(t *testing.T) {
 			t.Helper()
 			sleepFor(2*reportPeriod + reportPeriod/2)
 			all := k.take()
-			if len(all) != want || (want > 0 && (len(all[0].Jobs) != 1 || !strings.HasPrefix(all[0].Jobs[0].Worker, "importer"))) {
+			if len(all) != want || (want > 0 && len(all[0].Jobs) != 1) {
 				t.Fatalf("got the reports %+v, want %d", all, want)
 			}
 		}
@@ -81,6 +81,22 @@ func TestOnlyLongJobsAreReported(t *testing.T) {
 		k.answer(queue.NotKnownYet, Partial)
 		n.wantCause(Accepted, touch, long)
 		wantReports(2)
+	})
+}
+
+func TestBriefReportIsRepeatedInFullIfItsTagIsUnknown(t *testing.T) {
+	withJob(t, func(t *testing.T, n *testNode, k *testKeepers, job got) {
+		sleepFor(2 * reportPeriod)
+		k.answer(queue.NotHere, Complete)
+		n.wantCause(Accepted, touch, job)
+		sleepFor(5 * reportPeriod)
+		var isFull []bool
+		for _, one := range k.take() {
+			isFull = append(isFull, one.Jobs[0].Timestamp != 0 && one.Jobs[0].Worker != "")
+		}
+		if !slices.Equal(isFull, []bool{true, false, true}) {
+			t.Errorf("of the reports, these are full: %v", isFull)
+		}
 	})
 }
 
