@@ -129,10 +129,11 @@ func cached[T any](ctx context.Context, c *cache, key cacheKey, ttl time.Duratio
 			if entry.err != nil {
 				ttl = min(ttl, cacheTTL)
 			}
+			done := entry.done // the timer must not keep the value of an entry that has been dropped
 			time.AfterFunc(ttl-expiryTick+sleep.ToTick(expiryTick), func() {
 				c.mu.Lock()
 				defer c.mu.Unlock()
-				if c.values[key] == entry {
+				if now := c.values[key]; now != nil && now.done == done {
 					delete(c.values, key)
 				}
 			})

@@ -5,13 +5,16 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
+	"weak"
 
 	"github.com/nsqmesh/nsqmesh/httpapi/api"
 	"github.com/nsqmesh/nsqmesh/internal/nodehttp"
+	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
 // Nodes in a container network announce an address that works from outside only.
@@ -84,5 +87,16 @@ func TestVitalsOfAMemberAreCurrentOrAnError(t *testing.T) {
 				t.Errorf("%s has vitals", id)
 			}
 		}
+	})
+}
+
+func TestCacheKeepsNoValueThatItHasDropped(t *testing.T) {
+	c := newCache(time.Second)
+	value, _ := cached(t.Context(), c, cacheKey{}, time.Hour, func() (*[1 << 10]byte, error) { return new([1 << 10]byte), nil })
+	dropped := weak.Make(value)
+	c.invalidate("")
+	testkit.Wait(t, "the collection of the value", func() bool {
+		runtime.GC()
+		return dropped.Value() == nil
 	})
 }
