@@ -195,6 +195,30 @@ func TestReservedTopicsFollowAMeshThatShrinksToOneNode(t *testing.T) {
 	}
 }
 
+func TestReservedTopicsGoOnOnceTwoCrashedNodesAreForgotten(t *testing.T) {
+	for stays := range 3 {
+		t.Run(fmt.Sprint("on node ", stays+1), func(t *testing.T) {
+			t.Parallel()
+			onVirtualTime(t, func(_ *testing.T, m virtualMesh) {
+				nodes := m.startWithTasks(new(taskApp))
+				last, lost := nodes[stays], []virtualNode{nodes[(stays+1)%3], nodes[(stays+2)%3]}
+				lost[0].crash()
+				lost[1].crash()
+				time.Sleep(time.Minute)
+				last.forget(lost[0].opts.NodeName)
+				time.Sleep(time.Minute)
+				last.wantAnswer("/find?id=1&topic="+resultsTopic, http.StatusServiceUnavailable, "NO_QUORUM")
+				last.forget(lost[1].opts.NodeName)
+				last.wantReplicas(1)
+				app := new(taskApp)
+				app.use(last)
+				app.use(last)
+				app.wantEachCallOnce(last)
+			})
+		})
+	}
+}
+
 func TestReservedTopicsKeepTheirReplicasThroughRestarts(t *testing.T) {
 	t.Parallel()
 	onVirtualTime(t, func(t *testing.T, m virtualMesh) {

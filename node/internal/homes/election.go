@@ -96,7 +96,7 @@ func (h *Homes) answerVote(_ context.Context, q voteRequest) (voteReply, error) 
 		}
 	}
 	r := h.recordOf(q.Topic)
-	a := voteReply{Record: r.String(), Known: len(h.nodesOf(r.at, h.o.Peers.Members())) > 0, Room: h.freeSpace()}
+	a := voteReply{Record: r.String(), Known: h.mayReturn(q.Topic, r.at, h.o.Peers.Members()), Room: h.freeSpace()}
 	if q.Proposal != "" { // a mere poll may be about any name, and must leave no state behind
 		a.Vote = h.stateOf(q.Topic).voteFor(parseRecord(q.Proposal), r).String()
 	}

@@ -171,8 +171,16 @@ func (h *Homes) reconcile(ctx context.Context, topic string) {
 // isGone reports whether a home is lost, because its node was forgotten or its journal has ended. That
 // must have held for goneAfter, since gossip may name a home before its node or journal.
 func (h *Homes) isGone(topic string, at location, members peers.Members) bool {
-	hasNode := slices.ContainsFunc(members, func(m peers.Member) bool { return h.isNodeOf(at, m) }) // each review asks for every home
-	return h.stateOf(topic).missing.observe(!hasNode) >= goneAfter
+	return h.stateOf(topic).missing.observe(!h.mayReturn(topic, at, members)) >= goneAfter
+}
+
+// mayReturn reports whether a home still has a node among the members, up or down. Replicas that nobody has asked for need
+// a majority of theirs, so that a forget ends the wait for them as it does for a single node.
+func (h *Homes) mayReturn(topic string, at location, members peers.Members) bool {
+	if at.safety.Replicated() && h.policyOf(topic).FollowsMesh() {
+		return len(h.nodesOf(at, members)) > at.home().Replicas/2
+	}
+	return slices.ContainsFunc(members, func(m peers.Member) bool { return h.isNodeOf(at, m) }) // each review asks for every home
 }
 
 // condition measures for how long something has been true.
