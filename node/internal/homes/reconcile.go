@@ -10,6 +10,7 @@ import (
 	"github.com/nsqmesh/nsqmesh/internal/sleep"
 	"github.com/nsqmesh/nsqmesh/node/internal/dirty"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 	"github.com/nsqmesh/nsqmesh/node/registry"
 )
 
@@ -177,7 +178,7 @@ func (h *Homes) isGone(topic string, at location, members peers.Members) bool {
 // mayReturn reports whether a home still has a node among the members, up or down. Replicas that nobody has asked for need
 // a majority of theirs, so that a forget ends the wait for them as it does for a single node.
 func (h *Homes) mayReturn(topic string, at location, members peers.Members) bool {
-	if at.safety.Replicated() && h.policyOf(topic).FollowsMesh() {
+	if at.safety.Replicated() && policy.IsReserved(topic) && h.policyOf(topic).FollowsMesh() {
 		return len(h.nodesOf(at, members)) > at.home().Replicas/2
 	}
 	return slices.ContainsFunc(members, func(m peers.Member) bool { return h.isNodeOf(at, m) }) // each review asks for every home
