@@ -62,8 +62,8 @@ func TestTaskInTheReadmeWorks(t *testing.T) {
 		t.Fatal(err)
 	}
 	shown := prompt.FindAllStringSubmatch(page, 2)
-	if len(shown) != 2 || shown[1][2] == "" {
-		t.Fatal("the README shows no enqueue, and no worker with its output")
+	if len(shown) != 2 || shown[0][2] == "" {
+		t.Fatal("the README shows no worker with its output, and no enqueue")
 	}
 	command := func(line string) *exec.Cmd {
 		cmd := inFolder(dir, "sh", "-c", "exec env "+line)
@@ -71,11 +71,11 @@ func TestTaskInTheReadmeWorks(t *testing.T) {
 		cmd.Env = slices.Concat(os.Environ(), packagePaths(t), []string{"PYTHONUNBUFFERED=1", "NSQMESH_ADDRESS=" + node.addr.HTTP})
 		return cmd
 	}
-	mustRun(t, command(shown[0][1]))
-	worker := startCommand(t, node, command(shown[1][1]))
-	for line := range strings.Lines(shown[1][2]) { // The first call may end before the worker says that it runs.
-		testkit.Wait(t, line, func() bool { return strings.Contains(worker.out.String(), strings.TrimSpace(line)) })
-	}
+	worker := startCommand(t, node, command(shown[0][1]))
+	testkit.Wait(t, "the worker's first line", func() bool { return strings.HasSuffix(worker.out.String(), "\n") })
+	mustRun(t, command(shown[1][1]))
+	testkit.Wait(t, "the output of "+shown[0][1], func() bool { return worker.out.String() == shown[0][2] })
+	worker.awaitSignalHandler()
 	worker.interrupt()
 }
 
