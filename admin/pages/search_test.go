@@ -32,7 +32,7 @@ func TestNoPageDeniesMessagesThatItCouldNotSearch(t *testing.T) {
 				t.Errorf("%s: %s says %s", name, path, text)
 			}
 		}
-		if page := serve(t.Context(), h, "GET", "/search?q=orders"); !strings.Contains(page, `"/topics/orders`) || strings.Contains(page, "<title>orders") != isWhole {
+		if page := serve(t.Context(), h, "GET", "/search?q=orders"); !strings.Contains(page, `"/topics/orders"`) || strings.Contains(page, "<title>orders") != isWhole {
 			t.Errorf("%s: a topic's name must lead straight to it only if no message can have that word: %s", name, plain(page))
 		}
 	}
