@@ -36,9 +36,6 @@ var (
 
 	// ErrIncomplete means that a job may exist, although it was not found or not removed.
 	ErrIncomplete = errors.New("the job may be elsewhere")
-
-	// ErrTooOld means that a member cannot remove jobs by a field.
-	ErrTooOld = errors.New("a cancel by a field needs release 1.3 on all nodes")
 )
 
 const (
@@ -81,7 +78,7 @@ func (in *Inspector) FindByField(ctx context.Context, by ByField) (latest *searc
 // CancelByField removes the jobs from all channels, as a drop does. After an error, some may be gone.
 func (in *Inspector) CancelByField(ctx context.Context, by ByField, interrupt bool) (result message.Cancellation, _ error) {
 	if !in.o.Peers.AllDropJobs() {
-		return result, ErrTooOld
+		return result, fmt.Errorf("a cancel by a field %w", queue.ErrNeedsUpgrade)
 	}
 	err := in.searchField(ctx, by, true, func(hits []search.Hit) (bool, error) {
 		q, nodes := dropQuestion{Topic: by.Topic, Interrupt: interrupt}, map[string]bool{}
