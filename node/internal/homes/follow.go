@@ -20,9 +20,8 @@ const formPatience = electionTimeout * 3 / 5
 // Recorded returns the home that the registry names for a topic, whatever its policy says.
 func (h *Homes) Recorded(topic string) policy.Home { return h.recordOf(topic).at.home() }
 
-// goalOf returns the policy that the next home of a topic should meet. at is the present one, or none if it is to be elected.
-func (h *Homes) goalOf(topic string, at location, members peers.Members) policy.Limits {
-	l := h.policyOf(topic)
+// goalOf returns what the next home of a topic with the policy l should meet. at is the present home, or none if it is to be elected.
+func (h *Homes) goalOf(l policy.Limits, at location, members peers.Members) policy.Limits {
 	if !l.FollowsMesh() {
 		return l
 	}
@@ -82,7 +81,7 @@ func (h *Homes) AwaitEscapes(ctx context.Context) {
 // chooseFirstOrSingle is chooseFirst for a topic's goal. If a journal for the replicas that nobody has asked for takes
 // too long, it chooses a single node, which hands the home over later.
 func (h *Homes) chooseFirstOrSingle(ctx context.Context, topic string, replies []peers.Answer[voteReply], members peers.Members) (location, error) {
-	goal := h.goalOf(topic, location{}, members)
+	goal := h.goalOf(h.policyOf(topic), location{}, members)
 	at, err := h.chooseFirst(ctx, topic, goal, slices.Clone(replies), members)
 	if waited := h.stateOf(topic).unformed.observe(err != nil); goal.FollowsMesh() && waited >= formPatience {
 		return h.chooseFirst(ctx, topic, goal.AtHome(policy.Home{}), replies, members)

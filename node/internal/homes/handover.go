@@ -47,7 +47,7 @@ func (h *Homes) handOver(ctx context.Context, topic string) error {
 		return ctx.Err()
 	}
 	current, members := h.recordOf(topic), h.o.Peers.Members()
-	limits := h.goalOf(topic, current.at, members)
+	limits := h.goalOf(h.policyOf(topic), current.at, members)
 	if !limits.Homed() || !h.leads(current.at) || h.isWellPlaced(current.at, limits, members) {
 		return nil
 	}

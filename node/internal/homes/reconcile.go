@@ -137,7 +137,7 @@ func (h *Homes) taskOf(topic string, members peers.Members) task {
 			return func(ctx context.Context, topic string) error { return h.electInTurn(ctx, topic, r) }
 		}
 	case !h.leads(r.at): // only the leader of a home moves it
-	case !h.isWellPlaced(r.at, h.goalOf(topic, r.at, members), members):
+	case !h.isWellPlaced(r.at, h.goalOf(limits, r.at, members), members):
 		return h.handOver
 	case h.stateOf(topic).diskFull.observe(h.lacksSpace(topic, r.at, members)) >= fullDiskTime:
 		return h.moveToFreeSpace
