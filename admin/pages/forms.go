@@ -163,7 +163,8 @@ func (s *sentForms) repeat(form *sentForm) *outcome {
 	return new(*form.outcome)
 }
 
-// recent returns the outcome that a request's ?done= names, or nil. Only the user who has sent the form sees it.
+// recent returns the outcome whose id is in the request's parameter done. It returns nil if there is none, if that has
+// expired, or if another user has sent its form.
 func (s *sentForms) recent(req *http.Request) *outcome {
 	id := req.URL.Query().Get("done")
 	if id == "" {

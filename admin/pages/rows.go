@@ -322,7 +322,8 @@ func (p *Pages) minorTiles(v *visit, of admin.Of, c admin.Counts) []tile {
 	return append([]tile{countTile("In flight", c.InFlight), consumers, countTile("Messages", c.Messages)}, lost...)
 }
 
-// keptLettersTiles count the dead letters of a topic or channel that are still kept. Its counters begin anew at each start.
+// keptLettersTiles show how many dead letters of a topic or channel are still stored. The queue's counters cannot tell
+// that, because a restart resets them.
 func (p *Pages) keptLettersTiles(v *visit, of admin.Of, letters *link) []tile {
 	if letters == nil || v.mesh.IsDeadLetterTopic(of.Topic) { // its depth counts them
 		return nil

@@ -55,8 +55,8 @@ type Report struct {
 	ID      message.ID `json:"id"`
 	Attempt uint16     `json:"attempt"`
 
-	// Timestamp tells messages with one id apart, and Worker names who has the job. Both are set for Kept, unless the tag
-	// is known to be stored.
+	// Timestamp distinguishes messages that share an id, and Worker is the name of the job's worker. A report with the
+	// outcome Kept has both until its node learns that the job is held. From then on, Tag identifies the job.
 	Timestamp int64  `json:"timestamp,omitempty"`
 	Worker    string `json:"worker,omitempty"`
 

@@ -86,7 +86,7 @@ func (s *site) withCertificateOf(name, target string) string {
 	return s.startProxy(target, tls.NoClientCert, transport, nobody)
 }
 
-// publishAs checks who is logged in, and that her forms work.
+// publishAs checks that the tab is logged in under a name, and that it can publish through the form.
 func (p *tab) publishAs(name string, node *process) {
 	p.t.Helper()
 	before := node.topic("orders").Depth
