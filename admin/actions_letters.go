@@ -71,7 +71,7 @@ func (p *planner) findOrigins(ctx context.Context) (topics []string, areAll bool
 			topics = append(topics, l.Topic)
 		}
 	}
-	return topics, err == nil && found.Next == "" && len(found.Missing) == 0
+	return topics, err == nil && SearchedAll(&found)
 }
 
 // possibleOrigins returns the topics that the user sees, and whose policies send dead letters to the action's topic.

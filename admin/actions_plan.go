@@ -442,7 +442,7 @@ func (p *planner) stateOf(ctx context.Context, c chosenMessage) (state string, m
 			}
 		}
 	}
-	return "", err != nil || found.Next != "" || len(found.Missing) > 0 // the search was incomplete
+	return "", err != nil || !SearchedAll(&found)
 }
 
 // planMove adds to the plan what messages lose in another topic: safety, their delays, and their place as jobs.

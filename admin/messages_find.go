@@ -99,6 +99,9 @@ func reasonOf(err error, statuses ...int) (why string, has bool) {
 	return cmp.Or(why, wordsFor(code)), true
 }
 
+// SearchedAll reports whether a search has reached its end on all nodes. It may still have withheld some dead letters.
+func SearchedAll(found *api.Found) bool { return found.Next == "" && len(found.Missing) == 0 }
+
 // DescribePlace says where a message is: "in flight in billing on node1 to mailer-2 (10.0.0.9:5) via
 // node2 for 20 s, 2 attempts, times out in 40 s".
 func DescribePlace(p api.Location) string {

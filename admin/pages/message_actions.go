@@ -197,7 +197,7 @@ func (p *Pages) describeChosen(v *visit, a admin.Action) ([]chosenMessage, error
 			if at >= 0 {
 				all[i].Excerpt = new(excerptOf(found.Messages[at].Bytes()))
 			}
-			all[i].IsGone = at < 0 && isOwnQueue && found.Next == "" && len(found.Missing) == 0 && !found.Withheld
+			all[i].IsGone = at < 0 && isOwnQueue && admin.SearchedAll(found) && !found.Withheld
 		}
 	}
 	return all, nil

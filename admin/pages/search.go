@@ -161,7 +161,7 @@ func (p *Pages) findMessages(v *visit, body *search) {
 			body.Partial = body.Partial || by == "text" || !isRefused // not every text can be an id
 			continue
 		}
-		body.Partial = body.Partial || found.Next != "" || len(found.Missing) > 0
+		body.Partial = body.Partial || !admin.SearchedAll(found)
 		body.Withheld = body.Withheld || found.Withheld
 		if len(found.Attempts) > 0 && by == "id" {
 			label := body.Query + " was not found in a queue, but has " + plural(len(found.Attempts), "attempt") + " on record"
