@@ -44,6 +44,8 @@ SYSTEMS ?=
 LEVELS  ?=
 JOBS    ?=
 HISTORY ?= 0
+# A second binary of nsqmesh for make peers, such as bin/releases/nsqmesh.
+RELEASE ?=
 
 VERSION  ?= $(shell git describe --tags --always --dirty 2>/dev/null || echo dev)
 # For make dist and make platforms, such as linux/amd64; empty for all.
@@ -276,10 +278,10 @@ govulncheck: ## look for known vulnerabilities in what the program calls
 ##@ Measurements
 
 .PHONY: peers
-peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ, BullMQ and Celery in all workloads of docs/performance.md (an hour; or SHAPES=1kB,tls TURN=5s ROUNDS=1 SYSTEMS=redis LEVELS=fsync)
+peers: build ## compare nsqmesh with nsqd, JetStream, Redis Streams, RabbitMQ, BullMQ and Celery in all workloads of docs/performance.md (an hour; LEVELS=default for its first table; or SHAPES=1kB,tls TURN=5s ROUNDS=1 SYSTEMS=redis LEVELS=fsync)
 	internal/testing/peers/install bin/peers
 	PATH="$(CURDIR)/bin:$(CURDIR)/bin/peers/bin:$$PATH" peers -rounds=$(ROUNDS) -systems='$(SYSTEMS)' -levels=$(LEVELS) -jobs='$(JOBS)' -history=$(HISTORY) \
-		-shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json
+		-release='$(RELEASE)' -shapes='$(SHAPES)' -turn=$(TURN) -compare=bin/peers/last.json
 
 .PHONY: bench
 bench: ## run the Go benchmarks beside the code

@@ -21,17 +21,44 @@ type contest struct {
 	turn   time.Duration // 0 is the usual one of each shape
 }
 
-// run prints the Markdown table of a level, each row as soon as it is known.
-func (c contest) run(w io.Writer, systems []system, l level) {
+// print runs the contest at a level, and prints its table in Markdown.
+func (c contest) print(w io.Writer, systems []system, l level) {
+	if l == unset {
+		c.printDefaults(w, withLevel(systems, l))
+		return
+	}
 	fmt.Fprintf(w, "\nConfirmed messages survive %s:\n\n", meaning[l])
 	fmt.Fprintln(w, "| shape | queue | rate | CPU (us) | clients' CPU (us) | clients' writes | median, 99 %, 99.9 % (ms) | remark |\n|---|---|---|---|---|---|---|---|")
-	var all []*entrant
 	for _, s := range systems {
-		if slices.Contains(s.levels, l) {
-			all = append(all, &entrant{system: s, level: l})
-		} else if !programHasLevel(s.program, l) {
+		if !programHasLevel(s.program, l) {
 			fmt.Fprintf(w, "| all | %s | | | | | | cannot: no replication by quorum |\n", s.name)
 		}
+	}
+	c.run(withLevel(systems, l), l, func(sh shape, s system, r result) {
+		fmt.Fprintf(w, "| %s | %s | %s |\n", sh.name, s.name, r.cells())
+	})
+}
+
+// printDefaults prints the table that leads docs/performance.md. It has a row for each system, because they survive different faults.
+func (c contest) printDefaults(w io.Writer, systems []system) {
+	cells := map[string]string{}
+	c.run(systems, unset, func(_ shape, s system, r result) { cells[s.name] += " " + r.summary() + " |" })
+	fmt.Fprint(w, "\nEach queue with its own defaults, in messages a second. In brackets are the server's microseconds of CPU for each:\n\n")
+	fmt.Fprint(w, "| queue | confirmed messages survive |")
+	for _, s := range c.shapes {
+		fmt.Fprintf(w, " `%s` |", s.name)
+	}
+	fmt.Fprintf(w, "\n|---|---|%s\n", strings.Repeat("---|", len(c.shapes)))
+	for _, s := range systems {
+		fmt.Fprintf(w, "| %s | %s |%s\n", s.name, s.survives(unset), cells[s.name])
+	}
+}
+
+// run reports each result as soon as it is known. Those of one system come in the order of the shapes.
+func (c contest) run(systems []system, l level, report func(shape, system, result)) {
+	var all []*entrant
+	for _, s := range systems {
+		all = append(all, &entrant{system: s, level: l})
 	}
 	for rest := c.shapes; len(rest) > 0; {
 		n := 1
@@ -43,7 +70,7 @@ func (c contest) run(w io.Writer, systems []system, l level) {
 			together = 1
 		}
 		for some := range slices.Chunk(withVariants(all, rest[0].setup), together) {
-			c.alternate(w, some, rest[:n])
+			c.alternate(some, rest[:n], report)
 		}
 		rest = rest[n:]
 	}
@@ -53,7 +80,7 @@ func (c contest) run(w io.Writer, systems []system, l level) {
 func withVariants(entrants []*entrant, s setup) (all []*entrant) {
 	for _, e := range entrants {
 		all = append(all, e)
-		if e.system.name == "NATS JetStream" && s == (setup{topics: 100}) {
+		if e.system.name == "NATS JetStream" && e.level != unset && s == (setup{topics: 100}) {
 			perTopic := variant(e.system.program, e.system.name+", a stream for each topic", jetStream{perTopic: true}.start)
 			all = append(all, &entrant{system: perTopic, level: e.level})
 		}
@@ -66,7 +93,7 @@ func programHasLevel(program string, l level) bool {
 }
 
 // alternate lets entrants take turns with shapes of one setup, so that a change in the speed of the machine affects all.
-func (c contest) alternate(w io.Writer, entrants []*entrant, shapes []shape) {
+func (c contest) alternate(entrants []*entrant, shapes []shape, report func(shape, system, result)) {
 	for _, s := range shapes {
 		results := make([]result, len(entrants))
 		for range c.rounds {
@@ -80,7 +107,7 @@ func (c contest) alternate(w io.Writer, entrants []*entrant, shapes []shape) {
 			}
 		}
 		for i, e := range entrants {
-			fmt.Fprintf(w, "| %s | %s | %s |\n", s.name, e.system.name, results[i].cells())
+			report(s, e.system, results[i])
 		}
 	}
 	for _, e := range entrants {
@@ -153,17 +180,36 @@ type result struct {
 
 func (r *result) add(o outcome, err error) { r.turns, r.err = append(r.turns, o), err }
 
+// median returns the turn with the median rate.
+func (r *result) median() outcome {
+	slices.SortFunc(r.turns, func(a, b outcome) int { return cmp.Compare(a.rate, b.rate) })
+	return r.turns[len(r.turns)/2]
+}
+
+// failure says in one line why there are no figures.
+func (r *result) failure() string {
+	if errors.Is(r.err, errCannot) {
+		return r.err.Error()
+	}
+	line, _, _ := strings.Cut(r.err.Error(), "\n")
+	return "failed: " + line
+}
+
+// summary returns the rate and the server's CPU as one cell.
+func (r *result) summary() string {
+	if r.err != nil {
+		return r.failure()
+	}
+	middle := r.median()
+	return fmt.Sprintf("%s (%s)", formatNumber(middle.rate), formatNumber(middle.cpu.Seconds()*1e6))
+}
+
 // cells returns the turn with the median rate, and the median of each percentile.
 func (r *result) cells() string {
-	if errors.Is(r.err, errCannot) {
-		return "| | | | | " + r.err.Error()
-	}
 	if r.err != nil {
-		line, _, _ := strings.Cut(r.err.Error(), "\n")
-		return "| | | | | failed: " + line
+		return "| | | | | " + r.failure()
 	}
-	slices.SortFunc(r.turns, func(a, b outcome) int { return cmp.Compare(a.rate, b.rate) })
-	middle := r.turns[len(r.turns)/2]
+	middle := r.median()
 	var latency []string
 	for i := range middle.latency {
 		var all []time.Duration

@@ -9,6 +9,7 @@ import (
 	"log"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -19,6 +20,7 @@ import (
 type level string
 
 const (
+	unset  level = "default"  // what the system's own defaults give
 	memory level = "memory"   // nothing
 	files  level = "files"    // kill -9
 	fsync  level = "fsync"    // a power cut
@@ -32,7 +34,16 @@ type system struct {
 	version []string // a command that prints it; RabbitMQ tells its clients
 	levels  []level
 	start   func(*server, level) (broker, error)
-	retains bool // its broker is a rewinder
+	retains bool   // its broker is a rewinder
+	unaided string // what a confirmed message survives at the level unset
+}
+
+// survives says what a confirmed message survives at a level.
+func (s system) survives(l level) string {
+	if l == unset {
+		return s.unaided
+	}
+	return meaning[l]
 }
 
 // A broker is a running system. Each call makes connections of its own.
@@ -58,27 +69,46 @@ type cluster struct {
 const clusterNodes = 3
 
 var (
-	levels  = []level{memory, files, fsync, copies}
-	oneNode = []level{memory, files, fsync}
+	levels  = []level{unset, memory, files, fsync, copies}
+	oneNode = []level{unset, memory, files, fsync}
 	meaning = map[level]string{memory: "nothing", files: "`kill -9`", fsync: "a power cut", copies: "a lost node"}
 )
 
+// cleanStop is all that nsqd and Redis survive by default. The first writes its queues when it stops, and the second a snapshot, as it
+// also does at most once a minute.
+const cleanStop = "a clean stop"
+
+// By default JetStream writes each message before it confirms it, but syncs only every two minutes. RabbitMQ has classic queues and
+// transient messages, which even a clean stop loses. The job crash checks what this list says about kill -9.
 var systems = []system{
-	{"nsqmesh", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmesh, true},
-	{"nsqmesh, its Go client", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmeshOwn, true},
-	{"nsqd", "nsqd", []string{"nsqd", "-version"}, oneNode, startNsqd, false},
-	{"NATS JetStream", "nats-server", []string{"nats-server", "-v"}, []level{memory, files, copies}, jetStream{}.start, true},
-	{"NATS JetStream, fsync always", "nats-server", []string{"nats-server", "-v"}, []level{fsync, copies}, jetStream{synced: true}.start, true},
-	{"Redis Streams", "redis-server", []string{"redis-server", "-v"}, oneNode, startRedis, true},
-	{"RabbitMQ, classic queue", "rabbitmq-server", nil, []level{memory, files}, startRabbitClassic, false},
-	{"RabbitMQ, quorum queue", "rabbitmq-server", nil, []level{fsync, copies}, startRabbitQuorum, false},
+	{"nsqmesh", "nsqmesh", []string{"nsqmesh", "version"}, levels, startNsqmesh, true, meaning[fsync]},
+	{"nsqmesh, its Go client", "nsqmesh", []string{"nsqmesh", "version"}, levels, mesh{ownClient: true}.start, true, meaning[fsync]},
+	{"nsqd", "nsqd", []string{"nsqd", "-version"}, oneNode, startNsqd, false, cleanStop},
+	{"NATS JetStream", "nats-server", []string{"nats-server", "-v"}, []level{unset, memory, files, copies}, jetStream{}.start, true, meaning[files]},
+	{"NATS JetStream, fsync always", "nats-server", []string{"nats-server", "-v"}, []level{fsync, copies}, jetStream{synced: true}.start, true, ""},
+	{"Redis Streams", "redis-server", []string{"redis-server", "-v"}, oneNode, startRedis, true, cleanStop},
+	{"RabbitMQ, classic queue", "rabbitmq-server", nil, []level{unset, memory, files}, startRabbitClassic, false, meaning[memory]},
+	{"RabbitMQ, quorum queue", "rabbitmq-server", nil, []level{fsync, copies}, startRabbitQuorum, false, ""},
+}
+
+// otherRelease returns the system of a second binary of nsqmesh.
+func otherRelease(program string) (system, error) {
+	program, err := exec.LookPath(program)
+	if err == nil {
+		program, err = filepath.Abs(program) // because servers run in their own folders
+	}
+	s := systems[0]
+	s.version, s.start = []string{program, "version"}, mesh{release: program}.start
+	s.name, s.unaided = s.nameWithVersion(), s.unaided+", with `durability=fsync`"
+	return s, err
 }
 
 func main() {
 	log.SetFlags(log.Ltime)
 	rounds := flag.Int("rounds", 5, "how many turns each system gets with each load")
 	only := flag.String("systems", "", "regular expression that selects systems")
-	where := flag.String("levels", "", "where confirmed messages are: memory, files, fsync or replicas, with commas (default by shape, or replicas)")
+	where := flag.String("levels", "", "where confirmed messages are: default, memory, files, fsync or replicas, with commas (default by shape, or replicas)")
+	release := flag.String("release", "", "a second binary of nsqmesh, which runs as a further system")
 	named := flag.String("shapes", "", "shapes to run, with commas (default those of docs/performance.md): "+strings.Join(shapeNames(), ", "))
 	length := flag.Duration("turn", 0, "length of a turn with a shape (default 1s to 30s, by shape)")
 	what := flag.String("jobs", "", "instead of shapes, run the jobs that this regular expression selects: load, replay, crash")
@@ -96,21 +126,28 @@ func main() {
 	if err != nil {
 		log.Fatalf("--jobs: %v", err)
 	}
-	selected, loads, err := selectShapes(strings.Fields(strings.ReplaceAll(*named, ",", " ")))
-	if err != nil {
-		log.Fatalf("--shapes: %v", err)
-	}
 	if *rounds < 1 || *length < 0 {
 		log.Fatal("--rounds must be at least 1, and --turn must not be negative")
 	}
 	var run []level
 	for l := range strings.FieldsSeq(strings.ReplaceAll(*where, ",", " ")) {
 		if run = append(run, level(l)); !slices.Contains(levels, level(l)) {
-			log.Fatalf("--levels: %q is none of memory, files, fsync and replicas", l)
+			log.Fatalf("--levels: %q is none of %v", l, levels)
 		}
 	}
+	selected, loads, err := selectShapes(strings.Fields(strings.ReplaceAll(*named, ",", " ")), run)
+	if err != nil {
+		log.Fatalf("--shapes: %v", err)
+	}
+	if *release != "" {
+		other, err := otherRelease(*release)
+		if err != nil {
+			log.Fatalf("--release: %v", err)
+		}
+		systems = slices.Insert(systems, 1, other)
+	}
 	var here []system
-	if len(selected) > 0 {
+	if len(selected) > 0 || *what != "" || *past > 0 {
 		here = installed(systems, chosen)
 	}
 	begin, busy := time.Now(), otherCPU()
@@ -131,8 +168,8 @@ func main() {
 		compare(here, run, work, *rounds, *past, *file)
 	default:
 		for _, l := range levels {
-			if some := shapesAt(l, selected, run); len(some) > 0 {
-				contest{some, *rounds, *length}.run(os.Stdout, here, l)
+			if some := selected[l]; len(some) > 0 {
+				contest{some, *rounds, *length}.print(os.Stdout, here, l)
 			}
 		}
 		for _, load := range loads {
@@ -157,11 +194,16 @@ func installed(all []system, chosen *regexp.Regexp) []system {
 	})
 }
 
+// withLevel returns the systems that offer a level.
+func withLevel(all []system, l level) []system {
+	return slices.DeleteFunc(slices.Clone(all), func(s system) bool { return !slices.Contains(s.levels, l) })
+}
+
 // compare runs the jobs that work selects and prints their table or, if past is not 0, replays that number of messages.
 func compare(here []system, run []level, work *regexp.Regexp, rounds int, past int64, file string) {
 	results := table{}
 	for _, l := range run {
-		able := slices.DeleteFunc(slices.Clone(here), func(s system) bool { return !slices.Contains(s.levels, l) })
+		able := withLevel(here, l)
 		if past == 0 && work.MatchString("load") {
 			takeTurns(able, l, rounds, results)
 		}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
@@ -50,39 +51,33 @@ type producer interface {
 	Stop()
 }
 
-func startNsqmesh(v *server, l level) (broker, error)    { return startMesh(v, l, false) }
-func startNsqmeshOwn(v *server, l level) (broker, error) { return startMesh(v, l, true) }
+// A mesh is a way to run and use nsqmesh. The zero value is the program in PATH, with go-nsq.
+type mesh struct {
+	release   string // the path of another binary
+	ownClient bool
+}
 
-// startMeshNode starts a node of a mesh. The one with the number 0 listens at the seed.
-func startMeshNode(v *server, number int, seed string, flags ...string) (meshNode, error) {
+func startNsqmesh(v *server, l level) (broker, error) { return mesh{}.start(v, l) }
+
+// startNode starts a node. The one with the number 0 listens at the seed.
+func (m mesh) startNode(v *server, number int, seed string, flags ...string) (meshNode, error) {
 	const any = "127.0.0.1:0"
 	name, gossip := fmt.Sprint("n", number), any
 	if number == 0 {
 		gossip = seed
 	}
 	lookup, _ := freeAddress()
-	n, web, err := startNSQ(v, name, append([]string{"nsqmesh", "serve", "--node-name=" + name, "--https-address=", "--lookup-tcp-address=" + any,
+	n, web, err := startNSQ(v, name, append([]string{cmp.Or(m.release, "nsqmesh"), "serve", "--node-name=" + name, "--https-address=", "--lookup-tcp-address=" + any,
 		"--lookup-http-address=" + lookup, "--admin-http-address=" + any, "--gossip-address=" + gossip, "--gossip-seed=" + seed,
 		"--cluster-address=" + any}, flags...)...)
+	n.own = m.ownClient
 	return meshNode{n, web, lookup}, err
 }
 
-func startMesh(v *server, l level, own bool) (broker, error) {
-	seed, _ := freeAddress()
-	node := func(number int) (meshNode, error) {
-		n, err := startMeshNode(v, number, seed, "--mem-queue-size=10000000")
-		n.own = own
-		return n, err
-	}
-	first, err := node(0)
-	c := cluster{broker: first, nodes: []workNode{first}}
-	if err == nil {
-		c.leader = v.last()
-	}
-	for i := 1; l == copies && i < clusterNodes && err == nil; i++ {
-		var n meshNode
-		n, err = node(i)
-		c.other, c.nodes = n, append(c.nodes, n)
+// policy returns the settings of the topics as members of a JSON object, or nothing if they need no policy.
+func (m mesh) policy(v *server, l level) string {
+	if l == unset && m.release != "" {
+		l = fsync // 1.2.0 keeps messages in memory by default, and would do other work than today's nodes
 	}
 	settings := map[level]string{memory: `"durability":"memory"`, files: `"durability":"disk"`, fsync: `"durability":"fsync"`, copies: `"replicas":"3"`}[l]
 	if v.setup.keyed {
@@ -94,8 +89,27 @@ func startMesh(v *server, l level, own bool) (broker, error) {
 	if v.retain {
 		settings += `,"retain":"1h"`
 	}
+	return strings.TrimPrefix(settings+v.settings, ",")
+}
+
+func (m mesh) start(v *server, l level) (broker, error) {
+	seed, _ := freeAddress()
+	var flags []string
+	if l != unset {
+		flags = []string{"--mem-queue-size=10000000"}
+	}
+	first, err := m.startNode(v, 0, seed, flags...)
+	c := cluster{broker: first, nodes: []workNode{first}}
 	if err == nil {
-		err = retry(func() error { return post(first.web+"/policy/set?pattern=bench*", "{"+settings+v.settings+"}") }) // until the nodes have met
+		c.leader = v.last()
+	}
+	for i := 1; l == copies && i < clusterNodes && err == nil; i++ {
+		var n meshNode
+		n, err = m.startNode(v, i, seed, flags...)
+		c.other, c.nodes = n, append(c.nodes, n)
+	}
+	if settings := m.policy(v, l); err == nil && settings != "" {
+		err = retry(func() error { return post(first.web+"/policy/set?pattern=bench*", "{"+settings+"}") }) // until the nodes have met
 	}
 	if err == nil {
 		err = createChannels(first.web, v.setup)

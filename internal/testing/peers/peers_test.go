@@ -60,6 +60,26 @@ func TestTasksAreTheSameEachTimeAndKeepWorkersBusy(t *testing.T) {
 	}
 }
 
+func TestTheLevelDefaultAloneRunsOnlyTheLeadingTable(t *testing.T) {
+	chosen, loads, err := selectShapes(nil, []level{unset})
+	var names []string
+	for _, s := range chosen[unset] {
+		names = append(names, s.name)
+	}
+	if want := []string{"1kB", "batches", "defaults", "100-topics"}; err != nil || len(chosen) != 1 || loads != nil || !slices.Equal(names, want) {
+		t.Fatalf("got %v of %d levels, %d workloads and %v, want only %v", names, len(chosen), len(loads), err, want)
+	}
+}
+
+func TestOnlyAnotherReleaseGetsAPolicyAtTheLevelDefault(t *testing.T) {
+	if got := (mesh{}).policy(&server{}, unset); got != "" {
+		t.Errorf("today's nodes get the policy %s", got)
+	}
+	if got, want := (mesh{release: "old"}).policy(&server{}, unset), `"durability":"fsync"`; got != want {
+		t.Errorf("another release gets the policy %q, want %q", got, want)
+	}
+}
+
 func TestSlowDiskDelaysBothKindsOfSync(t *testing.T) {
 	const delay = 200 * time.Millisecond
 	c := exec.Command("sh", "-c", "touch file && sync file && sync --data file")

@@ -77,7 +77,7 @@ func startRabbit(v *server, l level, queue string, mode uint8) (broker, error) {
 		nodes = append(nodes, rabbitServer{scheme + "://guest:guest@" + address, mode, v.cert.client})
 	}
 	r := nodes[len(nodes)-1] // the node on which a queue is declared leads it
-	if l == memory {
+	if l == memory || l == unset {
 		r.mode = amqp.Transient
 	}
 	c, ch, err := r.dial()

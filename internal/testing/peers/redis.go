@@ -20,7 +20,10 @@ type redisServer struct {
 func startRedis(v *server, l level) (broker, error) {
 	logging.Disable() // it reports every server that was killed
 	address, port := freeAddress()
-	words := []string{"redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", v.dir, "--save", ""}
+	words := []string{"redis-server", "--bind", "127.0.0.1", "--port", port, "--dir", v.dir}
+	if l != unset {
+		words = append(words, "--save", "")
+	}
 	switch l {
 	case files:
 		words = append(words, "--appendonly", "yes", "--appendfsync", "everysec")

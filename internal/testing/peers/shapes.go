@@ -33,19 +33,20 @@ var (
 	replicated          = []level{copies}
 	memoryAndReplicated = []level{memory, copies}
 	everyDurability     = []level{memory, fsync, copies}
+	headline            = []level{unset, memory, fsync, copies}
 )
 
 // shapes lists all work. Neighbours with the same setup share their servers.
 var shapes = []shape{
 	{"200B", 200, setup{}, trial.fullSpeed, shortTurn, memoryAndReplicated},
-	{"1kB", kB, setup{}, trial.fullSpeed, shortTurn, everyDurability},
-	{"batches", kB, setup{}, trial.batches, shortTurn, everyDurability},
+	{"1kB", kB, setup{}, trial.fullSpeed, shortTurn, headline},
+	{"batches", kB, setup{}, trial.batches, shortTurn, headline},
 	{"16kB", 16 * kB, setup{}, trial.fullSpeed, shortTurn, replicated},
 	{"steady", kB, setup{}, trial.steady, shortTurn, everyDurability},
-	{"defaults", kB, setup{}, trial.defaults, shortTurn, everyDurability},
+	{"defaults", kB, setup{}, trial.defaults, shortTurn, headline},
 	{"serial", kB, setup{}, trial.serial, shortTurn, everyDurability},
 	{"overload", kB, setup{}, trial.overload, longTurn, nil},
-	{"100-topics", kB, setup{topics: 100}, trial.fullSpeed, shortTurn, memoryAndReplicated},
+	{"100-topics", kB, setup{topics: 100}, trial.fullSpeed, shortTurn, headline},
 	{"100-topics-steady", kB, setup{topics: 100}, trial.steady, longTurn, nil},
 	{"keyed", kB, setup{keyed: true}, trial.fullSpeed, shortTurn, replicated},
 	{"keyed-steady", kB, setup{keyed: true}, trial.steady, longTurn, nil},
@@ -233,18 +234,30 @@ func (t trial) finish(j *job, start reading, o *outcome) error {
 // limit returns the time after which a trial counts as failed.
 func (t trial) limit() time.Duration { return 2*silence + 15*t.length }
 
-// selectShapes returns the named shapes and workloads in the given order, or without names those of docs/performance.md.
-func selectShapes(names []string) (chosen []shape, loads []workload, err error) {
+// selectShapes returns the shapes of each level, and the workloads. Named ones run in the given order. Without names it returns those
+// of docs/performance.md: all, or only the tables of the levels that were asked for.
+func selectShapes(names []string, asked []level) (chosen map[level][]shape, loads []workload, err error) {
+	chosen = map[level][]shape{}
 	if len(names) == 0 {
-		chosen = slices.DeleteFunc(slices.Clone(shapes), func(s shape) bool { return s.shownAt == nil })
-		names = []string{"jobs", "everyday", "packages"}
+		for _, s := range shapes {
+			for _, l := range s.shownAt {
+				if asked == nil || slices.Contains(asked, l) {
+					chosen[l] = append(chosen[l], s)
+				}
+			}
+		}
+		if asked == nil {
+			names = []string{"jobs", "everyday", "packages"}
+		}
 	}
 	for _, name := range names {
 		switch i := slices.Index(shapeNames(), name); {
 		case i < 0:
 			return nil, nil, fmt.Errorf("%q is none of %v", name, shapeNames())
 		case i < len(shapes):
-			chosen = append(chosen, shapes[i])
+			for _, l := range shapes[i].levels(asked) {
+				chosen[l] = append(chosen[l], shapes[i])
+			}
 		default:
 			loads = append(loads, workloads[i-len(shapes)])
 		}
@@ -252,18 +265,16 @@ func selectShapes(names []string) (chosen []shape, loads []workload, err error) 
 	return chosen, loads, nil
 }
 
-// shapesAt returns the shapes that run at a level. Unless levels were asked for, a shape runs where
-// the page shows it, and one for tuning with replicas.
-func shapesAt(l level, chosen []shape, asked []level) []shape {
-	return slices.DeleteFunc(slices.Clone(chosen), func(s shape) bool {
-		switch {
-		case asked != nil:
-			return !slices.Contains(asked, l)
-		case s.shownAt != nil:
-			return !slices.Contains(s.shownAt, l)
-		}
-		return l != copies
-	})
+// levels returns where a named shape runs. Unless levels were asked for, that is where the page shows it, and with replicas for
+// one that serves for tuning.
+func (s shape) levels(asked []level) []level {
+	switch {
+	case asked != nil:
+		return asked
+	case s.shownAt != nil:
+		return s.shownAt
+	}
+	return replicated
 }
 
 // shapeNames returns the names of the shapes, and then those of the workloads.

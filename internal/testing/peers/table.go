@@ -64,7 +64,7 @@ func (t table) print(w io.Writer, systems []system) {
 	fmt.Fprintln(w, "|---|---|---|---|---|---|---|---|---|")
 	for _, l := range levels {
 		for _, s := range systems {
-			row, measured := fmt.Sprintf("| %s | %s |", meaning[l], s.name), false
+			row, measured := fmt.Sprintf("| %s | %s |", s.survives(l), s.name), false
 			for _, c := range columns {
 				figures := t.averages(l, s.name, c)
 				measured = measured || figures != nil
@@ -160,16 +160,19 @@ func formatNumber(x float64) string {
 
 var number = regexp.MustCompile(`\w*\d[\w.-]*`)
 
+func (s system) nameWithVersion() string {
+	if s.version == nil {
+		return s.program + " " + rabbitVersion
+	}
+	out, _ := exec.Command(s.version[0], s.version[1:]...).CombinedOutput()
+	return s.program + " " + number.FindString(string(out))
+}
+
 // versions names the programs that were compared.
 func versions(systems []system) string {
 	var all []string
 	for _, s := range systems {
-		if s.version == nil {
-			all = append(all, "rabbitmq-server "+rabbitVersion)
-			continue
-		}
-		out, _ := exec.Command(s.version[0], s.version[1:]...).CombinedOutput()
-		all = append(all, s.program+" "+number.FindString(string(out)))
+		all = append(all, s.nameWithVersion())
 	}
 	slices.Sort(all)
 	return strings.Join(slices.Compact(all), ", ")

@@ -23,7 +23,7 @@ func (count nodeCount) startMeshInMemory(v *server, _ level) (broker, error) {
 	var c cluster
 	var lookups []string
 	for i := range int(count) {
-		n, err := startMeshNode(v, i, seed, "--config="+config)
+		n, err := mesh{}.startNode(v, i, seed, "--config="+config)
 		if err == nil {
 			err = createChannels(n.web, v.setup)
 		}
