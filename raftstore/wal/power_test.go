@@ -51,11 +51,12 @@ type ledger struct {
 	tried        map[uint64][][]byte // what may stand at an index: what was acknowledged, or all that was tried
 	first, acked uint64
 	terms        []uint64 // the acknowledged one, and those that were tried since
+	isMixed      bool     // some writes are lazy although the log is not
 }
 
 func cutPower(t *testing.T, seed uint64, flaws simdisk.Flaws) (err error) {
 	synctest.Test(t, func(*testing.T) {
-		l := &ledger{rnd: rand.New(rand.NewPCG(seed, 1)), tried: map[uint64][][]byte{}, first: 1, terms: []uint64{0}}
+		l := &ledger{rnd: rand.New(rand.NewPCG(seed, 1)), tried: map[uint64][][]byte{}, first: 1, terms: []uint64{0}, isMixed: seed%4 == 2}
 		d := simdisk.New(l.rnd)
 		d.Flaws = flaws
 		for restart := 0; restart < 12 && err == nil; restart++ {
@@ -126,7 +127,7 @@ func (l *ledger) step(d *simdisk.Disk, s *Store, lazy bool) {
 	case n == 8 && !lazy && last > l.first+3:
 		l.store(s, last-l.rnd.Uint64N(3), lazy)
 	default:
-		l.store(s, last+1, lazy)
+		l.store(s, last+1, lazy || (l.isMixed && n%2 == 0))
 	}
 }
 
@@ -141,7 +142,7 @@ func (l *ledger) store(s *Store, index uint64, lazy bool) {
 		logs, l.tried[index] = append(logs, &raft.Log{Index: index, Term: 1, Data: data}), append(l.tried[index], data)
 		index++
 	}
-	if s.StoreLogs(logs) != nil {
+	if s.store(logs, lazy) != nil {
 		l.acked = min(l.acked, index-1) // they may have replaced the end
 		return
 	}
