@@ -245,7 +245,7 @@ func (t *Topic) lockToPropose() (unlock func()) {
 	t.mu.Lock()
 	return func() {
 		if len(j.proposed) > 0 {
-			sleep.Signal(j.flushSoon)
+			j.flushLater()
 		}
 		t.mu.Unlock()
 		j.mu.Unlock()

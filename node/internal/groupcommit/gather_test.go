@@ -39,6 +39,21 @@ func TestOnlyMissingPublishersAreAwaited(t *testing.T) {
 	})
 }
 
+func TestLocalWritesAwaitOnlyPublishersOfSingleMessages(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for answered, want := range map[Group]time.Duration{{1, 1}: 0, {4, 4}: waitFactor * time.Millisecond, {4, 256}: 0, {4, 2}: 0} {
+			var next Group
+			w := Writer{Next: func() (Group, bool) { return next, false }}
+			w.Local(time.Now().Add(-time.Millisecond), answered)
+			next = Group{1, 1}
+			began := time.Now()
+			if w.Gather(); time.Since(began) != want || w.IsUnshared() != (answered.Waiters == 1) {
+				t.Errorf("after %+v the next write has waited %v, want %v; unshared: %t", answered, time.Since(began), want, w.IsUnshared())
+			}
+		}
+	})
+}
+
 func TestConnHardlyWaitsAfterAForwardedWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c Conn

@@ -20,7 +20,7 @@ func (g Group) isAsLargeAs(other Group) bool {
 	return g.Waiters >= other.Waiters || (other.Messages > 0 && g.Messages >= other.Messages)
 }
 
-// Writer decides when a journal begins its next write. Only the goroutine that writes uses it.
+// Writer decides when a journal begins its next write. Only one goroutine uses it at a time.
 type Writer struct {
 	// Next returns the group of the next write so far, and whether that write is full.
 	Next func() (g Group, full bool)
@@ -38,10 +38,26 @@ type Writer struct {
 // and for those that came meanwhile. Otherwise they would form two halves that take turns, and each would pay two round
 // trips.
 func (w *Writer) Replicated(began time.Time, answered Group) {
-	meanwhile, _ := w.Next()
-	w.expected = Group{answered.Waiters + meanwhile.Waiters, answered.Messages + meanwhile.Messages}
+	w.expect(answered)
 	w.pacer.wrote(began)
 }
+
+// Local is like Replicated for a write to this node's disk, but the next one waits only for publishers of single messages.
+// Those of batches do better in two halves, because one then uses the processor while the other waits for the disk.
+func (w *Writer) Local(began time.Time, answered Group) {
+	w.expect(answered)
+	if answered.Messages == answered.Waiters {
+		w.pacer.wrote(began)
+	}
+}
+
+func (w *Writer) expect(answered Group) {
+	meanwhile, _ := w.Next()
+	w.expected = Group{answered.Waiters + meanwhile.Waiters, answered.Messages + meanwhile.Messages}
+}
+
+// IsUnshared reports whether the last write had a single waiter, and no other came during it.
+func (w *Writer) IsUnshared() bool { return w.expected.Waiters == 1 }
 
 // Gather waits for the publishers of the next write.
 func (w *Writer) Gather() {
