@@ -2,6 +2,7 @@
 
 from threading import Condition
 
+from ._answer import MAX_BATCH
 from ._connection import Cancellation
 from ._delivery import Delivery, State
 
@@ -26,7 +27,9 @@ class Places:
         self._stuck: set[Delivery] = set()
         self._vacant = 0  # The places whose child process is not ready.
         self._is_loop_blocked = False
-        self._is_polling = False
+        self._polled = 0  # How many jobs the poll that is under way has asked for.
+        # Whether the last poll got all that it asked for, and no finish has asked beside a poll since.
+        self._suspects_backlog = False
         self._has_finished_a_job = False
 
     def deliveries(self) -> list[Delivery]:
@@ -39,15 +42,15 @@ class Places:
         return self.count if self._is_loop_blocked else len(self._stuck)
 
     def begin_poll(self) -> int:
-        """Wait for free places, and return their number, or 0 once the worker stops."""
+        """Wait for free places, and return how many jobs to ask for, or 0 once the worker stops."""
         with self._changed:
             self._changed.wait_for(lambda: self.stopping.is_set() or self._free() > 0)
-            self._is_polling = not self.stopping.is_set()
-            return self._free() if self._is_polling else 0
+            self._polled = 0 if self.stopping.is_set() else min(self._free(), MAX_BATCH)
+            return self._polled
 
     def end_poll(self, arrived: list[Delivery]) -> None:
         with self._changed:
-            self._is_polling = False
+            self._suspects_backlog, self._polled = len(arrived) == self._polled, 0
             self._unanswered.update(arrived)
 
     def for_finish(self, finished: int) -> int:
@@ -56,10 +59,14 @@ class Places:
             # A program that runs one job closes on another thread, just after it. A next job would go back,
             # and so to the end of the queue.
             is_first, self._has_finished_a_job = not self._has_finished_a_job, True
-            # While a poll waits, the channel is probably empty, and a finish would wait for nothing.
-            if is_first or self._is_polling or self.stopping.is_set():
+            # While a poll waits, the channel is probably empty, and a finish would wait for nothing. But
+            # with a backlog its places would go to the next poll, and the two would take turns for good.
+            seems_empty = self._polled > 0 and not self._suspects_backlog
+            if self._polled:
+                self._suspects_backlog = False
+            if is_first or seems_empty or self.stopping.is_set():
                 return 0
-            return max(0, finished + min(0, self._free()))
+            return max(0, finished + min(0, self._free() - self._polled))
 
     def replace(self, answered: list[Delivery], arrived: list[Delivery]) -> None:
         """Do both in one step, so that neither a poll nor a stop takes the places for free."""

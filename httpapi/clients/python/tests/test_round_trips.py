@@ -69,6 +69,17 @@ def test_a_finish_goes_alone_while_a_poll_waits(proxied, proxy, queue, not_the_f
     assert proxy.requests("/finish")[0].query == {}
 
 
+@pytest.mark.parametrize("vacant", [0, 1])
+def test_one_finish_asks_for_jobs_beside_a_poll_if_the_last_poll_came_back_full(not_the_first, vacant):
+    places = Places(3)
+    jobs = [object() for _ in range(places.begin_poll())]
+    places.end_poll(jobs)
+    places.replace(jobs[:1], [])
+    assert places.begin_poll() == 1
+    places.vacate(vacant)
+    assert [places.for_finish(1), places.for_finish(1)] == [1 - vacant, 0]
+
+
 @pytest.mark.parametrize("may_overtake", [True, False])
 def test_a_finish_overtakes_one_that_waits_unusually_long(
     proxied, proxy, queue, not_the_first, monkeypatch, may_overtake
