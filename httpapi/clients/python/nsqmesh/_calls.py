@@ -5,19 +5,18 @@ from collections import deque
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import suppress
-from threading import Event, Lock
+from functools import partial
+from threading import Lock
 from time import monotonic
 from typing import Any, Final
 
-from ._connection import Cancellation, Connection
+from ._connection import Cancellation
+from ._loop_tries import LoopTries
 from ._request import Request, Response
 from ._transport import Transport
 
 # Each call that has a place needs at most one connection and one thread.
 _PLACES: Final = 32
-
-# A try that the loop has not ended after one or two times these seconds goes to a thread.
-_LOOP_PATIENCE: Final = 0.1
 
 
 class Call(asyncio.Future[Response]):
@@ -51,23 +50,18 @@ class Call(asyncio.Future[Response]):
 class Calls:
     """Gives calls their places in the order of arrival. Several loops may share it.
 
-    The loop sends a request if a connection is open, and reads a plain success, which spares two changes of
-    threads. A thread continues any other try, and one that takes long. So deadlines and failover are the
-    transport's alone, and go on while the loop is blocked or after it has ended.
+    Attributes:
+        loop_tries: The client's workers use them too, and need no place for that.
     """
 
     def __init__(self, transport: Transport) -> None:
         self._transport = transport
-        self._patience = min(_LOOP_PATIENCE, transport.timeout / 4)
+        self.loop_tries = LoopTries(transport, self._submit)
         self._lock = Lock()  # It guards the fields below.
         self._executor = _new_executor()
-        self._executor_closed = Event()
         self._waiting: deque[Call] = deque()
         self._placed: set[Call] = set()
         self._awaited: dict[Call, Future[None]] = {}  # By a close.
-        # The calls whose responses a loop waits for. Whoever removes one must continue it.
-        self._on_loop: dict[Call, Connection] = {}
-        self._is_watching = False
 
     def make(self, request: Request) -> Call:
         """Begin a call on the running loop."""
@@ -89,77 +83,27 @@ class Calls:
         """Let the threads end once they are idle. A later call starts new ones."""
         with self._lock:
             self._executor.shutdown(wait=False)
-            self._executor_closed.set()
-            self._executor, self._executor_closed = _new_executor(), Event()
+            self._executor = _new_executor()
+        self.loop_tries.end_round()
 
     def _start(self, call: Call | None, running: asyncio.AbstractEventLoop | None = None) -> None:
         """Start a call that has a place, on the `running` loop if it can, and otherwise on a thread."""
         while call:
             try:
-                if not (call.get_loop() is running and self._start_on_loop(call)):
+                loop, then = call.get_loop(), partial(self._continue, call)
+                if not (loop is running and self.loop_tries.begin(call.request, loop, then)):
                     self._submit(self._serve, call)
                 return
             except BaseException as error:  # Such as a name that is not Unicode, or the lack of a thread.
                 self._transport.cancel(call.request)
                 call = self._end(call, error)
 
-    def _start_on_loop(self, call: Call) -> bool:
-        if not (connection := self._transport.begin(call.request)):
-            return False
-        try:
-            call.get_loop().add_reader(connection.fileno(), self._read, call)
-        except NotImplementedError:  # As the default loop of Windows raises.
-            return False
-        with self._lock:
-            self._on_loop[call] = connection
-            was_watching, self._is_watching = self._is_watching, True
-        if not was_watching:
-            self._watch_again()
-        return True
-
-    def _read(self, call: Call) -> None:
-        with self._lock:
-            if not (connection := self._on_loop.pop(call, None)):
-                return
-        loop = call.get_loop()
-        response = None
-        try:
-            loop.remove_reader(connection.fileno())
-            response = self._transport.end(call.request)
-        finally:  # Even Ctrl-C must not strand the call.
-            if response:
-                call.settle(response)
-                self._start(self._pass_place(call), loop)
-            else:
-                self._start(call)
-
-    def _watch_again(self) -> None:
-        """Each round is a task of its own, so that the interpreter's exit waits for only one."""
-        try:
-            self._submit(self._watch)
-        except RuntimeError:
-            with self._lock:
-                unwatched, self._is_watching = list(self._on_loop), False
-            self._take_over(unwatched)
-
-    def _watch(self) -> None:
-        with self._lock:
-            seen, closed = list(self._on_loop), self._executor_closed
-        closed.wait(self._patience)
-        self._take_over(seen)
-        with self._lock:
-            self._is_watching = goes_on = bool(self._on_loop)
-        if goes_on:
-            self._watch_again()
-
-    def _take_over(self, calls: list[Call]) -> None:
-        """Give threads those calls that are still on their loops."""
-        for call in calls:
-            with self._lock:
-                connection = self._on_loop.pop(call, None)
-            if connection:
-                _stop_reading(call.get_loop(), connection)
-                self._start(call)
+    def _continue(self, call: Call, response: Response | None) -> None:
+        if response:
+            call.settle(response)
+            self._start(self._pass_place(call), call.get_loop())
+        else:
+            self._start(call)
 
     def _submit(self, task: Callable[..., None], *arguments: object) -> None:
         """A loop's own executor would not do, because handlers can fill it."""
@@ -192,20 +136,6 @@ class Calls:
         if awaited:
             awaited.set_result(None)
         return successor
-
-
-def _stop_reading(loop: asyncio.AbstractEventLoop, connection: Connection) -> None:
-    """Make a loop forget a connection when it next runs. No other socket gets its descriptor till then."""
-    descriptor, reservation = connection.fileno(), connection.reserve_descriptor()
-
-    def stop() -> None:
-        with reservation:
-            loop.remove_reader(descriptor)
-
-    try:
-        loop.call_soon_threadsafe(stop)
-    except RuntimeError:  # The loop is closed.
-        reservation.close()
 
 
 def _new_executor() -> ThreadPoolExecutor:

@@ -72,3 +72,9 @@ def refusing():
     with socket.socket() as reserved:
         reserved.bind(("127.0.0.1", 0))
         yield f"127.0.0.1:{reserved.getsockname()[1]}"
+
+
+@pytest.fixture
+def patient_loop(monkeypatch):
+    """No thread takes a try over because it is slow."""
+    monkeypatch.setattr("nsqmesh._loop_tries._LOOP_PATIENCE", 600)

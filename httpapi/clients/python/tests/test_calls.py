@@ -37,12 +37,6 @@ def block_until_idle(mesh):
     wait(lambda: not mesh._session.calls.under_way())
 
 
-@pytest.fixture
-def patient_loop(monkeypatch):
-    """No thread takes a try over because it is slow."""
-    monkeypatch.setattr(_calls, "_LOOP_PATIENCE", 600)
-
-
 @pytest.mark.parametrize("has_tls", [False, True])
 def test_a_plain_success_needs_no_thread(node, secured, patient_loop, monkeypatch, has_tls):
     async def main():
@@ -181,8 +175,8 @@ def test_a_connection_that_a_blocked_loop_still_watches_can_be_used(proxy, queue
         async with connected(proxy.address) as mesh:
             first, release = await started(mesh.publish(queue.topic, "x")), threading.Event()
             block_until_idle(mesh)
-            wait(lambda: not mesh._session.calls._is_watching)
-            mesh._session.calls._patience = 600
+            wait(lambda: not mesh._session.calls.loop_tries._is_watching)
+            mesh._session.calls.loop_tries._patience = 600
             proxy.faults["/pub"] = lambda exchange: release.wait(PATIENCE) and exchange.pass_on()
             second = mesh.publish(queue.topic, "y").send(None)
             await first

@@ -2,11 +2,13 @@
 
 import asyncio
 import threading
+from contextvars import ContextVar
 
 import pytest
 from harness import LAST_RELEASE, PATIENCE, Queue, start_node, wait
 
 from nsqmesh import AsyncClient, Client
+from nsqmesh._finishes import Finishes
 from nsqmesh._places import Places
 
 
@@ -128,6 +130,76 @@ def test_a_repeated_finish_asks_for_no_jobs(proxied, proxy, queue, not_the_first
     proxied.work(queue.topic, "c", id)
     queue.await_count("finish", 2)
     assert ["next" in exchange.query for exchange in proxy.requests("/finish")] == [True, False, True]
+
+
+def work_on_loop(address, queue, handler, finishes, **options):
+    async def main():
+        async with AsyncClient(address, timeout=600) as mesh:
+            await mesh.work(queue.topic, "c", handler, **options)
+            await asyncio.to_thread(queue.await_count, "finish", finishes)
+
+    asyncio.run(main())
+
+
+async def do_nothing(_):
+    pass
+
+
+def test_the_only_async_handler_needs_no_thread_between_jobs(node, queue, patient_loop, monkeypatch):
+    on_threads, put, seen, variable = [], Finishes.put, [], ContextVar("variable", default=None)
+
+    async def handler(job):
+        seen.append(variable.get())
+        variable.set(job)
+
+    monkeypatch.setattr(Finishes, "put", lambda *args: on_threads.append(put(*args)))
+    put_backlog(queue, 50)
+    work_on_loop(node.address, queue, handler, 50)
+    assert len(on_threads) < 25  # A touch may have the only connection.
+    assert seen == [None] * 50
+
+
+def test_a_thread_continues_a_finish_that_has_failed_on_the_loop(proxy, queue, not_the_first):
+    proxy.faults["/finish"] = lambda exchange: exchange.respond(503, b"")
+    put_backlog(queue, 2)
+    work_on_loop(proxy.address, queue, do_nothing, 2)
+    assert ["next" in exchange.query for exchange in proxy.requests("/finish")] == [True, False, True]
+
+
+def test_a_job_that_a_finish_brings_to_a_blocked_loop_is_touched(proxy, queue, not_the_first):
+    touched = []
+
+    def block():
+        finished = wait(lambda: proxy.requests("/finish"))[0].body
+        touched.append(wait(lambda: any(touch.body != finished for touch in proxy.requests("/touch"))))
+
+    async def handler(job):
+        if job.text == "0":
+            asyncio.get_running_loop().call_soon(block)
+
+    put_backlog(queue, 2)
+    work_on_loop(proxy.address, queue, handler, 2, msg_timeout=4)
+    assert touched
+
+
+def test_a_job_that_a_finish_brings_to_the_loop_after_the_stop_goes_back(
+    node, queue, not_the_first, patient_loop
+):
+    ran = []
+
+    async def main():
+        async with AsyncClient(node.address, timeout=600) as mesh:
+
+            async def handler(job):
+                ran.append(job)
+                asyncio.get_running_loop().call_soon(mesh._session.begin_close)
+
+            await mesh.work(queue.topic, "c", handler)
+            await mesh.run()
+
+    put_backlog(queue, 2)
+    asyncio.run(main())
+    assert (len(ran), queue.count("finish"), queue.count("in_flight"), queue.next_attempt()) == (1, 1, 0, 1)
 
 
 def test_a_child_that_returns_from_the_handler_takes_no_jobs(queue):
