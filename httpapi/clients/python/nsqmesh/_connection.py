@@ -171,7 +171,7 @@ class Connection:
 
 def _max_idle_after(response: HttpResponse) -> float:
     """A proxy may say when it will hang up. A request that crosses that would be in doubt, so stay clear."""
-    if not (match := _IDLE_TIMEOUT.search(response.headers.get("keep-alive", ""))):
+    if not ((header := response.headers.get("keep-alive")) and (match := _IDLE_TIMEOUT.search(header))):
         return _MAX_IDLE
     timeout = int(match[1])
     return min(max(timeout - 1, timeout / 2), _MAX_IDLE)
@@ -181,29 +181,40 @@ def _would_block() -> bytes:
     raise BlockingIOError
 
 
-class Cancellation(Event):
+class Cancellation:
     """Once this is set, a request gets no further try, and a watched poll ends early."""
 
     def __init__(self) -> None:
-        super().__init__()
-        self._watch_lock = Lock()
+        self._lock = Lock()  # It guards the fields below.
+        self._is_set = False
+        self._event: Event | None = None  # An event is costly, and few requests ever wait.
         self._watched: Connection | None = None
 
+    def is_set(self) -> bool:
+        return self._is_set
+
+    def wait(self, timeout: float | None = None) -> bool:
+        with self._lock:
+            event = self._event = self._event or Event()
+        return self._is_set or event.wait(timeout)
+
     def set(self) -> None:
-        with self._watch_lock:
-            super().set()
+        with self._lock:
+            self._is_set = True
+            if self._event:
+                self._event.set()
             if self._watched:
                 self._watched.close_sending_half()
 
     @contextmanager
     def watching(self, connection: Connection) -> Iterator[None]:
         """Watch the connection of a poll that has been sent."""
-        with self._watch_lock:
+        with self._lock:
             self._watched = connection
             if self.is_set():
                 connection.close_sending_half()
         try:
             yield
         finally:
-            with self._watch_lock:
+            with self._lock:
                 self._watched = None

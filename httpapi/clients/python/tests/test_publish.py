@@ -4,6 +4,7 @@ import socket
 import threading
 import time
 from contextlib import suppress
+from copy import deepcopy
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 from uuid import UUID
@@ -67,6 +68,13 @@ def test_each_call_is_a_producer_of_its_own(proxied, proxy, queue):
     for body in "xy":
         proxied.publish(queue.topic, body)
     assert len({exchange.query["producer_epoch"] for exchange in proxy.seen}) == 2
+
+
+def test_copies_of_a_process_share_no_producer():
+    twin = deepcopy(epochs := Epochs())
+    first, taken_at = str(epochs.take("t")), time.time_ns()
+    wait(lambda: time.time_ns() > taken_at)
+    assert str(twin.take("t")) != first
 
 
 @pytest.mark.parametrize("status", [200, 504])
