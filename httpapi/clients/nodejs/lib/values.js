@@ -68,7 +68,17 @@ function idText(id) {
  * @returns {Buffer}
  */
 function encode(body) {
-  if (typeof body === 'string') return Buffer.from(body)
+  const encoded = textOrBytesOf(body)
+  return typeof encoded === 'string' ? Buffer.from(encoded) : encoded
+}
+
+/**
+ * Is like `encode`, but leaves text as it is, which a socket takes without a buffer.
+ * @param {unknown} body
+ * @returns {string | Buffer}
+ */
+function textOrBytesOf(body) {
+  if (typeof body === 'string') return body
   if (ArrayBuffer.isView(body)) return Buffer.from(body.buffer, body.byteOffset, body.byteLength)
   if (types.isAnyArrayBuffer(body)) return Buffer.from(body)
   const becomesEmpty = types.isPromise(body) || types.isMap(body) || types.isSet(body) || body instanceof Blob
@@ -76,7 +86,7 @@ function encode(body) {
   if (json === undefined) {
     throw new TypeError(`a body must be bytes, text or a JSON value, not ${inspect(body, {depth: -1})}`)
   }
-  return Buffer.from(json)
+  return json
 }
 
 /**
@@ -99,4 +109,5 @@ exports.encode = encode
 exports.encodeBatch = encodeBatch
 exports.idText = idText
 exports.milliseconds = milliseconds
+exports.textOrBytesOf = textOrBytesOf
 exports.timerMilliseconds = timerMilliseconds
