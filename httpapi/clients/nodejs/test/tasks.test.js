@@ -296,6 +296,27 @@ test('records of one turn share a request, and none is refused because of anothe
   )
 })
 
+test('records gather behind a request, but do not wait for one that hangs', async t => {
+  const {proxy, tasks} = await withTasks(t, {timeoutMs: 600_000})
+  const task = tasks.task('a', () => {}, {result: true})
+  await task.enqueue('checks the topic')
+  const held = new Promise(resolve => Object.assign(proxy.faults, {'/pub': resolve}))
+  const first = task.enqueue('first')
+  await held
+  t.mock.timers.enable({apis: ['setTimeout']})
+  const later = []
+  for (const text of ['a', 'b']) {
+    later.push(task.enqueue(text))
+    for (let turn = 0; turn < 5; turn++) await new Promise(setImmediate)
+  }
+  t.mock.timers.tick(1000)
+  t.mock.timers.reset()
+  await Promise.all(later)
+  assert.equal(proxy.requests('/mpub').length, 1)
+  await (await held).passOn()
+  await first
+})
+
 test('while results are out of reach, their tasks are postponed and others run', async t => {
   const {proxy, tasks, awaitRequest} = await withTasks(t, {retryForMs: 600_000})
   const kept = tasks.task('kept', assert.fail, {result: true})

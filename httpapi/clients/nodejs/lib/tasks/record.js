@@ -109,7 +109,10 @@ function isRecord(record) {
  */
 function isSameCall(stored, asked) {
   if (stored.task !== asked.task) return false
-  return !stored.args || canonical([stored.args, stored.kwargs]) === canonical([asked.args, asked.kwargs])
+  if (!stored.args) return true
+  const [one, other] = [stored, asked].map(({args, kwargs}) => [args, kwargs])
+  // The first comparison is far cheaper, and fails only if a publisher has changed the order of keys.
+  return JSON.stringify(one) === JSON.stringify(other) || canonical(one) === canonical(other)
 }
 
 /**
