@@ -8,7 +8,7 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, nullcontext
-from dataclasses import replace
+from functools import cache
 from typing import Any, Final
 
 from .._errors import Postpone, Reject, RequestError
@@ -34,6 +34,11 @@ _WRITE_PAUSE: Final = 1
 
 class _NotJson(Reject):
     """Its cause is the TypeError that the result shows, as in Django's own backends."""
+
+
+@cache
+def _worker_name(pid: int) -> str:
+    return f"{socket.gethostname()[:40]}-{pid}"
 
 
 class Attempt(ABC):
@@ -146,8 +151,8 @@ class Attempt(ABC):
         return True
 
     def _note_beginning(self) -> None:
-        worker, now = f"{socket.gethostname()[:40]}-{os.getpid()}", time.time()
-        self._record.begin_attempt(self._job.attempts, worker, now)
+        now = time.time()
+        self._record.begin_attempt(self._job.attempts, _worker_name(os.getpid()), now)
         self._record.overdue_at = self._time_limit and now + self._time_limit
         self._record.published_at = self._job.timestamp.timestamp()
 
@@ -156,9 +161,9 @@ class Attempt(ABC):
             return
         asked = self._record
         if earlier.is_same_call(asked):  # Only the message says what to run.
-            self._record = replace(
-                earlier, queue=asked.queue, args=asked.args, kwargs=asked.kwargs, joined=None
-            )
+            earlier.queue, earlier.args, earlier.kwargs = asked.queue, asked.args, asked.kwargs
+            earlier.joined = None
+            self._record = earlier
         else:
             _log.warning("task %s keeps no result, because another call has its id", asked.id)
             self._results = None
@@ -178,9 +183,7 @@ class Attempt(ABC):
         """A retry would repeat the task's effects, and most likely return the same. So this rejects."""
         refusal = "the task has run, but its return value cannot be kept"
         try:
-            success = replace(
-                self._record, status="SUCCESSFUL", return_value=self._as_json(value), finished_at=time.time()
-            )
+            success = self._record.as_success(self._as_json(value), time.time())
             self._keep_writing(success)
         except TypeError as error:
             raise _NotJson(refusal) from error

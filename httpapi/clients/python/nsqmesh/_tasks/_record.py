@@ -95,6 +95,11 @@ class Record:
         self.status, self.attempts, self.finished_at = "RUNNING", number, None
         self.started_at, self.last_attempted_at = self.started_at or now, now
 
+    def as_success(self, value: Any, now: float) -> Self:
+        success = object.__new__(type(self))  # With so many fields, `replace` would take ten times as long.
+        vars(success).update(vars(self), status="SUCCESSFUL", return_value=value, finished_at=now)
+        return success
+
     def add_exception(self, error: BaseException) -> None:
         trace = "".join(traceback.format_exception(error))
         if len(trace) > _MAX_TRACEBACK:
@@ -116,8 +121,8 @@ class Record:
     def _check(self) -> None:
         """Whoever may publish could have written the record, which must not keep a task from running."""
         to_json(vars(self))
-        for name, value in vars(self).items():
-            if value is not None and name.endswith(("_at", "_after")) and not 0 <= value < _LAST_TIME:
+        for name in _TIMES:
+            if (value := getattr(self, name)) is not None and not 0 <= value < _LAST_TIME:
                 raise ValueError(f"{name} is no time")
         texts = [self.task, self.queue, self.joined or "", *self.workers]
         texts += (path + trace for path, trace in self.errors)
@@ -134,6 +139,9 @@ class Record:
         """Return a worker for each of the first `count` attempts, since Django counts attempts by those."""
         known = ["unknown"] * (self.attempts - len(self.workers)) + self.workers
         return (known + ["unknown"] * count)[:count]
+
+
+_TIMES: Final = [name for name in Record.__dataclass_fields__ if name.endswith(("_at", "_after"))]
 
 
 def to_json(value: object) -> bytes:

@@ -10,13 +10,12 @@ from ._tasks import DEFAULT_TASK_PRIORITY, Task, TaskError, TaskResult, TaskResu
 
 
 def result_of(record: Record, task: Task, backend: str) -> TaskResult:
-    """Return a copy for Django. Raises InvalidTask if the backend does not have the record's queue."""
-    task = task.using(
-        backend=backend,
-        queue_name=record.queue,
-        priority=DEFAULT_TASK_PRIORITY,  # The task may be declared for another backend.
-        run_after=_datetime_of(record.run_after),
-    )
+    """Return a copy for Django. Raises InvalidTask if the record has another queue that the backend lacks."""
+    priority = DEFAULT_TASK_PRIORITY  # The task may be declared for another backend.
+    is_as_declared = (task.backend, task.queue_name, task.priority) == (backend, record.queue, priority)
+    if record.run_after or not is_as_declared:  # Django validates each copy, which is costly.
+        run_after = _datetime_of(record.run_after)
+        task = task.using(backend=backend, queue_name=record.queue, priority=priority, run_after=run_after)
     result = TaskResult(
         task=task,
         id=record.id,

@@ -227,6 +227,13 @@ def test_unknown_and_foreign_results(project):
         tasks.echo.get_result(result.id)
 
 
+def test_a_result_is_gone_with_the_queue_that_its_task_has_declared(project):
+    result = tasks.echo.enqueue()
+    project.configure(queues=["mail"], results=True)
+    with pytest.raises(TaskResultDoesNotExist):
+        default_task_backend.get_result(result.id)
+
+
 def test_a_mesh_that_cannot_tell_is_not_a_missing_result(project, refusing):
     project.configure(results=True, nodes=refusing, retry_for=0)
     with pytest.raises(RequestError):

@@ -24,6 +24,12 @@ def test_a_result_goes_through_its_states(project):
     assert 0 < len(result.worker_ids[0]) < 64
 
 
+def test_a_task_that_changes_its_arguments_does_not_change_its_result(project):
+    project.start_worker("default")
+    result = tasks.clear.get_result(reach(tasks.clear.enqueue([1], second=[2]), "SUCCESSFUL").id)
+    assert (result.args, result.kwargs) == ([[1]], {"second": [2]})
+
+
 def test_a_retried_task_finishes_once(project):
     project.start_worker()
     result = reach(tasks.flaky.enqueue(2), "SUCCESSFUL")

@@ -54,6 +54,12 @@ def echo(*args, **kwargs):
 
 
 @task
+def clear(first, second):
+    first.clear()
+    second.clear()
+
+
+@task
 async def echo_async(word):
     await asyncio.sleep(0)
     return word
