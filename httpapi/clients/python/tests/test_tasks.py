@@ -19,6 +19,7 @@ from harness import LAST_RELEASE, PATIENCE, PROGRAM, start_node, wait, working
 from nsqmesh import AsyncClient, Client, Postpone, Reject, RequestError, TaskFailed, Tasks, current_call
 from nsqmesh._tasks._attempt import Attempt
 from nsqmesh._tasks._broker import Broker
+from nsqmesh._tasks._results import Results
 
 UNIQUE = "nsqmesh-unique"
 
@@ -145,6 +146,31 @@ def test_a_result_costs_three_requests_and_a_redelivery_is_skipped(shop, proxy, 
     shop.mesh.publish(shop.topic, body)
     wait(lambda: len(proxy.requests("/finish")) == 2)
     assert value_of(count, id) == len(runs) == 1
+
+
+@pytest.mark.parametrize("is_async", [False, True])
+def test_attempts_share_the_requests_for_their_records(shop, proxy, proxied, monkeypatch, is_async):
+    async def awaited(number):
+        return number
+
+    def hold(exchange):
+        batches = tasks._app.broker.results._batches
+        wait(lambda: batches._open and len(batches._open.bodies) == 3)
+        exchange.pass_on()
+
+    def read_in_turn(results, id):
+        wait(lambda: id == ids[0] or not proxy.faults)
+        return read(results, id)
+
+    read, tasks = Results.read_before_attempt, shop.release(proxied)
+    monkeypatch.setattr(Results, "read_before_attempt", read_in_turn)
+    monkeypatch.setattr("nsqmesh._tasks._batches._PATIENCE", PATIENCE)
+    echo = tasks.task(name="echo", result=True)(awaited if is_async else lambda number: number)
+    ids = tasks.enqueue_many(echo, [(number,) for number in range(4)])
+    proxy.faults["/pub"] = hold
+    shop.work(tasks=tasks, concurrency=4)
+    assert [value_of(echo, id) for id in ids] == [0, 1, 2, 3]
+    assert proxy.requests("/mpub")[2].body.count(b'"RUNNING"') == 3
 
 
 @pytest.mark.parametrize("is_async", [False, True])

@@ -140,7 +140,7 @@ class Attempt(ABC):
                 return False
             self._note_beginning()
             if self._results:
-                self._results.write(self._record)
+                self._results.write(self._record, may_join=True)
         except RequestError as error:
             if results and is_outage(error):
                 results.down_until = time.monotonic() + _POSTPONEMENT / 2
@@ -200,7 +200,7 @@ class Attempt(ABC):
         is_logged = False
         while self._results:
             try:
-                self._results.write(success)
+                self._results.write(success, may_join=True)
                 return
             except RequestError as error:
                 if not is_too_big(error) and not is_logged:
@@ -222,7 +222,7 @@ class Attempt(ABC):
             self._record.finished_at = time.time() if is_final else None
             try:
                 if self._results:
-                    self._results.write(self._record)
+                    self._results.write(self._record, may_join=True)
             except RequestError as refusal:  # The next attempt will tell, or else the result gets overdue.
                 _log.error("the failure of task %s is not stored: %s", self._record.id, refusal)
         self._announce_end(fate)

@@ -2,7 +2,7 @@
 
 import logging
 import time
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
 from functools import cache
 from http import HTTPStatus
@@ -12,6 +12,7 @@ from typing import Final, NamedTuple
 from .._client import Client
 from .._errors import RequestError
 from .._job import Job
+from ._batches import Batches
 from ._overdue import time_of_vanishing
 from ._policy import policy_of
 from ._record import Record
@@ -51,6 +52,7 @@ class Results:
     def __init__(self, mesh: Client, topics: Topics) -> None:
         self._mesh = mesh
         self._topics = topics
+        self._batches = Batches(mesh)
         self._topic = ""
         self._chosen_until = 0.0
         self.down_until = 0.0
@@ -82,16 +84,18 @@ class Results:
         with suppress(RequestError):
             self._mesh._find_briefly(self.topic(is_brief=True), UNUSED_ID)
 
-    def write(self, record: Record) -> None:
+    def write(self, record: Record, *, may_join: bool = False) -> None:
+        """With `may_join`, the record may wait a moment to share a request with those of other threads."""
+        publish = self._batches.publish if may_join else self._mesh.publish
         if record.status == "SUCCESSFUL":
             try:
-                self._publish(record, record.id + _SUCCESS)
+                self._publish(publish, record, record.id + _SUCCESS)
                 return
             except RequestError as error:
                 # A full topic refuses new ids, but lets the success replace the record of its start.
                 if error.status != HTTPStatus.TOO_MANY_REQUESTS:
                     raise
-        self._publish(record, record.id)
+        self._publish(publish, record, record.id)
 
     def write_first(self, records: list[Record]) -> None:
         """Write the records of a batch that is yet to be published."""
@@ -183,13 +187,13 @@ class Results:
                 return _stored_in(find(topic, id + _SUCCESS) or find(topic, id), id)
         return None
 
-    def _publish(self, record: Record, key: str) -> None:
+    def _publish(self, publish: Callable[[str, bytes], object], record: Record, key: str) -> None:
         try:
-            self._mesh.publish(self.topic(), record.encode(key))
+            publish(self.topic(), record.encode(key))
         except RequestError as error:
             if not is_too_big(error):
                 raise
-            self._mesh.publish(self.topic(), record.shortened().encode(key))
+            publish(self.topic(), record.shortened().encode(key))
 
     def _time_of_death(self, record: Record) -> float | None:
         """A project that has its own topic for results may also have ids on its dead letters."""
