@@ -40,7 +40,10 @@ def release_frames(error: BaseException | None) -> None:
     A reference cycle or a record of the log may keep an exception for long, and with it a generator that has
     a transaction or a lock open. Call this on the job's own thread, to which those belong.
     """
-    errors, seen = [error], set()
+    if error is None:
+        return
+    errors: list[BaseException | None] = [error]
+    seen = set()
     while errors:
         if (error := errors.pop()) is None or id(error) in seen:
             continue
