@@ -54,7 +54,8 @@ var (
 // readFormatted reads an input of JSON or CSV to its end, and returns io.EOF there.
 func (r *recordReader) readFormatted(in io.Reader, interrupted func() bool) error {
 	source := &recordSource{in: in, reader: r, perByte: r.format.inputPerByte()}
-	text, err := r.format.text(source)
+	// Each read of the source ends a batch, and so costs an fsync. The decoder of the text would read only 4 kB at a time.
+	text, err := r.format.text(bufio.NewReaderSize(source, inputBuffer))
 	if err != nil {
 		return err
 	}

@@ -100,6 +100,21 @@ func TestRowsThatEndInACarriageReturnAreRefusedWithThatCause(t *testing.T) {
 	}
 }
 
+func TestRecordsOfAFileArePublishedInLargeBatches(t *testing.T) {
+	const records = 10 * batchRecords
+	pad := strings.Repeat("x", 200)
+	for format, text := range map[string]string{
+		formatJSON: strings.Repeat(`{"a":"`+pad+`"}`, records),
+		formatCSV:  "a\n" + strings.Repeat(pad+"\n", records),
+	} {
+		r := &recordReader{format: inputFormat{name: format}, maxRecords: batchRecords}
+		bodies, batches, _ := readAll(t.Context(), r, nil, strings.NewReader(text))
+		if most := 2 * records / batchRecords; len(bodies) != records || batches > most {
+			t.Errorf("%s: got %d records in %d batches, want %d in at most %d", format, len(bodies), batches, records, most)
+		}
+	}
+}
+
 func TestRecordsOfAStreamDoNotWaitForTheNext(t *testing.T) {
 	for format, text := range map[string]string{formatJSON: `[{"a":"1"}`, formatCSV: "a\n1\n"} {
 		in, more := io.Pipe()
