@@ -3,7 +3,27 @@ package commands
 import (
 	"strings"
 	"testing"
+
+	"github.com/nsqmesh/nsqmesh/httpapi/api"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
+
+func TestOnlyPoliciesThatAskForSafetyAreWaitedFor(t *testing.T) {
+	for name, c := range map[string]struct {
+		set   policy.Policy
+		waits bool
+	}{
+		"another setting": {policy.Policy{"max-attempts": "5"}, false},
+		"memory":          {policy.Policy{"durability": "memory"}, false},
+		"disk":            {policy.Policy{"durability": "disk"}, true},
+		"fsync":           {policy.Policy{"durability": "fsync"}, true}, // a wider pattern may have memory
+		"replicas":        {policy.Policy{"replicas": "3"}, true},
+	} {
+		if asks, raises := safetyOf(c.set) != 0, mayRaise(api.PolicyChange{After: c.set}); asks != c.waits || raises != c.waits {
+			t.Errorf("%s: asks for safety: %v; may raise it: %v; want %v", name, asks, raises, c.waits)
+		}
+	}
+}
 
 func TestDoubtfulPolicyArgumentsAreTakenWithAWarning(t *testing.T) {
 	for line, want := range map[string]struct {

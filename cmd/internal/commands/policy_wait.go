@@ -72,7 +72,8 @@ func mayRaise(p api.PolicyChange) bool {
 	return safetyOf(p.After) > safetyOf(p.Before) || isRemoved("durability") || isRemoved("replicas")
 }
 
-// safetyOf ranks a policy by what its messages survive: higher for more durability or more replicas.
+// safetyOf ranks a policy by what its messages survive: higher for more durability or more replicas. It is 0 if
+// the policy asks for neither. The default must not count, because a wider pattern may have overridden it.
 func safetyOf(p policy.Policy) policy.Safety {
-	return policy.NewRules([]policy.Rule{{Pattern: "*", Policy: p}}).ForPattern("*").Safety()
+	return policy.NewRules([]policy.Rule{{Pattern: "*", Policy: p}}).ForPattern("*").WithoutDefault().Safety()
 }
