@@ -14,7 +14,7 @@ import (
 // capacityCheck compares what a restore takes with the limits and disks of the nodes.
 type capacityCheck struct {
 	// rules holds the policies that are in force after the restore.
-	rules policy.Rules
+	rules *policy.Index
 
 	mesh *survey
 
@@ -28,7 +28,7 @@ type capacityCheck struct {
 	used []api.Disk
 }
 
-func newCapacityCheck(rules policy.Rules, s *survey) *capacityCheck {
+func newCapacityCheck(rules *policy.Index, s *survey) *capacityCheck {
 	return &capacityCheck{rules: rules, mesh: s, bytes: map[string][]int64{}, used: make([]api.Disk, len(s.nodes))}
 }
 
@@ -106,7 +106,7 @@ func (n *capacityCheck) beyondMaxTopics(c *choice) (all []string) {
 		topics[t.Name] = true
 	}
 	for _, t := range c.Topics {
-		if pattern, limit := n.rules.TopicLimit(t.Name); limit > 0 && !topics[t.Name] {
+		if pattern, limit := n.rules.RulesOf(t.Name).TopicLimit(t.Name); limit > 0 && !topics[t.Name] {
 			limits[pattern] = limit
 		}
 		topics[t.Name] = true

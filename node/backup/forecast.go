@@ -27,10 +27,10 @@ type forecast struct {
 	backup *choice
 
 	// original holds the policies of the backup, which apply to the old names of topics.
-	original policy.Rules
+	original *policy.Index
 
 	// nodeRules holds each node's policies after the restore. Their config files may differ.
-	nodeRules []policy.Rules
+	nodeRules []*policy.Index
 
 	queues map[queueAt]*queueForecast
 
@@ -78,14 +78,11 @@ type queueForecast struct {
 
 // newForecast returns an empty prediction of what each node's policies will do to the restored messages.
 func newForecast(c *choice, p *plan, s *survey) *forecast {
-	f := &forecast{
-		backup: c, original: withoutMarks(c.Policies), queues: map[queueAt]*queueForecast{}, retained: map[queueAt]int64{},
+	return &forecast{
+		backup: c, original: policy.NewIndex(withoutMarks(c.Policies)), nodeRules: p.inForceOnEach(s),
+		queues: map[queueAt]*queueForecast{}, retained: map[queueAt]int64{},
 		harmful: map[setting]string{}, dropped: map[setting]int64{}, full: map[string]bool{}, expiring: map[string]bool{},
 	}
-	for _, node := range s.nodes {
-		f.nodeRules = append(f.nodeRules, p.inForceOn(node))
-	}
-	return f
 }
 
 // queue returns the prediction for one queue on one node, which begins with its policy before and after the restore.
@@ -94,7 +91,7 @@ func (f *forecast) queue(at queueAt) *queueForecast {
 		final := f.nodeRules[at.node]
 		f.queues[at] = &queueForecast{
 			before: f.original.ForChannel(f.backup.oldName[at.topic], at.channel), after: final.ForChannel(at.topic, at.channel),
-			settings: final.EffectiveForChannel(at.topic, at.channel),
+			settings: final.RulesOf(at.topic).EffectiveForChannel(at.topic, at.channel),
 		}
 	}
 	return f.queues[at]

@@ -50,24 +50,26 @@ func (c *Catalog) rules() policy.Rules {
 func newPlan(c *Catalog, s *survey) *plan {
 	p, original := &plan{}, c.rules()
 	fitted, forKeys := p.fitRules(original, s), map[string]policy.Policy{}
+	accepted := policy.NewIndex(nil)
 	for _, rule := range slices.Backward(fitted) { // the most specific first, as in setPolicies
 		forKeys[rule.Pattern] = takeKeySettings(rule.Policy)
 		if len(rule.Policy) == 0 {
 			continue
 		}
 		change := policy.Change{Verb: policy.Replace, Pattern: rule.Pattern, Set: rule.Policy}
-		if _, err := p.rules.Judge(change); cmp.Or(change.Check(), err) != nil {
+		if _, err := accepted.Around(rule.Pattern, rule.Policy).Judge(change); cmp.Or(change.Check(), err) != nil {
 			p.note("the policy for %s (%v) is left out: %v", rule.Pattern, rule.Policy, cmp.Or(change.Check(), err))
 			continue
 		}
-		p.rules = p.rules.With(rule.Pattern, rule.Policy)
+		accepted = accepted.WithAll(map[string]policy.Policy{rule.Pattern: rule.Policy})
 	}
+	p.rules = accepted.Rules()
 	for _, rule := range fitted {
 		p.addKeySettings(rule.Pattern, forKeys[rule.Pattern], s)
 	}
-	inForce := p.inForce(s)
+	before, after := policy.NewIndex(original), policy.NewIndex(p.inForce(s))
 	for _, t := range c.Topics { // a topic that was durable only through its replicas may have lost them above
-		if original.For(t.Name).Replicas > 1 && !inForce.For(t.Name).Durable() {
+		if before.For(t.Name).Replicas > 1 && !after.For(t.Name).Durable() {
 			p.set(t.Name, policy.Policy{"durability": "fsync"})
 			p.note("%s gets durability=fsync, so that it stays durable", t.Name)
 		}
@@ -141,6 +143,14 @@ func (p *plan) inForce(s *survey) policy.Rules {
 // inForceOn returns the rules that a node will have after the restore: the planned ones and those of its config file.
 func (p *plan) inForceOn(node surveyed) policy.Rules {
 	return p.inForce(&survey{nodes: []surveyed{node}})
+}
+
+// inForceOnEach returns the rules that each node will have after the restore.
+func (p *plan) inForceOnEach(s *survey) (all []*policy.Index) {
+	for _, node := range s.nodes {
+		all = append(all, policy.NewIndex(p.inForceOn(node)))
+	}
+	return all
 }
 
 // fitReplicas lowers the replicas of a policy to what a number of nodes allows.

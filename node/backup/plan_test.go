@@ -52,6 +52,28 @@ func TestPoliciesAreAdaptedToTheMesh(t *testing.T) {
 	}
 }
 
+func TestPlanningAllocatesInProportionToTopicsWithPolicies(t *testing.T) {
+	allocations := func(topics int) float64 {
+		c := &choice{whole: true, oldName: map[string]string{}}
+		c.Contents = map[string]*Contents{}
+		for i := range topics {
+			name := fmt.Sprint("t", i)
+			c.Topics, c.Contents[name], c.oldName[name] = append(c.Topics, Topic{Name: name}), &Contents{}, name
+			c.Policies = append(c.Policies, parseRules("mesh "+name+" max-attempts=5")...)
+		}
+		r := &Restorer{backup: c, before: &survey{nodes: []surveyed{{Member{Name: "node1"}, &State{HasDefaults: true}}}}}
+		return testing.AllocsPerRun(1, func() {
+			r.plan = newPlan(&c.Catalog, r.before)
+			if err := r.readTallies(t.Context(), true); err != nil || len(r.plan.rules) != topics || len(r.tallies) != topics {
+				t.Fatalf("planned %d policies and %d tallies for %d topics: %v", len(r.plan.rules), len(r.tallies), topics, err)
+			}
+		})
+	}
+	if few, many := allocations(30), allocations(300); many > 12*few {
+		t.Errorf("30 topics take %.0f allocations, and 300 take %.0f", few, many)
+	}
+}
+
 func TestCopyGetsNoScheduleAndStaysDurable(t *testing.T) {
 	for _, c := range []struct{ backup, as, want, note string }{
 		{"mesh jobs schedule=@daily", "jobs", "schedule=@daily", "gets the policy"},

@@ -277,11 +277,11 @@ func isDurableUnder(rules policy.Rules) func(topic string) bool {
 func (s *survey) obstacles() []string {
 	all := slices.Concat(s.unreachable, s.silentSidecars())
 	rules := s.policies()
-	unreplicated := false
+	index, unreplicated := policy.NewIndex(rules), false
 	for _, t := range s.without(isSidecar).topics() {
-		limits := rules.For(t.Name)
+		limits := index.For(t.Name)
 		unreplicated = unreplicated || (limits.Durable() && limits.Replicas <= 1)
-		if t.InMemory > 0 && rules.SharedSafety(t.Name) > 0 {
+		if t.InMemory > 0 && index.RulesOf(t.Name).SharedSafety(t.Name) > 0 {
 			all = append(all, fmt.Sprintf("topic %s has messages from before it was durable, which are not in a journal yet", t.Name))
 		}
 	}

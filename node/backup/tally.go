@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // A restore writes down no progress, because such a note could disagree with the journals after a crash. It sends the records of a topic in
@@ -64,9 +65,9 @@ func countRecords(streams []stream) (records uint64) {
 // journal. The dry run compares them with the backup to decide whether the topic can resume.
 func (r *Restorer) readTallies(ctx context.Context, startOver bool) error {
 	r.tallies = map[string]*tally{}
-	streams := r.before.streamsByTopic()
+	streams, nodeRules := r.before.streamsByTopic(), r.plan.inForceOnEach(r.before)
 	for topic := range r.backup.Contents {
-		if !r.isDurable(topic) {
+		if !isDurableOnAll(nodeRules, topic) {
 			continue
 		}
 		t := &tally{}
@@ -87,9 +88,9 @@ func (r *Restorer) readTallies(ctx context.Context, startOver bool) error {
 	return nil
 }
 
-// isDurable reports whether a topic will be durable on all nodes, whose config files may differ.
-func (r *Restorer) isDurable(topic string) bool {
-	return !slices.ContainsFunc(r.before.nodes, func(node surveyed) bool { return !r.plan.inForceOn(node).For(topic).Durable() })
+// isDurableOnAll reports whether a topic will be durable on all nodes, whose config files may differ.
+func isDurableOnAll(nodeRules []*policy.Index, topic string) bool {
+	return !slices.ContainsFunc(nodeRules, func(rules *policy.Index) bool { return !rules.For(topic).Durable() })
 }
 
 // chooseContinuedTopics decides where an interrupted restore resumes. A topic continues if the dry run found its stored

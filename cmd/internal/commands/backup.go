@@ -393,7 +393,7 @@ func describeBackup(s *backup.Summary) string {
 // printOmissions says what a backup does not hold, or may hold twice.
 func printOmissions(w io.Writer, s *backup.Summary) {
 	var topics []string
-	rules, messages := policy.NewRules(s.Policies), int64(0)
+	rules, messages := policy.NewIndex(s.Policies), int64(0)
 	for _, t := range s.Topics {
 		if t.InMemory > 0 || !rules.For(t.Name).Durable() {
 			topics, messages = append(topics, t.Name), messages+t.InMemory
