@@ -83,17 +83,36 @@ func (a *Admin) Topic(ctx context.Context, name string) (*TopicDetail, error) {
 	return a.topicIn(ctx, s, name)
 }
 
-// topicIn returns the details of a topic in the state s, and asks the nodes for what that lacks, such as its disk use.
-func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (*TopicDetail, error) {
+// ChannelsWithHistory returns the channels of a topic in the state s, if it retains messages that they can replay. Unlike Topic, it is
+// cheap enough for each row of a list.
+func (a *Admin) ChannelsWithHistory(ctx context.Context, s *MeshState, topic string) []ChannelRow {
+	d, _, err := a.topicRowsIn(ctx, s, topic)
+	if err != nil || d.Safety.Retention() == "" {
+		return nil
+	}
+	return d.ChannelRows
+}
+
+// topicRowsIn returns the rows of a topic and its channels in the state s, and what decides their safety.
+func (a *Admin) topicRowsIn(ctx context.Context, s *MeshState, name string) (*TopicDetail, *Safeties, error) {
 	row := s.topic(name)
 	if row == nil {
-		return nil, fmt.Errorf("topic %s does not exist: %w", name, errNoTopic)
+		return nil, nil, fmt.Errorf("topic %s does not exist: %w", name, errNoTopic)
 	}
 	d := &TopicDetail{Coverage: s.about(name, ""), Known: true, TopicRow: *row, OnNodes: s.onNodes(name, ""), ChannelRows: s.channelsOf(name)}
 	durability := s.durability
 	if !durability.rulesKnown { // a command runs with the token of a user who may see only some topics
 		durability = a.fetchDurability(ctx, s.members, name)
 		d.setSafety(durability)
+	}
+	return d, durability, nil
+}
+
+// topicIn returns the details of a topic in the state s, and asks the nodes for what that lacks, such as its disk use.
+func (a *Admin) topicIn(ctx context.Context, s *MeshState, name string) (*TopicDetail, error) {
+	d, durability, err := a.topicRowsIn(ctx, s, name)
+	if err != nil {
+		return nil, err
 	}
 	d.Policy = durability.effectivePolicy(name, "")
 	d.RetryNote = durability.rules.For(name).RetryNote()

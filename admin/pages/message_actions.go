@@ -208,11 +208,7 @@ const describeTime = 5 * time.Second
 
 // replayableChannels returns the channels of a topic that the user may replay. If only is set, other channels are left out.
 func (p *Pages) replayableChannels(v *visit, topic, only string) (all []string) {
-	t, err := p.Admin.Topic(v.ctx(), topic)
-	if err != nil || t.Safety.Retention() == "" {
-		return nil
-	}
-	for _, c := range t.ChannelRows {
+	for _, c := range p.Admin.ChannelsWithHistory(v.ctx(), v.mesh, topic) {
 		if c.Name == cmp.Or(only, c.Name) && !isEphemeral(c.Name) && v.MayOn(admin.Replay, topic, c.Name) {
 			all = append(all, c.Name)
 		}

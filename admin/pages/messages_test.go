@@ -5,6 +5,7 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -72,6 +73,26 @@ func TestARowOffersWhatItsStateAndTheRightsAllow(t *testing.T) {
 		if got := strings.Join(kinds, " "); got != c.want {
 			t.Errorf("%s, %s: offered %q, want %q", c.role, c.state, got, c.want)
 		}
+	}
+}
+
+func TestAListOfMessagesMeasuresNoDiskForEachTopic(t *testing.T) {
+	type object = map[string]any
+	var stats api.Stats
+	var found api.Found
+	for _, topic := range []string{"a", "b", "c", "orders"} {
+		stats.Topics = append(stats.Topics, api.Topic{Name: topic, Channels: []api.Channel{{Name: "billing"}}})
+		found.Messages = append(found.Messages, api.FoundMessage{Topic: topic, ID: "00000000000000a1", Places: []api.Location{{State: api.Retained}}})
+	}
+	var measured atomic.Int64
+	text, _ := read(t, site(t, singleNode(fakeNode{
+		"GET /stats":         stats,
+		"GET /policy":        object{"rules": []object{{"pattern": "orders", "policy": object{"retain": "1h"}}}},
+		"GET /disk":          func(*http.Request) any { measured.Add(1); return api.Disk{} },
+		"GET /messages/find": found,
+	}), admin.AdminRole), "/messages")
+	if replays := strings.Count(text, "Replay from here"); replays != 1 || measured.Load() != 1 {
+		t.Errorf("the page offers %d replays and has measured the disk %d times, want one of each:\n%s", replays, measured.Load(), text)
 	}
 }
 
