@@ -112,3 +112,25 @@ func TestPublishersThatAwaitEachAnswerShareEachSync(t *testing.T) {
 		}
 	})
 }
+
+// Without any wait for each other they would take one sync and a half, on average.
+func TestPublishersThatGoByAClockLoseLittleByWaiting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const messages, syncTime = 500, time.Millisecond
+		topic, _ := openCountingSyncs(t, func() {})
+		var all sync.WaitGroup
+		var waited atomic.Int64
+		for _, body := range numbered(0, messages) {
+			time.Sleep(syncTime * 3 / 10)
+			all.Go(func() {
+				began := time.Now()
+				publish(t, topic, body)
+				waited.Add(int64(time.Since(began)))
+			})
+		}
+		all.Wait()
+		if syncs := float64(waited.Load()/messages) / float64(syncTime); syncs > 2.25 {
+			t.Errorf("a publish takes as long as %.2f syncs", syncs)
+		}
+	})
+}

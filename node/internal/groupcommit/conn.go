@@ -42,7 +42,7 @@ func (c *Conn) Wrote(began time.Time, in Input) {
 	if in.Forwarded {
 		c.pacer.backoff = max(c.pacer.backoff, 1)
 	}
-	c.pacer.wrote(began)
+	c.pacer.wrote(began, usualMaxWait)
 }
 
 // Gather waits, by calling await, for the further publishes that the client is expected to send, so that they share a

@@ -41,7 +41,7 @@ func TestOnlyMissingPublishersAreAwaited(t *testing.T) {
 
 func TestLocalWritesAwaitOnlyPublishersOfSingleMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		for answered, want := range map[Group]time.Duration{{1, 1}: 0, {4, 4}: waitFactor * time.Millisecond, {4, 256}: 0, {4, 2}: 0} {
+		for answered, want := range map[Group]time.Duration{{1, 1}: 0, {4, 4}: localMaxWait, {4, 256}: 0, {4, 2}: 0} {
 			var next Group
 			w := Writer{Next: func() (Group, bool) { return next, false }}
 			w.Local(time.Now().Add(-time.Millisecond), answered)

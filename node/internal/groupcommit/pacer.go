@@ -16,6 +16,10 @@ const (
 	maxWait      = 20 * time.Millisecond // a write may have waited for an election
 )
 
+// localMaxWait replaces usualMaxWait for a write to the node's own disk. That is time enough for publishers that await
+// each answer to come again. All others only lose by the wait, and would take twice as long on a usual network volume.
+const localMaxWait = time.Millisecond
+
 // minWait is the shortest wait that is worth a timer, which may take a millisecond in any case.
 const minWait = time.Millisecond / 2
 
@@ -36,15 +40,15 @@ type pacer struct {
 }
 
 // wrote notes the end of a write, and sets how long the next one may wait for more publishes: several times as long as
-// this one took, or only a quarter while waiting does not pay (backoff).
-func (p *pacer) wrote(began time.Time) {
+// this one took, up to usualMax, or only a quarter while waiting does not pay (backoff).
+func (p *pacer) wrote(began time.Time, usualMax time.Duration) {
 	now := time.Now()
 	took := now.Sub(began)
 	wait := min(took/4, maxWait)
 	if p.backoff > 0 {
 		p.backoff--
 	} else {
-		wait = max(wait, min(waitFactor*took, usualMaxWait))
+		wait = max(wait, min(waitFactor*took, usualMax))
 	}
 	p.until = now.Add(wait)
 }

@@ -7,7 +7,7 @@ import (
 )
 
 func (p *pacer) after(write time.Duration) time.Duration {
-	p.wrote(time.Now().Add(-write))
+	p.wrote(time.Now().Add(-write), usualMaxWait)
 	return p.left()
 }
 

@@ -39,7 +39,7 @@ type Writer struct {
 // trips.
 func (w *Writer) Replicated(began time.Time, answered Group) {
 	w.expect(answered)
-	w.pacer.wrote(began)
+	w.pacer.wrote(began, usualMaxWait)
 }
 
 // Local is like Replicated for a write to this node's disk, but the next one waits only for publishers of single messages.
@@ -47,7 +47,7 @@ func (w *Writer) Replicated(began time.Time, answered Group) {
 func (w *Writer) Local(began time.Time, answered Group) {
 	w.expect(answered)
 	if answered.Messages == answered.Waiters {
-		w.pacer.wrote(began)
+		w.pacer.wrote(began, localMaxWait)
 	}
 }
 
