@@ -50,8 +50,42 @@ type loans struct {
 
 	count int
 
+	// byNumber chains the same slots by sequence number. Only topics whose jobs have ids need that, so
+	// the first call of at after each growth builds it.
+	byNumber numberChains
+
+	// scans counts the passes over all slots. A call about one job must make none.
+	scans int
+
 	// revoked has the details of each loan that is marked as revoked. It is allocated on first use.
 	revoked map[message.ID]*RevokedCopy
+}
+
+// numberChains is a second set of hash chains through the slots of loans. The zero value is not built.
+type numberChains struct {
+	// heads has the first slot of each chain, and next the one that follows each slot, or 0.
+	heads, next []uint32
+}
+
+func (c *numberChains) head(number uint64) *uint32 {
+	return &c.heads[number*0x9e3779b97f4a7c15>>32&uint64(len(c.heads)-1)]
+}
+
+func (c *numberChains) add(number uint64, slot uint32) {
+	if c.heads != nil {
+		head := c.head(number)
+		c.next[slot], *head = *head, slot
+	}
+}
+
+func (c *numberChains) remove(number uint64, slot uint32) {
+	if c.heads != nil {
+		link := c.head(number)
+		for *link != slot {
+			link = &c.next[*link]
+		}
+		*link = c.next[slot]
+	}
 }
 
 // chain returns the head of the chain that an id belongs to.
@@ -72,6 +106,47 @@ func (t *loans) get(id message.ID) *loan {
 	return nil
 }
 
+// at is like get for a sequence number.
+func (t *loans) at(number uint64) *loan {
+	if t.count == 0 {
+		return nil
+	}
+	if t.byNumber.heads == nil {
+		t.byNumber = numberChains{heads: make([]uint32, len(t.slots)), next: make([]uint32, len(t.slots))}
+		t.scans++
+		for n := range t.slots {
+			if lent := t.slots[n].number; lent != 0 {
+				t.byNumber.add(lent, uint32(n))
+			}
+		}
+	}
+	for n := *t.byNumber.head(number); n != 0; n = t.byNumber.next[n] {
+		if t.slots[n].number == number {
+			return &t.slots[n]
+		}
+	}
+	return nil
+}
+
+// between returns the loans with sequence numbers in [from, to), in no order.
+func (t *loans) between(from, to uint64) iter.Seq[*loan] {
+	return func(yield func(*loan) bool) {
+		if isNarrow := to-from < uint64(t.count); isNarrow {
+			for number := from; number < to; number++ {
+				if l := t.at(number); l != nil && !yield(l) {
+					return
+				}
+			}
+			return
+		}
+		for l := range t.all() {
+			if from <= l.number && l.number < to && !yield(l) {
+				return
+			}
+		}
+	}
+}
+
 // add adds a loan with an id that no other has.
 func (t *loans) add(l loan) {
 	if t.free == 0 {
@@ -80,6 +155,7 @@ func (t *loans) add(l loan) {
 	n, chain := t.free, t.chain(l.id)
 	t.free, l.next = t.slots[n].next, *chain
 	t.slots[n], *chain = l, n
+	t.byNumber.add(l.number, n)
 	t.count++
 }
 
@@ -87,7 +163,7 @@ func (t *loans) add(l loan) {
 func (t *loans) grow() {
 	old := t.slots
 	t.slots = make([]loan, max(2*len(old), 8))
-	t.chains = make([]uint32, len(t.slots))
+	t.chains, t.byNumber = make([]uint32, len(t.slots)), numberChains{}
 	copy(t.slots, old)
 	for n := len(t.slots) - 1; n > 0; n-- { // slot 0 stays unused, because 0 ends a chain
 		chain := &t.free
@@ -109,6 +185,7 @@ func (t *loans) remove(l *loan) {
 	}
 	n := *link
 	*link = l.next
+	t.byNumber.remove(l.number, n)
 	*l, t.free = loan{next: t.free}, n
 	t.count--
 }
@@ -128,6 +205,7 @@ func (t *loans) appendTo(list []pending) []pending {
 // all returns the loans in no order. They may be removed meanwhile.
 func (t *loans) all() iter.Seq[*loan] {
 	return func(yield func(*loan) bool) {
+		t.scans++
 		for n := range t.slots {
 			if t.slots[n].number != 0 && !yield(&t.slots[n]) {
 				return

@@ -33,7 +33,7 @@ func (t *Topic) Outstanding(from, to uint64) *Outstanding {
 	o := &Outstanding{header: t.header, log: t, from: from, to: to, unread: t.firstUnread(), earlier: map[uint64]uint64{}}
 	for _, c := range t.cursors {
 		q := c.queues()
-		for l := range c.lent.all() {
+		for l := range c.lent.between(from, to) {
 			q.front = append(q.front, l.pending)
 		}
 		q.front = slices.AppendSeq(q.front, c.running.all())

@@ -63,12 +63,10 @@ func (c *Cursor) planRunning(gone []change) (changes []change) {
 	if !c.ordered {
 		return nil
 	}
-	for l := range c.lent.all() {
-		if c.mayBeRunning(l.pending) && changesAny(gone, l.number, l.number) {
+	for _, one := range gone {
+		if l := c.lent.at(one.number); l != nil && c.mayBeRunning(l.pending) {
 			changes = append(changes, stillRunning(l.pending))
 		}
-	}
-	for _, one := range gone {
 		for _, notRecovered := range []*pendingSet{&c.redeliver, &c.running} {
 			if p, _ := notRecovered.get(one.number); c.mayBeRunning(p) {
 				changes = append(changes, stillRunning(p))

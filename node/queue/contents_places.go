@@ -183,12 +183,12 @@ func (p lanePlace) wants(sel selection) filter {
 
 // list returns copies of the n oldest selected messages that wait behind others of their key.
 func (p lanePlace) list(sel selection, n int) []message.Message {
-	return p.q.order.First(n, p.wants(sel))
+	return p.q.order.First(n, sel.ids, p.wants(sel))
 }
 
 // take removes up to n selected messages that wait behind others of their key.
 func (p lanePlace) take(sel selection, n int) []message.Message {
-	return p.q.order.Extract(n, p.wants(sel))
+	return p.q.order.Extract(n, sel.ids, p.wants(sel))
 }
 
 // dropOldest drops up to n of the oldest waiting messages that are loaded, and returns how many.
@@ -201,7 +201,7 @@ func (q *contents) dropOldest(n int) int {
 		dropped = append(memoryPlace{&q.memory}.oldest(n), lanePlace{q}.list(allWaiting, n)...)
 		dropped = append(dropped, q.quarantined().list(allWaiting, n)...)
 		slices.SortStableFunc(dropped, message.ByAge)
-		dropped = q.takeListed(dropped[:min(n, len(dropped))], isWaiting)
+		dropped = q.takeListed(dropped[:min(n, len(dropped))], allWaiting)
 	case !q.hasJournal() && q.quarantine == nil && !invariants.Listening(): // a full queue does this for each publish, so it copies nothing
 		n = min(n, q.memory.Len())
 		q.memory.Drop(n)

@@ -61,7 +61,7 @@ func (c *Channel) DropRevoked(why message.Revoked, stored int, lent []message.ID
 	}
 	ids := idSet(lent)
 	wanted := func(m *message.Message) bool { return ids[m.ID] && c.isRevoked(m) }
-	c.dropAllRevoked(c.contents.take(selection{states: notInFlight, wants: wanted}))
+	c.dropAllRevoked(c.contents.take(selection{states: notInFlight, ids: lent, wants: wanted}))
 	return c.contents.countLoaded(selection{states: isInFlight, wants: wanted, limit: 1}) > 0
 }
 

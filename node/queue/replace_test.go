@@ -1,6 +1,7 @@
 package queue
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/message"
+	"github.com/nsqmesh/nsqmesh/node/queue/internal/keyed"
 )
 
 const replaceByLetter = "durability=fsync replace=bytes:0-1 "
@@ -60,5 +62,57 @@ func TestFullTopicTakesOnlyReplacements(t *testing.T) {
 		wantError(t, s.topic().Put(bodies(0, "a2", "c1")), ErrFull)
 		s.fill("b2")
 		s.wantLeft("a1", "b2")
+	})
+}
+
+// watchedOrder counts the messages behind keys that are looked at.
+type watchedOrder struct {
+	keyed.Order
+	looks *int
+}
+
+func (o watchedOrder) watching(wants keyed.Filter) keyed.Filter {
+	return func(m *message.Message) bool {
+		*o.looks++
+		return wants(m)
+	}
+}
+
+func (o watchedOrder) First(n int, among []message.ID, wants keyed.Filter) []message.Message {
+	return o.Order.First(n, among, o.watching(wants))
+}
+
+func (o watchedOrder) Extract(n int, among []message.ID, wants keyed.Filter) []message.Message {
+	return o.Order.Extract(n, among, o.watching(wants))
+}
+
+func TestCallsAboutOneJobLookAtNoOthersBehindItsKey(t *testing.T) {
+	inScene(t, byLetter+"unique=bytes:1-4", func(t *testing.T, s *scene) {
+		var left []string
+		for i := range 300 {
+			left = append(left, fmt.Sprintf("a%03d", i))
+		}
+		ids, sub, c := s.fill(left...), s.worker(Terms{}), s.channel()
+		running := wantNow(t, sub, "a000")
+		looks := 0
+		c.mu.Lock()
+		c.contents.order = watchedOrder{c.contents.order, &looks}
+		c.mu.Unlock()
+
+		s.wantCancel("200", message.Cancelled)
+		s.fill("a200 again", "a210 again")
+		synctest.Wait()
+		if result, err := s.DropJobs(s.topic(), Withdrawal{IDs: ids[230:231]}); result != message.Cancelled || err != nil {
+			t.Errorf("the drop returns %v and %v", result, err)
+		}
+		if looks > 3 { // a drop lists its job before it takes it
+			t.Errorf("the calls have looked at %d jobs", looks)
+		}
+
+		isGone := func(body string) bool { return body == "a000" || body == "a200" || body == "a230" }
+		for _, next := range append(slices.DeleteFunc(left, isGone), "a200 again") {
+			finishAll(t, sub, running)
+			running = wantNow(t, sub, next)
+		}
 	})
 }

@@ -59,14 +59,16 @@ func (x *Index) planReschedule(old message.ID, m *message.Message) (*reschedulin
 	w := &rescheduling{write: write{index: x, why: message.ByReplace, ids: []messageID{id}}, seen: x.entriesOf(id.digest)}
 	hasVersions := false
 	for _, e := range w.seen {
-		err := e.log.Outstanding(e.number, e.number+1).Read(func(_ uint64, stored *message.Message) {
-			hasVersions = hasVersions || stored.Body != m.Body
-			if stored.ID == old {
-				w.old = e
-			}
-		})
+		stored, err := e.log.ReadUnfinished(e.number)
 		if err != nil {
 			return nil, fmt.Errorf("%w: %w", ErrUnreadable, err)
+		}
+		if stored == nil {
+			continue
+		}
+		hasVersions = hasVersions || stored.Body != m.Body
+		if stored.ID == old {
+			w.old = e
 		}
 	}
 	switch {

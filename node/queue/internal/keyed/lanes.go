@@ -53,6 +53,9 @@ type lanes struct {
 	parked    int
 	bodyBytes int
 
+	// byID finds parked messages for the calls that name them. It is nil until there is such a call.
+	byID *spotsByID
+
 	// loadingBytes and fetchingBytes reserve memory for the running reads of loadBodies and of
 	// evicted.fetch.
 	loadingBytes  int
@@ -100,8 +103,16 @@ type lane struct {
 	// name is the beginning of the key, for statistics.
 	name string
 
-	// parked holds the messages that wait for a permit, in order. Most lack their bodies.
+	// parked holds the messages that wait for a permit, in order. Most lack their bodies. One that
+	// is removed from the middle leaves a gap, so that the others need not move. The first element is
+	// never a gap, and at most half of them are.
 	parked []message.Message
+
+	// gaps counts the elements of parked that are no messages.
+	gaps int
+
+	// first is the position of parked[0]. Positions stay as they are while the front of the line moves.
+	first int
 
 	// array is the whole array behind parked if pushFront has made room at its front, and otherwise
 	// nil.
@@ -185,7 +196,7 @@ func (ls *lanes) Parked() int64 { return int64(ls.parked) }
 // Bytes returns the memory of the keys, and of the bodies that are parked or being read back.
 func (ls *lanes) Bytes() int64 {
 	const laneCost = 200 // with its entries in both maps
-	return int64(ls.bodyBytes + ls.loadingBytes + ls.fetchingBytes + len(ls.byKey)*laneCost + ls.pacer.bytes())
+	return int64(ls.bodyBytes + ls.loadingBytes + ls.fetchingBytes + len(ls.byKey)*laneCost + ls.pacer.bytes() + ls.byID.bytes())
 }
 
 // NotDue counts the deferred messages that wait behind their keys.
@@ -297,14 +308,13 @@ func (ls *lanes) park(l *lane, m message.Message) {
 	body := m.Body
 	m.DropBody()
 	if len(l.parked) < invariants.Batch(l.keptBodies()) && ls.bodyBytes+len(body) <= keptBodyBytes && !ls.channel.State().MemoryShort {
-		ls.setBody(&m, strings.Clone(body)) // the original would keep its whole read buffer alive
+		m.SetBody(strings.Clone(body)) // the original would keep its whole read buffer alive
 	}
 	if len(l.parked) == cap(l.parked) { // append makes a new array
 		l.array = nil
 	}
 	l.parked = append(l.parked, m)
-	ls.parked++
-	ls.notDue.add(m.Due)
+	ls.count(l.spot(len(l.parked) - 1))
 }
 
 // setBody gives m a body that shares its memory with no other.
@@ -320,9 +330,7 @@ func (ls *lanes) parkFirst(m message.Message) bool {
 	if l != nil {
 		ls.applyAnswer(&m, delivery.Returned)
 		l.pushFront(m)
-		ls.bodyBytes += len(m.Body)
-		ls.parked++
-		ls.notDue.add(m.Due)
+		ls.count(l.spot(0))
 	}
 	return l != nil
 }
@@ -338,16 +346,13 @@ func (l *lane) pushFront(m message.Message) {
 	}
 	l.parked = l.array[room-1 : room+n]
 	l.parked[0] = m
+	l.first--
 }
 
 // unpark removes and returns the first parked message of a lane, which must have one.
 func (ls *lanes) unpark(l *lane) message.Message {
-	m := l.parked[0]
-	l.parked[0] = message.Message{}
-	if l.parked = l.parked[1:]; len(l.parked) == 0 {
-		l.parked, l.array = nil, nil
-	}
-	ls.uncount(&m)
+	m := ls.cut(l.spot(0))
+	ls.closeGaps(l)
 	return m
 }
 
@@ -424,7 +429,7 @@ func (ls *lanes) Oldest() (published int64) {
 	}
 	wall := ls.clock.Now()
 	for _, l := range ls.byKey {
-		if i := slices.IndexFunc(l.parked, func(m message.Message) bool { return m.Due <= wall }); i >= 0 {
+		if i := slices.IndexFunc(l.parked, func(m message.Message) bool { return m.Due <= wall && !isGap(&m) }); i >= 0 {
 			published = message.Earlier(published, l.parked[i].Timestamp)
 		}
 	}

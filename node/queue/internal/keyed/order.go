@@ -50,13 +50,14 @@ type Order interface {
 	// Advance pushes the messages whose turn has come.
 	Advance()
 
-	// These count, list and remove the parked messages, or end their delays.
+	// These count, list and remove the parked messages, or end their delays. among may list the ids of
+	// all wanted ones, which spares a search.
 	Parked() int64
 	NotDue() int64
 	Paced() int64
 	Oldest() int64
-	First(n int, wants Filter) []message.Message
-	Extract(n int, wants Filter) []message.Message
+	First(n int, among []message.ID, wants Filter) []message.Message
+	Extract(n int, among []message.ID, wants Filter) []message.Message
 	Release(wants Filter) []message.Message
 
 	// Bytes returns the memory of the keys, and of the bodies that are parked or being read back.
@@ -139,8 +140,8 @@ func (FIFO) Advance()                                                         {}
 func (FIFO) Parked() int64                                                    { return 0 }
 func (FIFO) NotDue() int64                                                    { return 0 }
 func (FIFO) Oldest() int64                                                    { return 0 }
-func (FIFO) First(int, Filter) []message.Message                              { return nil }
-func (FIFO) Extract(int, Filter) []message.Message                            { return nil }
+func (FIFO) First(int, []message.ID, Filter) []message.Message                { return nil }
+func (FIFO) Extract(int, []message.ID, Filter) []message.Message              { return nil }
 func (FIFO) Release(Filter) []message.Message                                 { return nil }
 func (FIFO) Bytes() int64                                                     { return 0 }
 func (FIFO) HasEvicted() bool                                                 { return false }

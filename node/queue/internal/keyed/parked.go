@@ -2,6 +2,7 @@ package keyed
 
 import (
 	"container/heap"
+	"maps"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/internal/minheap"
@@ -12,16 +13,16 @@ import (
 
 // First returns copies of the n oldest parked messages that are wanted. Each key keeps its order,
 // whatever its timestamps say.
-func (ls *lanes) First(n int, wants Filter) (some []message.Message) {
+func (ls *lanes) First(n int, among []message.ID, wants Filter) (some []message.Message) {
 	fromWanted := func(rest []message.Message) []message.Message {
-		for len(rest) > 0 && !wants(&rest[0]) {
+		for len(rest) > 0 && (isGap(&rest[0]) || !wants(&rest[0])) {
 			rest = rest[1:]
 		}
 		return rest
 	}
-	lines := make(minheap.Of[laneTail], 0, min(len(ls.byKey), ls.parked))
-	for _, l := range ls.byKey {
-		if rest := fromWanted(l.parked); len(rest) > 0 {
+	var lines minheap.Of[laneTail]
+	for _, line := range ls.linesWith(among) {
+		if rest := fromWanted(line); len(rest) > 0 {
 			lines = append(lines, rest)
 		}
 	}
@@ -38,10 +39,33 @@ func (ls *lanes) First(n int, wants Filter) (some []message.Message) {
 	return some
 }
 
+// linesWith returns the parked messages of each lane. It may leave out those whose ids are not among the given ones,
+// unless that is nil.
+func (ls *lanes) linesWith(among []message.ID) [][]message.Message {
+	spots, found := ls.find(among)
+	if !found {
+		lines := make([][]message.Message, 0, min(len(ls.byKey), ls.parked))
+		for _, l := range ls.byKey {
+			if len(l.parked) > 0 {
+				lines = append(lines, l.parked)
+			}
+		}
+		return lines
+	}
+	lines := map[*lane][]message.Message{}
+	for _, s := range spots {
+		lines[s.lane] = append(lines[s.lane], *s.message())
+	}
+	return slices.Collect(maps.Values(lines))
+}
+
 // Extract removes up to n wanted messages that wait behind their keys. It searches the fronts of all
 // keys before it goes deeper into any. Each key keeps its order, but the keys have none, so a caller
 // that wants the oldest chooses them with First.
-func (ls *lanes) Extract(n int, wants Filter) (taken []message.Message) {
+func (ls *lanes) Extract(n int, among []message.ID, wants Filter) (taken []message.Message) {
+	if spots, found := ls.find(among); found {
+		return ls.extractAt(spots, n, wants)
+	}
 	for depth, deeper := 1, true; deeper; depth *= 16 {
 		deeper = false
 		for _, l := range ls.byKey {
@@ -49,7 +73,7 @@ func (ls *lanes) Extract(n int, wants Filter) (taken []message.Message) {
 			if len(taken) == n {
 				return taken
 			}
-			deeper = deeper || len(l.parked) > depth
+			deeper = deeper || l.waiting() > depth
 		}
 	}
 	return taken
@@ -59,28 +83,33 @@ func (ls *lanes) Extract(n int, wants Filter) (taken []message.Message) {
 func (ls *lanes) extractFrom(l *lane, n, depth int, wants Filter) (taken []message.Message) {
 	skipped := 0
 	for i := 0; i < len(l.parked) && len(taken) < n && skipped < depth; i++ {
-		if m := &l.parked[i]; wants(m) {
-			ls.uncount(m)
-			taken = append(taken, *m)
-		} else {
-			l.parked[skipped] = *m
+		switch m := &l.parked[i]; {
+		case isGap(m):
+		case wants(m):
+			taken = append(taken, ls.cut(l.spot(i)))
+		default:
 			skipped++
 		}
 	}
-	if len(taken) > 0 { // close the gap by moving the skipped messages, now at the front, up to the unvisited rest
-		copy(l.parked[len(taken):], l.parked[:skipped])
-		clear(l.parked[:len(taken)])
-		l.parked = l.parked[len(taken):]
+	if len(taken) > 0 {
+		ls.closeGaps(l)
 		ls.markChanged(l)
 	}
 	return taken
 }
 
-// uncount takes a message out of the totals of those that wait behind their keys.
-func (ls *lanes) uncount(m *message.Message) {
-	ls.parked--
-	ls.bodyBytes -= len(m.Body)
-	ls.notDue.remove(m.Due)
+// extractAt removes up to n wanted messages from some spots.
+func (ls *lanes) extractAt(spots []spot, n int, wants Filter) (taken []message.Message) {
+	for _, s := range spots {
+		if len(taken) < n && wants(s.message()) {
+			taken = append(taken, ls.cut(s))
+			ls.markChanged(s.lane)
+		}
+	}
+	for _, s := range spots { // only now, because it moves messages away from their spots
+		ls.closeGaps(s.lane)
+	}
+	return taken
 }
 
 // Release ends the delays of the wanted parked messages, and returns them.

@@ -223,7 +223,7 @@ func (ls *lanes) Paced() (n int64) {
 	now, _ := ls.channel.Clock()
 	for _, l := range ls.byKey {
 		if ls.pacer.holdsBack(l, now) {
-			n += int64(len(l.parked))
+			n += int64(l.waiting())
 		}
 	}
 	return min(n, ls.Parked()-ls.NotDue())

@@ -42,9 +42,9 @@ func (e *evicted) behind() (n int64) {
 // behind counts the messages that wait for their turn within a key, in memory or evicted to a journal.
 func (ls *lanes) behind(l *lane) int {
 	if ls.evicted == nil {
-		return len(l.parked)
+		return l.waiting()
 	}
-	return len(l.parked) + int(ls.evicted.byKey[l.hash].length)
+	return l.waiting() + int(ls.evicted.byKey[l.hash].length)
 }
 
 // Longest returns up to n keys with the longest backlogs. For a key that was evicted from memory it
