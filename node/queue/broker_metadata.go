@@ -22,6 +22,10 @@ const (
 	// burst of changes keeps a CPU busy; if it is higher, a crash loses more of them.
 	pausePerWriteTime = 4
 
+	// metadataDelay is how long the file may lack a queue that a journal stores. A start finds it there, so
+	// the delay only matters if that journal is lost too. A queue that ends sooner costs no write.
+	metadataDelay = time.Second
+
 	// metadataFormat is that of a stock nsqd, which writes no number. A release that adds something which
 	// others must not ignore has to write a higher one.
 	metadataFormat = 1
@@ -62,8 +66,8 @@ type metadata struct {
 	// snapshot returns the topics and channels that the file should list now.
 	snapshot func() []metaTopic
 
-	// kick wakes run after a change.
-	kick chan struct{}
+	// kick wakes run after a change, and kickLater after one that may wait for metadataDelay.
+	kick, kickLater chan struct{}
 
 	// changes counts all changes so far. The file is out of date while this exceeds written.
 	changes atomic.Uint64
@@ -85,9 +89,10 @@ func newMetadata(disk files.System, dataPath, version string, snapshot func() []
 			OnDamage: files.Refuse, // as a stock nsqd does
 			Effect:   "without this file, pauses are lost and a disk queue may stay unread until its name is used again",
 		},
-		version:  version,
-		snapshot: snapshot,
-		kick:     make(chan struct{}, 1),
+		version:   version,
+		snapshot:  snapshot,
+		kick:      make(chan struct{}, 1),
+		kickLater: make(chan struct{}, 1),
 	}
 }
 
@@ -97,21 +102,32 @@ func (m *metadata) changed() {
 	sleep.Signal(m.kick)
 }
 
+// changedInJournal is like changed for a change that a start would also learn from a journal.
+func (m *metadata) changedInJournal() {
+	m.changes.Add(1)
+	sleep.Signal(m.kickLater)
+}
+
 // run writes after changes until ctx ends. It calls failed after each failed write, and tries again.
 func (m *metadata) run(ctx context.Context, failed func(error)) {
-	var retry <-chan time.Time
+	var due <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-m.kick:
-		case <-retry:
+		case <-due:
+		case <-m.kickLater:
+			if due == nil {
+				due = time.After(metadataDelay)
+			}
+			continue
 		}
-		retry = nil
+		due = nil
 		begin := time.Now()
 		if err := m.persist(); err != nil {
 			failed(err)
-			retry = time.After(retryMetadata)
+			due = time.After(retryMetadata)
 		}
 		sleep.For(ctx, pausePerWriteTime*time.Since(begin)) // or a burst of changes would keep a CPU busy
 	}

@@ -5,10 +5,14 @@ import (
 	"os"
 	"path/filepath"
 	"reflect"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 )
 
 func readMetadata(t testing.TB, o *Options) string {
@@ -81,6 +85,86 @@ func TestRunWritesMetadataAfterChanges(t *testing.T) {
 			t.Errorf("got %s", got)
 		}
 	})
+}
+
+// countSyncs counts the syncs of files and directories from now on.
+func (s *scene) countSyncs() *atomic.Int64 {
+	synctest.Wait()
+	var n atomic.Int64
+	s.disk.Before(func(op testdisk.Op, _ string) error {
+		if op == testdisk.Sync {
+			n.Add(1)
+		}
+		return nil
+	})
+	return &n
+}
+
+func TestTopicForOneJobCostsOneSyncForEachAnswer(t *testing.T) {
+	inScene(t, "durability=fsync", func(t *testing.T, s *scene) {
+		go s.Run(t.Context())
+		job := func() {
+			s.topic()
+			synctest.Wait()
+			s.fill("job")
+			synctest.Wait()
+			succeed(t, s.DeleteTopic("t"))
+			synctest.Wait()
+		}
+		job() // creates the journal
+		syncs := s.countSyncs()
+		for range 10 {
+			job()
+		}
+		if n := syncs.Load(); n != 30 {
+			t.Errorf("ten topics have taken %d syncs, want one each for the channel, the publish and the delete", n)
+		}
+	})
+}
+
+func TestMetadataLagsOnlyBehindAJournalThatSyncs(t *testing.T) {
+	const listed, empty = `"name":"c"`, `"topics":null`
+	for name, test := range map[string]struct {
+		settings string
+		then     func(*scene)
+		want     string
+	}{
+		"in the journal":    {"durability=fsync", func(*scene) {}, empty},
+		"after the delay":   {"durability=fsync", func(*scene) { time.Sleep(metadataDelay) }, listed},
+		"in memory":         {"durability=memory", func(*scene) {}, listed},
+		"without syncs":     {"durability=disk", func(*scene) {}, listed},
+		"with a new policy": {"durability=fsync", (*scene).PoliciesChanged, listed},
+		"born paused": {"durability=fsync", func(s *scene) {
+			s.options.Paused = func(_, channel string) bool { return channel != "" }
+			s.options.Creating = func(_, _ string) error { // lets a write come before the channel
+				synctest.Wait()
+				return nil
+			}
+			channelOf(s.t, s.topic(), "d")
+		}, `"name":"d","paused":true`},
+		"deleted once it is listed": {"durability=fsync", func(s *scene) {
+			persist(s.t, s.Broker)
+			succeed(s.t, s.DeleteTopic("t"))
+		}, empty},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inScene(t, test.settings, func(t *testing.T, s *scene) {
+				go s.Run(t.Context())
+				synctest.Wait()
+				s.channel()
+				test.then(s)
+				synctest.Wait()
+				if got := readMetadata(t, &s.options); !strings.Contains(got, test.want) {
+					t.Errorf("nsqd.dat is %s, want %s in it", got, test.want)
+				}
+				existed := s.FindTopic("t") != nil
+				s.kill()
+				if topic := s.FindTopic("t"); (topic != nil) != existed || (existed && topic.FindChannel("c") == nil) {
+					t.Errorf("after a crash there is %+v", s.Stats("", ""))
+				}
+			})
+		})
+	}
 }
 
 func TestRunRetriesFailedMetadataWrite(t *testing.T) {

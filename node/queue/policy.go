@@ -22,6 +22,7 @@ func (b *Broker) PoliciesChanged() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.policyChanges++
+	b.PersistSoon() // a new topic may now leave its journal
 }
 
 // EnforceAll calls Enforce for several topics at once.

@@ -3,11 +3,16 @@ package intents
 import (
 	"fmt"
 	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
 	"github.com/nsqmesh/nsqmesh/node/internal/peers"
 	"github.com/nsqmesh/nsqmesh/node/internal/testmesh"
+	"github.com/nsqmesh/nsqmesh/node/policy"
 )
 
 // restartAfterChanges returns a node that has lost one change of each kind, and five others that have them.
@@ -56,6 +61,25 @@ func TestStartTellsAllLinkedNodesAndWaitsOnceForAHungOne(t *testing.T) {
 			if !slices.ContainsFunc(other.Peers.Others(), func(m peers.Member) bool { return m.ID == n.ID && m.Generation == 2 }) {
 				t.Errorf("%s still has the document of the last run", other.Name)
 			}
+		}
+	})
+}
+
+func TestCreatedTopicIsSavedAtOnce(t *testing.T) {
+	testmesh.Run(t, "no journal has it yet", func(t *testing.T, m *testmesh.Mesh) {
+		n := addNode(m)
+		n.Limits.Durability = policy.Synced
+		go func() { _ = n.Broker.Run(t.Context()) }()
+		var isSaved atomic.Bool
+		n.Disk.Before(func(op testdisk.Op, name string) error {
+			if op == testdisk.Rename && strings.HasPrefix(name, "nsqd.dat") {
+				isSaved.Store(true)
+			}
+			return nil
+		})
+		m.Check(n.CreateTopic("t"))
+		if synctest.Wait(); !isSaved.Load() {
+			t.Error("nsqd.dat was not written")
 		}
 	})
 }
