@@ -1,6 +1,7 @@
 package journal
 
 import (
+	"bytes"
 	"cmp"
 	"errors"
 	"flag"
@@ -235,6 +236,48 @@ func TestTopicKeepsMessagesUntilItHasAChannel(t *testing.T) {
 	if n := topic.Waiting(); n != 0 {
 		t.Errorf("%d wait in the topic, want 0", n)
 	}
+}
+
+func TestOpeningAnIdleTopicCostsNoWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		disk := newDisk(1)
+		j := openOn(t, disk, Options{})
+		topic, _ := orders(t, j)
+		must(t, j.Flush())
+		writesAfter := func(change func()) bool {
+			before := disk.Contents()
+			change()
+			time.Sleep(2 * flushDelay)
+			synctest.Wait()
+			return !maps.EqualFunc(before, disk.Contents(), bytes.Equal)
+		}
+		writesAfter(func() {})
+		if writesAfter(func() { // as a start does
+			topic.SetOpen(false)
+			topic.Retain(Retention{})
+			topic.SetOpen(true)
+			topic.SetOpen(false)
+		}) {
+			t.Error("the journal has written")
+		}
+		publish(t, topic, "held back")
+		disk = disk.Restart(false)
+		topic = openOn(t, disk, Options{}).topic("orders")
+		if n := topic.Waiting(); n != 1 {
+			t.Errorf("after a power cut, %d messages wait in the topic, want the one that it has held back", n)
+		}
+		writesAfter(func() {})
+		if !writesAfter(func() { topic.SetOpen(true) }) {
+			t.Error("the release of that message is not written")
+		}
+		if !writesAfter(func() {
+			for n := range chunkBytes / 8 {
+				topic.SetOpen(n%2 == 0)
+			}
+		}) {
+			t.Error("records pile up")
+		}
+	})
 }
 
 func TestBacklogIsReadFromDisk(t *testing.T) {

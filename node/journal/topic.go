@@ -243,13 +243,22 @@ func (t *Topic) lockToPropose() (unlock func()) {
 	j := t.journal
 	j.mu.Lock()
 	t.mu.Lock()
+	before := j.proposedBytes()
 	return func() {
-		if len(j.proposed) > 0 {
+		if j.proposedBytes() > before {
 			j.flushLater()
 		}
 		t.mu.Unlock()
 		j.mu.Unlock()
 	}
+}
+
+// proposedBytes returns the size of the records that wait to be written. j.mu is held.
+func (j *Journal) proposedBytes() (n int) {
+	for _, chunk := range j.proposed {
+		n += len(chunk)
+	}
+	return n
 }
 
 // propose queues a record of the topic for the next log entry, unless the topic is removed. The
@@ -285,16 +294,26 @@ func (t *Topic) firstUnread() uint64 {
 // SetOpen sets whether messages go to the channels, or wait in the topic because it is paused or has no channel. It does not wait for the
 // disk, so a crash may lose the last change. It reports whether messages were released to the channels.
 func (t *Topic) SetOpen(open bool) (released bool) {
-	defer t.lockToPropose()()
-	before := t.released
-	if t.open != open {
-		if open {
-			t.released = t.last
-		}
-		t.changeHeader(kindOpen, appendUints(appendBool(nil, open), t.released))
-		t.offerReleased(before)
+	j := t.journal
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.open == open {
+		return false
 	}
-	return t.released > before
+	before := t.released
+	if open {
+		t.released = t.last
+	}
+	t.changeHeader(kindOpen, appendUints(appendBool(nil, open), t.released))
+	t.offerReleased(before)
+	// A record that releases nothing only concerns later publishes, and so waits for the next write. A start closes and
+	// opens every topic, which would otherwise cost a sync each flushDelay.
+	if released = t.released > before; released || j.proposedBytes() >= chunkBytes {
+		j.flushLater()
+	}
+	return released
 }
 
 // Created returns the topic's creation stamp, or that of a channel of it. It is 0 if unknown.
