@@ -131,7 +131,7 @@ func (t *loans) at(number uint64) *loan {
 // between returns the loans with sequence numbers in [from, to), in no order.
 func (t *loans) between(from, to uint64) iter.Seq[*loan] {
 	return func(yield func(*loan) bool) {
-		if isNarrow := to-from < uint64(t.count); isNarrow {
+		if isNarrow := to < from+uint64(t.count); isNarrow {
 			for number := from; number < to; number++ {
 				if l := t.at(number); l != nil && !yield(l) {
 					return

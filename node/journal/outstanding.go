@@ -1,8 +1,6 @@
 package journal
 
 import (
-	"maps"
-	"math/bits"
 	"slices"
 
 	"github.com/nsqmesh/nsqmesh/node/message"
@@ -20,37 +18,62 @@ type Outstanding struct {
 	// unread is the number from which all messages are unfinished, unless they were dropped.
 	unread uint64
 
-	// earlier is a sparse bitmap of the unfinished messages before unread, keyed by number/wordBits.
-	earlier map[uint64]uint64
+	// earlier has the unfinished messages before unread.
+	earlier bitmap
 }
-
-const wordBits = 64
 
 // Outstanding returns the unfinished messages with sequence numbers in [from, to).
 func (t *Topic) Outstanding(from, to uint64) *Outstanding {
 	var queues []*deliveryOrder
 	t.mu.Lock()
-	o := &Outstanding{header: t.header, log: t, from: from, to: to, unread: t.firstUnread(), earlier: map[uint64]uint64{}}
+	o := &Outstanding{header: t.header, log: t, from: from, to: to, unread: t.firstUnread()}
+	end, expected := min(to, o.unread), 0
 	for _, c := range t.cursors {
-		q := c.queues()
-		for l := range c.lent.between(from, to) {
-			q.front = append(q.front, l.pending)
+		expected += c.lent.count + len(c.front) + c.parked.count + c.redeliver.count + c.aside.count + c.requeued.count
+	}
+	o.earlier = newBitmap(from, end, expected)
+	for _, c := range t.cursors {
+		for l := range c.lent.between(from, end) {
+			o.earlier.add(l.number)
 		}
+		q := c.queues()
 		q.front = slices.AppendSeq(q.front, c.running.all())
 		queues = append(queues, q)
 	}
 	t.mu.Unlock()
 	for _, q := range queues {
-		var others pendingSet
-		others.add(q.front)
-		q.requeued.addTo(&others)
-		for _, set := range []pendingSet{q.parked, q.redeliver, q.aside, others} {
-			for p := range set.between(from, min(to, o.unread)) {
-				o.earlier[p.number/wordBits] |= 1 << (p.number % wordBits)
+		q.addTo(&o.earlier, from, end)
+	}
+	return o
+}
+
+// addTo adds the sequence numbers in [from, to) of all listed messages to a set, but not those of the unread ones.
+func (l *deliveryOrder) addTo(numbers *bitmap, from, to uint64) {
+	add := func(list ...pending) {
+		for _, p := range list {
+			if from <= p.number && p.number < to {
+				numbers.add(p.number)
 			}
 		}
 	}
-	return o
+	var list []pending
+	addBlock := func(b *block) {
+		if b.first < to && b.last >= from {
+			list = b.appendTo(list[:0])
+			add(list...)
+		}
+	}
+	for _, b := range slices.Concat(l.parked.blocks, l.redeliver.blocks, l.aside.blocks) {
+		addBlock(b)
+	}
+	for _, t := range l.requeued.turns {
+		if t.many == nil {
+			add(t.one)
+		} else {
+			addBlock(t.many)
+		}
+	}
+	add(l.front...)
 }
 
 // Rewinds returns how often a cursor of the topic has moved back for a replay under this leader.
@@ -62,7 +85,7 @@ func (o *Outstanding) Has(number uint64) bool {
 	if number >= o.unread {
 		return !o.dropped.has(number)
 	}
-	return o.earlier[number/wordBits]&(1<<(number%wordBits)) != 0
+	return o.earlier.has(number)
 }
 
 // Read calls yield with each unfinished message that is still stored.
@@ -85,11 +108,9 @@ func (o *Outstanding) Read(yield func(number uint64, m *message.Message)) error 
 
 // numbers yields the sequence numbers of the unfinished messages, in rising order.
 func (o *Outstanding) numbers(yield func(uint64) bool) {
-	for _, i := range slices.Sorted(maps.Keys(o.earlier)) {
-		for word := o.earlier[i]; word != 0; word &= word - 1 {
-			if !yield(i*wordBits + uint64(bits.TrailingZeros64(word))) {
-				return
-			}
+	for number := range o.earlier.all {
+		if !yield(number) {
+			return
 		}
 	}
 	for number, end := range o.undropped(max(o.from, o.unread), min(o.to, o.last+1)) {
