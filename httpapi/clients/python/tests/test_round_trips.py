@@ -9,6 +9,7 @@ from harness import LAST_RELEASE, PATIENCE, Queue, start_node, wait
 
 from nsqmesh import AsyncClient, Client
 from nsqmesh._finishes import Finishes
+from nsqmesh._loop_tries import LoopTries
 from nsqmesh._places import Places
 
 
@@ -145,6 +146,18 @@ async def do_nothing(_):
     pass
 
 
+def before_a_finish_on_the_loop(monkeypatch, action):
+    """Pass the first such request to a function, just before it is sent."""
+    begin = LoopTries.begin
+
+    def act_and_begin(tries, request, *args):
+        monkeypatch.setattr(LoopTries, "begin", begin)
+        action(request)
+        return begin(tries, request, *args)
+
+    monkeypatch.setattr(LoopTries, "begin", act_and_begin)
+
+
 def test_the_only_async_handler_needs_no_thread_between_jobs(node, queue, patient_loop, monkeypatch):
     on_threads, put, seen, variable = [], Finishes.put, [], ContextVar("variable", default=None)
 
@@ -153,53 +166,85 @@ def test_the_only_async_handler_needs_no_thread_between_jobs(node, queue, patien
         variable.set(job)
 
     monkeypatch.setattr(Finishes, "put", lambda *args: on_threads.append(put(*args)))
-    put_backlog(queue, 50)
-    work_on_loop(node.address, queue, handler, 50)
-    assert len(on_threads) < 25  # A touch may have the only connection.
-    assert seen == [None] * 50
+    put_backlog(queue, 100)
+    work_on_loop(node.address, queue, handler, 100)
+    assert len(on_threads) < 50  # A touch may have the only connection.
+    assert seen == [None] * 100
 
 
-def test_a_thread_continues_a_finish_that_has_failed_on_the_loop(proxy, queue, not_the_first):
-    proxy.faults["/finish"] = lambda exchange: exchange.respond(503, b"")
-    put_backlog(queue, 2)
-    work_on_loop(proxy.address, queue, do_nothing, 2)
-    assert ["next" in exchange.query for exchange in proxy.requests("/finish")] == [True, False, True]
+def test_a_finish_asks_for_no_job_if_its_handler_has_woken_a_task_that_closes(node, queue, patient_loop):
+    async def main():
+        async def handler(job):
+            if job.text == "5":
+                is_done.set()
+
+        is_done = asyncio.Event()
+        async with AsyncClient(node.address, timeout=600) as mesh:
+            await mesh.work(queue.topic, "c", handler)
+            await is_done.wait()
+
+    put_backlog(queue, 10)
+    asyncio.run(main())
+    assert (queue.count("finish"), queue.count("postpone")) == (6, 0)
 
 
-def test_a_job_that_a_finish_brings_to_a_blocked_loop_is_touched(proxy, queue, not_the_first):
+def test_a_finish_does_not_wait_for_a_task_that_blocks_the_loop(node, queue):
+    finished = []
+
+    async def handler(_):
+        asyncio.get_running_loop().call_soon(lambda: finished.append(wait(lambda: queue.count("finish"))))
+
+    queue.put("x")
+    work_on_loop(node.address, queue, handler, 1)
+    assert finished
+
+
+def test_a_thread_continues_a_finish_that_has_failed_on_the_loop(proxy, queue, not_the_first, monkeypatch):
+    refused = []
+
+    def refuse(request):
+        refused.append(request.body)
+        proxy.faults["/finish"] = lambda exchange: exchange.respond(503, b"")
+
+    before_a_finish_on_the_loop(monkeypatch, refuse)
+    put_backlog(queue, 20)
+    work_on_loop(proxy.address, queue, do_nothing, 20)
+    tries = [exchange for exchange in proxy.requests("/finish") if exchange.body in refused]
+    assert ["next" in exchange.query for exchange in tries] == [True, False]
+
+
+def test_a_job_that_a_finish_brings_to_a_blocked_loop_is_touched(proxy, queue, not_the_first, monkeypatch):
     touched = []
 
-    def block():
-        finished = wait(lambda: proxy.requests("/finish"))[0].body
-        touched.append(wait(lambda: any(touch.body != finished for touch in proxy.requests("/touch"))))
+    def block(finish):
+        earlier = len(proxy.requests("/touch"))
+        touched.append(wait(lambda: {one.body for one in proxy.requests("/touch")[earlier:]} - {finish.body}))
 
-    async def handler(job):
-        if job.text == "0":
-            asyncio.get_running_loop().call_soon(block)
-
-    put_backlog(queue, 2)
-    work_on_loop(proxy.address, queue, handler, 2, msg_timeout=4)
+    before_a_finish_on_the_loop(
+        monkeypatch, lambda finish: asyncio.get_running_loop().call_soon(block, finish)
+    )
+    put_backlog(queue, 20)
+    work_on_loop(proxy.address, queue, do_nothing, 20, msg_timeout=8)
     assert touched
 
 
 def test_a_job_that_a_finish_brings_to_the_loop_after_the_stop_goes_back(
-    node, queue, not_the_first, patient_loop
+    node, queue, not_the_first, patient_loop, monkeypatch
 ):
     ran = []
 
+    async def handler(job):
+        ran.append(job)
+
     async def main():
         async with AsyncClient(node.address, timeout=600) as mesh:
-
-            async def handler(job):
-                ran.append(job)
-                asyncio.get_running_loop().call_soon(mesh._session.begin_close)
-
+            before_a_finish_on_the_loop(monkeypatch, lambda _: mesh._session.begin_close())
             await mesh.work(queue.topic, "c", handler)
             await mesh.run()
 
-    put_backlog(queue, 2)
+    put_backlog(queue, 20)
     asyncio.run(main())
-    assert (len(ran), queue.count("finish"), queue.count("in_flight"), queue.next_attempt()) == (1, 1, 0, 1)
+    assert [queue.count(name) for name in ("finish", "postpone", "in_flight")] == [len(ran), 1, 0]
 
 
 def test_a_child_that_returns_from_the_handler_takes_no_jobs(queue):
