@@ -57,7 +57,10 @@ func TestOutstandingHasTheMessagesOfAllQueues(t *testing.T) {
 // A sweep of ids asks for each message of a backlog.
 func TestOutstandingNeitherCopiesNorHashesABacklog(t *testing.T) {
 	topic, c := keyedOrders(t, openOn(t, newDisk(1), Options{}))
-	allocations := func() float64 { return testing.AllocsPerRun(100, func() { topic.Outstanding(0, noNumber) }) }
+	allocations := func() float64 {
+		must(t, topic.Flush()) // or the writer's would count too
+		return testing.AllocsPerRun(100, func() { topic.Outstanding(0, noNumber) })
+	}
 	takeAll(t, topic, c, 100)
 	few := allocations()
 	takeAll(t, topic, c, 10_000)
