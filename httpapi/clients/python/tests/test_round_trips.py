@@ -2,6 +2,7 @@
 
 import asyncio
 import threading
+import time
 from contextvars import ContextVar
 
 import pytest
@@ -133,6 +134,12 @@ def test_a_repeated_finish_asks_for_no_jobs(proxied, proxy, queue, not_the_first
     assert ["next" in exchange.query for exchange in proxy.requests("/finish")] == [True, False, True]
 
 
+@pytest.fixture(autouse=True)
+def idle_loop(monkeypatch):
+    """A busy machine does not make an event loop count as busy."""
+    monkeypatch.setattr("nsqmesh._in_flight._BUSY_LOOP_DELAY", 600)
+
+
 def work_on_loop(address, queue, handler, finishes, **options):
     async def main():
         async with AsyncClient(address, timeout=600) as mesh:
@@ -186,6 +193,27 @@ def test_a_finish_asks_for_no_job_if_its_handler_has_woken_a_task_that_closes(no
     put_backlog(queue, 10)
     asyncio.run(main())
     assert (queue.count("finish"), queue.count("postpone")) == (6, 0)
+
+
+@pytest.mark.parametrize("idle_loop", [None])
+def test_a_loop_with_slow_turns_leaves_the_finishes_to_a_thread(node, queue, monkeypatch):
+    ran, on_loop = [], []
+
+    async def handler(job):
+        ran.append(job)
+
+    async def main():
+        async with AsyncClient(node.address, timeout=600) as mesh:
+            working = asyncio.create_task(mesh.work(queue.topic, "c", handler))
+            while len(ran) < 10:
+                time.sleep(0.005)
+                await asyncio.sleep(0)
+            await working
+
+    before_a_finish_on_the_loop(monkeypatch, on_loop.append)
+    put_backlog(queue, 10)
+    asyncio.run(asyncio.wait_for(main(), PATIENCE))
+    assert (queue.count("finish"), on_loop) == (10, [])
 
 
 def test_a_finish_does_not_wait_for_a_task_that_blocks_the_loop(node, queue):
