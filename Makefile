@@ -288,9 +288,9 @@ bench: ## run the Go benchmarks beside the code
 	go test -run '^$$' -bench . -benchmem $(PKG)
 
 .PHONY: bench-guard
-bench-guard: ## fail if a node needs too much CPU per message, beside a bare broker, allocates, or is slow with many, ordered or idle topics or many policies (minutes)
+bench-guard: ## fail if a node needs too much CPU per message, beside a bare broker, too many fsyncs or allocations, or is slow with many, ordered or idle topics or many policies (minutes)
 	go test -count=1 -run 'Alloc' ./node/... ./cmd/internal/bench
-	go test -count=1 -timeout $(PATIENCE) -run '^Test(Cost|ManyTopics|OrderedTopics|IdleTopics|Apply)Guard$$' -v ./internal/testing/e2e -guard
+	go test -count=1 -timeout $(PATIENCE) -run '^Test(Cost|Counts|ManyTopics|OrderedTopics|IdleTopics|Apply)Guard$$' -v ./internal/testing/e2e -guard
 
 .PHONY: bench-mesh
 bench-mesh: ## measure how fast changes, deaths and partitions are known, and what a large mesh costs (docs/limits.md has the arguments)

@@ -22,48 +22,55 @@ import (
 	"github.com/nsqmesh/nsqmesh/internal/testing/testkit"
 )
 
-// costLimits bounds a node's CPU time per message of a memory topic as a multiple of that of the bare broker, both measured in turn on
-// the same machine. The ratio depends little on the machine or its load, since only the server's own CPU time counts. The limits are
-// 1.5 times what a node needs, so that noise passes and a regression fails.
+// costLimits bounds a node's CPU time per message as a multiple of that of the bare broker, both measured in turn on the same machine.
+// Beside a node with its default durability, the bare broker syncs too. The ratio depends little on the machine or its load, since only the server's own CPU time counts. The limits are
+// at least 1.5 times what a node needs, so that noise passes and a regression fails.
 //
 // Scenarios that publish a lot get a fresh server. Half of a message's cost there is first-touch page faults, and whether a used
 // server has memory to reuse is down to chance.
 var costLimits = []struct {
 	what  string
 	flags []string
-	limit float64
+	limit map[string]float64 // by durability
 	fresh bool
 }{
-	{"MPUB of 200 messages", []string{"pub", "--seconds=60", "--count=400000"}, 1.6, true},
-	{"consuming those", []string{"sub", "--seconds=60"}, 1.8, false},
-	{"PUB", []string{"pub", "--batch=1", "--pipeline=64", "--seconds=60", "--count=250000"}, 1.6, true},
-	{"consuming these", []string{"sub", "--seconds=60"}, 1.8, false},
-	{"PUB and consuming at 20,000/s", []string{"latency", "--rate=20000", "--seconds=1.5"}, 1.6, false},
+	{"MPUB of 200 messages", []string{"pub", "--seconds=60", "--count=400000"}, limits(2.2, 1.6), true},
+	{"consuming those", []string{"sub", "--seconds=60"}, limits(5.5, 1.8), false},
+	{"PUB", []string{"pub", "--batch=1", "--pipeline=64", "--seconds=60", "--count=250000"}, limits(1.6, 1.6), true},
+	{"consuming these", []string{"sub", "--seconds=60"}, limits(5.5, 1.8), false},
+	{"PUB and consuming at 20,000/s", []string{"latency", "--rate=20000", "--seconds=1.5"}, limits(1.2, 1.6), false},
+	{"PUB, one at a time", []string{"pub", "--batch=1", "--pipeline=1", "--conns=1", "--seconds=60", "--count=3000"}, limits(1.8, 1.6), false},
+}
+
+func limits(byDefault, memory float64) map[string]float64 {
+	return map[string]float64{"default": byDefault, "memory": memory}
 }
 
 const guardRounds = 5
 
-var guard = flag.Bool("guard", false, "run TestCostGuard, which takes two minutes and wants a machine that is not too busy")
+var guard = flag.Bool("guard", false, "run the guards, which take minutes and want a machine that is not too busy")
 
 // TestCostGuard checks costLimits. make bench-guard runs it.
 func TestCostGuard(t *testing.T) {
 	if !*guard {
 		t.Skip("only with -guard")
 	}
-	t.Run("open", func(t *testing.T) { checkCosts(t, "") })
-	t.Run("with users", func(t *testing.T) {
+	t.Run("default", func(t *testing.T) { checkCosts(t, "default", "") })
+	t.Run("memory", func(t *testing.T) { checkCosts(t, "memory", "") })
+	t.Run("memory, with users", func(t *testing.T) {
 		users := filepath.Join(t.TempDir(), "users")
 		_, token, _ := nsqmesh("", "user", "create", "--file="+users, "--token", "bench", "--publish=*", "--consume=*")
-		checkCosts(t, strings.TrimSpace(token), "--auth-file="+users, "--auth-clients")
+		checkCosts(t, "memory", strings.TrimSpace(token), "--auth-file="+users, "--auth-clients")
 	})
 }
 
-func checkCosts(t *testing.T, token string, flags ...string) {
+func checkCosts(t *testing.T, durability, token string, flags ...string) {
+	flags = append(flags, durabilities(t, "--mem-queue-size=10000000")[durability]...)
 	ratios, nodes, bares := make([][]float64, len(costLimits)), make([][]float64, len(costLimits)), make([][]float64, len(costLimits))
 	for range guardRounds {
 		var node, bare []float64
 		t.Run("node", func(t *testing.T) { node = costsOfNode(t, token, flags) })
-		t.Run("bare broker", func(t *testing.T) { bare = costsOfBare(t) })
+		t.Run("bare broker", func(t *testing.T) { bare = costsOfBare(t, durability != "memory") })
 		if t.Failed() {
 			return
 		}
@@ -73,11 +80,11 @@ func checkCosts(t *testing.T, token string, flags ...string) {
 		}
 	}
 	for i, c := range costLimits {
-		ratio := median(ratios[i])
+		ratio, limit := median(ratios[i]), c.limit[durability]
 		t.Logf("%-30s %.2f times a bare broker (limit %.1f; rounds %.2f; CPU %.2f and %.2f us)",
-			c.what, ratio, c.limit, ratios[i], median(nodes[i]), median(bares[i]))
-		if ratio > c.limit {
-			t.Errorf("%s: a node needs %.2f times the CPU of a bare broker, more than %.1f", c.what, ratio, c.limit)
+			c.what, ratio, limit, ratios[i], median(nodes[i]), median(bares[i]))
+		if ratio > limit {
+			t.Errorf("%s: a node needs %.2f times the CPU of a bare broker, more than %.1f", c.what, ratio, limit)
 		}
 	}
 }
@@ -89,13 +96,13 @@ func median(rounds []float64) float64 {
 
 func costsOfNode(t *testing.T, token string, flags []string) []float64 {
 	return costsOf(t, token, func(t testing.TB) (string, int) {
-		node := startNode(t, t.TempDir(), append(flags, inMemory(t), "--mem-queue-size=10000000")...)
+		node := startNode(t, t.TempDir(), flags...)
 		return node.addr.TCP, node.Cmd.Process.Pid
 	})
 }
 
-func costsOfBare(t *testing.T) []float64 {
-	return costsOf(t, "", startBare)
+func costsOfBare(t *testing.T, syncs bool) []float64 {
+	return costsOf(t, "", func(t testing.TB) (string, int) { return startBare(t, syncs) })
 }
 
 // costsOf returns a server's CPU time per message in microseconds, in the order of costLimits.
@@ -126,10 +133,15 @@ func benchFigures(t *testing.T, args ...string) map[string]float64 {
 	return result.Figures
 }
 
-// The bare broker has one queue in memory and delivers it in batches, without topics, disk, timeouts or statistics. Its cost per message is
-// about the minimum for the protocol on this machine, so it is the baseline for a node.
+// The bare broker has one queue in memory and delivers it in batches, without topics, timeouts or statistics. If it has a file, it
+// appends the bodies that have arrived together, and syncs before it answers. Its cost per message is about the minimum for the protocol on
+// this machine, so it is the baseline for a node.
 
-const bareVariable = "NSQMESH_TEST_BARE" // set in the bare broker's process
+// The variables of the bare broker's process. The second names its file, if it has one.
+const (
+	bareVariable     = "NSQMESH_TEST_BARE"
+	bareFileVariable = "NSQMESH_TEST_BARE_FILE"
+)
 
 // TestBareBroker runs the bare broker in the process that startBare starts. Otherwise it is skipped.
 func TestBareBroker(t *testing.T) {
@@ -143,6 +155,11 @@ func TestBareBroker(t *testing.T) {
 	fmt.Println(l.Addr())
 	broker := &bareBroker{}
 	broker.change.L = &broker.mu
+	if path := os.Getenv(bareFileVariable); path != "" {
+		if broker.file, err = os.Create(path); err != nil {
+			t.Fatal(err)
+		}
+	}
 	for {
 		c, err := l.Accept()
 		if err != nil {
@@ -153,10 +170,13 @@ func TestBareBroker(t *testing.T) {
 }
 
 // startBare starts a bare broker and returns its address and process id.
-func startBare(t testing.TB) (address string, pid int) {
+func startBare(t testing.TB, syncs bool) (address string, pid int) {
 	t.Helper()
 	cmd := exec.Command(os.Args[0], "-test.run=^TestBareBroker$")
 	cmd.Env = append(os.Environ(), bareVariable+"=1")
+	if syncs {
+		cmd.Env = append(cmd.Env, bareFileVariable+"="+filepath.Join(t.TempDir(), "bodies"))
+	}
 	cmd.SysProcAttr = testkit.DiesWithParent()
 	stdout, err := cmd.StdoutPipe()
 	if err != nil {
@@ -183,6 +203,8 @@ type bareMessage struct {
 
 // bareBroker is the queue of all topics and channels.
 type bareBroker struct {
+	file *os.File // is never read
+
 	mu     sync.Mutex
 	change sync.Cond // messages, room of a consumer, or its end
 	queue  []bareMessage
@@ -261,6 +283,7 @@ type bareConn struct {
 	broker   *bareBroker
 	consumer *bareConsumer
 	bodies   [][]byte
+	record   []byte // for the broker's file
 	finished []uint64
 }
 
@@ -338,8 +361,26 @@ func (c *bareConn) answer(data string) {
 	c.out = append(c.out, data...)
 }
 
+// store writes the collected bodies to the broker's file, if it has one, and syncs it.
+func (c *bareConn) store() error {
+	if c.broker.file == nil {
+		return nil
+	}
+	c.record = c.record[:0]
+	for _, body := range c.bodies {
+		c.record = append(c.record, body...)
+	}
+	if _, err := c.broker.file.Write(c.record); err != nil {
+		return err
+	}
+	return c.broker.file.Sync()
+}
+
 func (c *bareConn) act() error {
 	if len(c.bodies) > 0 {
+		if err := c.store(); err != nil {
+			return err
+		}
 		c.broker.put(c.bodies)
 		c.bodies = c.bodies[:0]
 	}

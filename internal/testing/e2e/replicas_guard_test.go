@@ -100,11 +100,16 @@ func newTopicLoad(t *testing.T, nodes []*process, prefix string, topics int) *to
 
 // cost passes messages through the topics, and returns the CPU time that the nodes have needed for that.
 func (l *topicLoad) cost() float64 {
-	const bursts, underWay = 30, 256
 	before := cpuOf(l.t, l.nodes)
+	l.pass(30, 256)
+	return (cpuOf(l.t, l.nodes) - before).Seconds()
+}
+
+// pass publishes bursts of messages of 1 kB, each after the last one is confirmed, and waits until all are consumed.
+func (l *topicLoad) pass(bursts, underWay int) {
 	done := make(chan *nsq.ProducerTransaction, underWay)
 	for burst := range bursts {
-		l.missing.Add(underWay)
+		l.missing.Add(int64(underWay))
 		for i := burst * underWay; i < (burst+1)*underWay; i++ {
 			if err := l.producer.PublishAsync(l.topics[i%len(l.topics)], fmt.Appendf(nil, "%-1024d", i), done); err != nil {
 				l.t.Fatal(err)
@@ -117,7 +122,6 @@ func (l *topicLoad) cost() float64 {
 		}
 	}
 	testkit.Wait(l.t, "all messages", func() bool { return l.missing.Load() <= 0 })
-	return (cpuOf(l.t, l.nodes) - before).Seconds()
 }
 
 // startWithIdleTopics returns a mesh that has n ordered and n scheduled topics. The schedules come with a restart, when
