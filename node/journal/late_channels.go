@@ -137,7 +137,14 @@ func (c *Cursor) firstMissable() uint64 {
 // beginning of its cursor. 0 is before all messages. A channel that has read later ones gets them in steps, so call it
 // again unless it is done. One goroutine calls it at a time.
 func (c *Cursor) Backdate(created int64) (isDone bool, _ error) {
-	if !c.MayHaveMissed() || (c.isBackdated && created > c.backdatedTo-int64(time.Millisecond)) {
+	if !c.MayHaveMissed() {
+		return true, nil
+	}
+	if created != 0 && c.topic.Replicated() { // an earlier leader may have dated the messages by a slower clock
+		clock := c.topic.clock().State()
+		created = clock.Earliest(time.Duration(clock.Now - created))
+	}
+	if c.isBackdated && created > c.backdatedTo-int64(time.Millisecond) {
 		return true, nil
 	}
 	from, err := c.topic.Find(Point{Time: created})

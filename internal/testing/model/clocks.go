@@ -30,6 +30,19 @@ func (m *Model) ClockSet(node int) {
 	}
 }
 
+// noteCreationUnderSkew marks the messages that a new channel may get although they are older. A leader dates the channel by the slowest
+// clock that may have written its journal (docs/appendix/mesh.md).
+func (m *Model) noteCreationUnderSkew(t *topic, channel string) {
+	if m.skew == 0 || !t.everHadPolicy(func(p policy) bool { return p.replicas > 1 }) {
+		return
+	}
+	for _, msg := range t.messages {
+		if msg.debts[channel] == nil && m.now()-msg.ended <= m.skew+transit {
+			msg.mayLookNewer = true
+		}
+	}
+}
+
 // dueTimeError returns by how much a due time of a message may be off: it is read from a disk by another clock than the one that wrote it.
 func (m *Model) dueTimeError(msg *message) time.Duration {
 	journaled := msg.durable || msg.topic.everHadPolicy(policy.isDurable)

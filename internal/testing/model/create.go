@@ -60,6 +60,7 @@ func (m *Model) create(node int, topic, channel string, then func()) func(Outcom
 	t := m.topic(topic)
 	c := t.channel(channel)
 	m.noteUse(t, channel)
+	m.noteCreationUnderSkew(t, channel)
 	for _, sibling := range t.channels {
 		if m.mayExist(t, &sibling.name) {
 			m.noteRevival(t, sibling, node, m.now())

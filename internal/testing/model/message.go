@@ -116,6 +116,9 @@ type message struct {
 	clockJumps        int
 	clockJumpedOnDisk bool
 
+	// mayLookNewer is set if a wrong clock may date it after the creation of a channel that lacked it.
+	mayLookNewer bool
+
 	// deleted is the delete of its topic after which it must not come, or nil.
 	deleted *change
 
