@@ -140,19 +140,28 @@ func (c *Cursor) Backdate(created int64) (isDone bool, _ error) {
 	if !c.MayHaveMissed() {
 		return true, nil
 	}
-	if created != 0 && c.topic.Replicated() { // an earlier leader may have dated the messages by a slower clock
-		clock := c.topic.clock().State()
-		created = clock.Earliest(time.Duration(clock.Now - created))
-	}
-	if c.isBackdated && created > c.backdatedTo-int64(time.Millisecond) {
+	earliest := c.topic.bySlowestClock(created)
+	if c.isBackdated && earliest > c.backdatedTo-int64(time.Millisecond) {
 		return true, nil
 	}
-	from, err := c.topic.Find(Point{Time: created})
+	from, err := c.topic.Find(Point{Time: earliest})
+	if isOwn := from > c.topic.inherited; err == nil && isOwn && earliest != created { // this clock has dated the rest
+		from, err = c.topic.Find(Point{Time: created})
+	}
 	if err != nil || !c.recall(from) {
 		return false, err
 	}
-	c.isBackdated, c.backdatedTo = true, created
+	c.isBackdated, c.backdatedTo = true, earliest
 	return true, nil
+}
+
+// bySlowestClock converts a time of this node's clock to the slowest one by which an earlier leader may have dated messages.
+func (t *Topic) bySlowestClock(at int64) int64 {
+	if at == 0 || !t.Replicated() {
+		return at
+	}
+	clock := t.clock().State()
+	return clock.Earliest(time.Duration(clock.Now - at))
 }
 
 // recall moves the cursor's beginning back towards a sequence number, and reports whether it can go no further. It

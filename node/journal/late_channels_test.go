@@ -91,32 +91,31 @@ func TestMessagesInDoubtStayThroughTidyingsAndRestarts(t *testing.T) {
 func TestLateChannelGetsWhatALeaderWithASlowClockHasTaken(t *testing.T) {
 	const lag = 15 * time.Second
 	for _, c := range []struct {
-		what         string
-		isReplicated bool
-		skew         message.Skew
-		want         int64
+		what      string
+		failsOver bool
+		skew      message.Skew
+		want      int64
 	}{
 		{"a slow clock may have led", true, message.Skew{Lead: lag, Ago: -time.Hour}, 2},
 		{"it was gone before the channel came", true, message.Skew{Lead: lag, Ago: time.Minute}, 1},
 		{"the other clock is fast", true, message.Skew{Lead: -lag, Ago: -time.Hour}, 1},
-		{"no other node writes the journal", false, message.Skew{Lead: lag, Ago: -time.Hour}, 1},
+		{"this leader has dated all", false, message.Skew{Lead: lag, Ago: -time.Hour}, 1},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			o := Options{Clock: new(message.Clock)}
 			o.Clock.AddSkew(c.skew)
-			var j *Journal
-			if c.isReplicated {
-				_, j = newGroup(t, 1, o)
-			} else {
-				j = openOn(t, newDisk(1), o)
-				defer j.Close()
-			}
+			g, j := newGroup(t, 1, o)
 			topic, _ := orders(t, j)
 			topic.KeepBy(new(doubt))
 			publishOld(t, topic, lag+time.Second, "older by every clock")
 			created := o.Clock.Now()
 			publishOld(t, topic, lag, "newer by the slow clock")
 			publishOld(t, topic, 0, "newer by every clock")
+			if c.failsOver {
+				g.agree(j)
+				g.nodes[0].crash()
+				topic = g.nodes[1].lead().topic("orders")
+			}
 			late, _ := topic.OpenCursor("late", 0, nil)
 			if isDone, err := late.Backdate(created); !isDone || err != nil || late.Depth() != c.want {
 				t.Errorf("%s: the channel gets %d messages, want %d (%t, %v)", c.what, late.Depth(), c.want, isDone, err)

@@ -86,6 +86,9 @@ type Topic struct {
 
 	// publishesInDoubt counts the publishes of this leader for which the node may have lacked a channel.
 	publishesInDoubt uint64
+
+	// inherited is the last sequence number from before this leader. It never changes.
+	inherited uint64
 }
 
 // Publish stores a batch, completely or not at all, and returns when it is as durable as Options.Lazy allows. The messages must already

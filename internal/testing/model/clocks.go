@@ -30,7 +30,7 @@ func (m *Model) ClockSet(node int) {
 	}
 }
 
-// noteCreationUnderSkew marks the messages that a new channel may get although they are older. A leader dates the channel by the slowest
+// noteCreationUnderSkew marks the messages that a new channel may get although they are older. A new leader dates the channel by the slowest
 // clock that may have written its journal (docs/appendix/mesh.md).
 func (m *Model) noteCreationUnderSkew(t *topic, channel string) {
 	if m.skew == 0 || !t.everHadPolicy(func(p policy) bool { return p.replicas > 1 }) {
