@@ -43,6 +43,9 @@ type Receipt struct {
 	// answered is set once a verdict other than Touch was sent, and spent once one was accepted.
 	answered, spent bool
 
+	// spentAt is when that verdict was accepted.
+	spentAt time.Duration
+
 	hold hold
 }
 
@@ -78,6 +81,11 @@ func (r *Receipt) Left() time.Duration {
 func (r *Receipt) Answer(v Verdict, delay time.Duration) func(Outcome) {
 	m := r.m
 	m.passTime()
+	if r.spent && r.mayWorkAgain() {
+		r.apply(v, delay)
+		r.doubt()
+		return func(Outcome) {}
+	}
 	if r.spent || (m.now() > r.expires+transit && !r.mayOutlastTimeout()) {
 		return func(o Outcome) { r.checkStale(v, o) }
 	}
@@ -92,7 +100,9 @@ func (r *Receipt) Answer(v Verdict, delay time.Duration) func(Outcome) {
 		judgeHeld(o)
 		switch {
 		case v != Touch:
-			r.spent = r.spent || o == OK
+			if o == OK && !r.spent {
+				r.spent, r.spentAt = true, m.now()
+			}
 		case o == OK:
 			r.expires = max(r.expires, m.now()+m.timeout)
 		case o == Unknown: // it may yet arrive, until the last moment
@@ -108,6 +118,12 @@ func (r *Receipt) Answer(v Verdict, delay time.Duration) func(Outcome) {
 func (r *Receipt) mayOutlastTimeout() bool {
 	isLatest := r.msg != nil && r.msg.debt(r.consumer.Channel).deliveries == r.delivery
 	return isLatest && r.msg.durable && !r.m.undisturbedSince(r.msg.topic, r.seen-Settle)
+}
+
+// mayWorkAgain reports whether a fault may have undone the verdict that spent the receipt. The journal then still has the job in flight,
+// and takes another answer to it.
+func (r *Receipt) mayWorkAgain() bool {
+	return r.mayOutlastTimeout() && r.m.lastDisruption >= r.spentAt
 }
 
 // AnswerTime is the time in which any node answers a request with receipts, when there is no fault.
