@@ -85,8 +85,7 @@ func (js *Journals) PauseJournal(ctx context.Context, id string) error {
 	}
 	cursors := js.cursorsIn(j)
 	for _, cur := range cursors {
-		cur.Halt()
-		cur.paused.Store(true)
+		cur.pause()
 		if ctx.Err() != nil { // the journal may record no answer after the flush below
 			cur.channel.ExpectNewLeader(cur)
 		}

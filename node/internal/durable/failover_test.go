@@ -428,6 +428,22 @@ func TestADeleteOnOneNodeSparesJournalsThatItHasTakenOver(t *testing.T) {
 	}
 }
 
+func TestReplayLeavesAPausedJournalHalted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		b := newHandOver(t, replicated, replicated).first
+		tp, c := durableChannel(t, b, "orders", "billing")
+		must(t, b.js.PauseJournal(t.Context(), "group"))
+		_, _, err := Of(tp).Replay(c, journal.Point{End: true}, SkipWaiting)
+		must(t, err)
+		putBodies(t, tp, "a")
+		if read, err := cursorsOf(c)[0].Take(1); len(read) > 0 || err != nil {
+			t.Fatalf("the paused cursor has read %d messages (%v)", len(read), err)
+		}
+		b.js.ResumeJournal("group")
+		wantNow(t, subscribe(t, c, 1), "a")
+	})
+}
+
 func TestPausedJournalDeliversNoRequeuedMessage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newHandOver(t, replicated, replicated).first

@@ -120,7 +120,7 @@ func (c *cursor) moveTo(p journal.Point, mode ReplayMode) (journal.Moved, error)
 		return c.skipTo(p, to, countOnly), nil
 	}
 	c.Halt()
-	defer c.Resume()
+	defer c.resumeUnlessPaused()
 	if mode == KeepWaiting && c.skipTo(p, to, countOnly).Skipped > 0 {
 		return journal.Moved{}, ErrWouldSkip
 	}
