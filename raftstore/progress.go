@@ -38,6 +38,10 @@ type progress struct {
 	// logIsPrefix is set while the member is known to have no entries that the leader lacks.
 	logIsPrefix bool
 
+	// early is a request that carried an entry to the member while the leader was still writing it
+	// (sendEarly), or nil. When raft comes to send that entry, it gets this request's answer instead.
+	early *earlyRequest
+
 	// delayedUntil is the time until which the leader holds back this member's next entries, so that
 	// they share one disk sync. It is set when a majority had the last entries without this member.
 	delayedUntil time.Time

@@ -25,6 +25,16 @@ const (
 	maxDelayedBytes = 2 << 20
 )
 
+// earlyRequest is one that raft has not asked for yet.
+type earlyRequest struct {
+	req  raft.AppendEntriesRequest
+	resp raft.AppendEntriesResponse
+	err  error
+
+	// done is closed once resp and err are set.
+	done chan struct{}
+}
+
 // sendEarly sends an entry of Member.Append to the followers that are up to date, before the leader has written it.
 // Their disk syncs then overlap with the leader's.
 func (t *transport) sendEarly(r *raft.Raft, l *raft.Log) {
@@ -34,12 +44,32 @@ func (t *transport) sendEarly(r *raft.Raft, l *raft.Log) {
 		if !upToDate || p.refuses || time.Now().Before(p.delayedUntil) {
 			continue
 		}
-		t.update(to.ID, l.Term, func(p *progress) { p.setTarget(l.Index) })
-		t.express.begin(to.Address, &raft.AppendEntriesRequest{
+		e := &earlyRequest{done: make(chan struct{}), req: raft.AppendEntriesRequest{
 			RPCHeader: t.header(), Term: l.Term, Entries: []*raft.Log{l}, LeaderCommitIndex: r.CommitIndex(),
 			PrevLogEntry: l.Index - 1, PrevLogTerm: l.Term, // Append follows CatchUp, which has written an entry in this term
+		}}
+		t.update(to.ID, l.Term, func(p *progress) {
+			p.early = e
+			p.setTarget(l.Index)
 		})
+		go func() {
+			defer close(e.done)
+			e.err = t.send(to.ID, to.Address, &e.req, &e.resp)
+		}()
 	}
+}
+
+// takeEarly waits for and returns the request of sendEarly that carried the first entry of req, or nil if there was none.
+func (t *transport) takeEarly(id raft.ServerID, req *raft.AppendEntriesRequest) (e *earlyRequest) {
+	t.update(id, req.Term, func(p *progress) {
+		if p.early != nil && len(req.Entries) > 0 && p.early.req.PrevLogEntry == req.PrevLogEntry {
+			e, p.early = p.early, nil
+		}
+	})
+	if e != nil {
+		<-e.done
+	}
+	return e
 }
 
 // mayDelay reports whether a follower's next entries may wait to be batched, which saves disk syncs. They may if a

@@ -70,7 +70,7 @@ func newTransport(c *raft.NetworkTransportConfig, g *group) *transport {
 	t := &transport{
 		NetworkTransport: raft.NewNetworkTransportWithConfig(c), group: g, peers: map[raft.ServerID]progress{},
 		requests: make(chan raft.RPC), heartbeats: make(chan raft.RPC, 1),
-		express: express{group: g, idle: map[raft.ServerAddress]*expressStream{}, early: map[raft.ServerAddress]*earlyRequest{}},
+		express: express{group: g, idle: map[raft.ServerAddress]*expressStream{}},
 	}
 	go t.receive()
 	go t.passHeartbeats()
@@ -181,32 +181,35 @@ func (t *transport) Close() error {
 	return t.NetworkTransport.Close()
 }
 
-// AppendEntries implements raft.Transport. It skips surplus requests (heartbeat.go), and only
-// reads the answer if sendEarly has sent the first entry already.
+// AppendEntries implements raft.Transport. It skips surplus requests (heartbeat.go), and entries
+// that sendEarly has sent already.
 func (t *transport) AppendEntries(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if (isHeartbeat(req) && !t.awaitHeartbeat(id, req.Term)) || t.skipRepeat(id, req) {
 		resp.Term, resp.Success = req.Term, true
 		return nil
 	}
-	if early := t.express.takeEarly(at, req); early != nil {
-		req.Entries = early.req.Entries
-		return t.record(id, early.sent, early.req, resp, t.express.finish(at, early.stream, resp, <-early.written))
+	if e := t.takeEarly(id, req); e != nil {
+		req.Entries, *resp = e.req.Entries, e.resp
+		return e.err
 	}
 	if r := t.group.started.Load(); r != nil && !isHeartbeat(req) {
 		if err := t.prepare(r, id, req); err != nil {
 			return err
 		}
 	}
-	sent := time.Now()
-	if t.group.isJournal() && !isHeartbeat(req) {
-		return t.record(id, sent, req, resp, t.express.appendEntries(at, req, resp))
-	}
-	return t.record(id, sent, req, resp, t.NetworkTransport.AppendEntries(id, at, req, resp))
+	return t.send(id, at, req, resp)
 }
 
-// record notes a follower's progress after a request that left at sent and ended with err, and returns the error for
-// raft. If the majority did not need this follower, its next entries are delayed so that they share a sync.
-func (t *transport) record(id raft.ServerID, sent time.Time, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse, err error) error {
+// send sends a request, in our cheaper encoding if it has a journal's entries, and records the follower's progress. If
+// the majority did not need this follower, its next entries are delayed so that they share a sync.
+func (t *transport) send(id raft.ServerID, at raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	sent := time.Now()
+	var err error
+	if t.group.isJournal() && !isHeartbeat(req) {
+		err = t.express.appendEntries(at, req, resp)
+	} else {
+		err = t.NetworkTransport.AppendEntries(id, at, req, resp)
+	}
 	delayNext := err == nil && resp.Success && t.mayDelay(id, req)
 	t.update(id, req.Term, func(p *progress) {
 		if delayNext {
