@@ -84,6 +84,7 @@ func TestALonePublisherWritesForItself(t *testing.T) {
 		})
 		began := time.Now()
 		for _, body := range numbered(0, 100) {
+			time.Sleep(7 * time.Microsecond) // the way to the client and back, in which the run loop ends its turn
 			publish(t, topic, body)
 		}
 		if timerChecks := int64(time.Since(began) / flushDelay); byRunLoop.Load() > timerChecks { // each makes the loop write once
