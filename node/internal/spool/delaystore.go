@@ -47,6 +47,9 @@ type delayStore struct {
 
 	// last is the highest number that a file has had. It is 0 while there is no directory.
 	last int64
+
+	// lastSynced is what last was when the directory was synced.
+	lastSynced int64
 }
 
 func (f *queueFiles) delayDir() string { return filepath.Join(f.dir, f.name+delayDirSuffix) }
@@ -282,11 +285,19 @@ func (s *delayStore) markOverdue(now int64) (overdue []*delay, next int64) {
 	return overdue, next
 }
 
+// sync syncs the files, and the directory if one of them is new: a power cut takes a file whose name is not synced.
 func (s *delayStore) sync() (err error) {
 	for _, f := range s.all {
 		err = errors.Join(err, f.sync())
 	}
-	return err
+	if err != nil || len(s.all) == 0 || s.lastSynced == s.last {
+		return err
+	}
+	if err := s.queue.disk.SyncDir(s.queue.delayDir()); err != nil {
+		return err
+	}
+	s.lastSynced = s.last
+	return nil
 }
 
 // clear deletes the directory with all messages.
@@ -300,7 +311,7 @@ func (s *delayStore) clear() error {
 	}
 	err := s.queue.disk.RemoveAll(s.queue.delayDir())
 	if err == nil {
-		s.last = 0
+		s.last, s.lastSynced = 0, 0
 	}
 	return err
 }

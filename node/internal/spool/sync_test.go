@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/internal/testing/testdisk"
+	"github.com/nsqmesh/nsqmesh/node/message"
 )
 
 func TestRetriesAddNoCopiesWhileSyncsFail(t *testing.T) {
@@ -167,5 +168,32 @@ func TestQueueSavedAfterAFailedReadSurvivesAPowerCut(t *testing.T) {
 		if !survivesPowerCut(t, o, file0, save) {
 			t.Error("the data file would keep the name .bad")
 		}
+	})
+}
+
+func TestIdleQueueSyncsTheNamesOfNewDelayFiles(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := testOptions(t)
+		q := openQueue(t, o, func([]message.Message) {})
+		var syncs atomic.Int32
+		diskOf(o).Before(func(op testdisk.Op, name string) error {
+			if op == testdisk.Sync && name == "q"+delayDirSuffix {
+				syncs.Add(1)
+			}
+			return nil
+		})
+		defer diskOf(o).Mend()
+		deferAndIdle := func(id message.ID, wantSyncs int32) {
+			t.Helper()
+			putOrFail(t, q, []message.Message{{ID: id, Body: "later", Due: time.Now().Add(time.Hour).UnixNano()}})
+			time.Sleep(3 * idleAfter)
+			if got := syncs.Load(); got != wantSyncs {
+				t.Errorf("after message %d the directory was synced %d times, want %d", id, got, wantSyncs)
+			}
+		}
+		deferAndIdle(1, 1)
+		deferAndIdle(2, 1) // goes to the same file
+		succeed(t, q.Empty())
+		deferAndIdle(3, 2)
 	})
 }
