@@ -1,6 +1,7 @@
 package model
 
 import (
+	"slices"
 	"time"
 
 	"github.com/nsqmesh/nsqmesh/internal/invariants"
@@ -38,9 +39,14 @@ func (m *Model) noteCreationUnderSkew(t *topic, channel string) {
 	}
 	for _, msg := range t.messages {
 		if msg.debts[channel] == nil && m.now()-msg.ended <= m.skew+transit {
-			msg.mayLookNewer = true
+			msg.mayLookNewerThan = append(msg.mayLookNewerThan, channel)
 		}
 	}
+}
+
+// mayBeBackdatedFor reports whether a channel may get a message that is marked for it. Only a fault makes a channel late.
+func (m *Model) mayBeBackdatedFor(msg *message, channel string) bool {
+	return slices.Contains(msg.mayLookNewerThan, channel) && !m.faultFreeFor(m.now()-msg.began+Settle)
 }
 
 // dueTimeError returns by how much a due time of a message may be off: it is read from a disk by another clock than the one that wrote it.

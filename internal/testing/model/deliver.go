@@ -65,8 +65,8 @@ func (m *Model) Delivered(c Consumer, body string, attempts int) {
 		return
 	}
 	msg.stored = msg.stored || msg.survives > Stop
-	mayReachNewChannel := msg.mayBeInTopicQueue || msg.mayHaveLeftTopic || msg.mayBeLost || msg.mayArriveLate() || msg.mayLookNewer
-	if msg.debts[c.Channel] == nil && !mayReachNewChannel {
+	mayReachNewChannel := msg.mayBeInTopicQueue || msg.mayHaveLeftTopic || msg.mayBeLost || msg.mayArriveLate()
+	if msg.debts[c.Channel] == nil && !mayReachNewChannel && !m.mayBeBackdatedFor(msg, c.Channel) {
 		m.Broken("invented", "%s/%s delivered %s, which is older than the channel", c.Topic, c.Channel, msg)
 	}
 	d := msg.debt(c.Channel)

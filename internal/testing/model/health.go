@@ -46,6 +46,12 @@ func (m *Model) noteDiskDisruption() {
 	}
 	m.lastDisruption, m.missedAtStart, m.smallDisksSince = m.now(), nil, 0
 	m.reportedRedundant, m.mustFailOver, m.reportedHealthy = false, false, false
+	m.disruptions = append(m.disruptions, m.now())
+}
+
+// wasDisruptedSoonAfter reports whether a disruption has come within Settle after a time.
+func (m *Model) wasDisruptedSoonAfter(at time.Duration) bool {
+	return slices.ContainsFunc(m.disruptions, func(d time.Duration) bool { return at <= d && d < at+Settle })
 }
 
 // within reports whether something has happened, at a time other than 0, less than d ago.

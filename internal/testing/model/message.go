@@ -116,8 +116,8 @@ type message struct {
 	clockJumps        int
 	clockJumpedOnDisk bool
 
-	// mayLookNewer is set if a wrong clock may date it after the creation of a channel that lacked it.
-	mayLookNewer bool
+	// mayLookNewerThan holds the channels that lacked it, and after whose creation a wrong clock may date it.
+	mayLookNewerThan []string
 
 	// deleted is the delete of its topic after which it must not come, or nil.
 	deleted *change

@@ -111,6 +111,9 @@ type Model struct {
 	// shortOfSpace holds the nodes that may remove retained messages early.
 	shortOfSpace map[int]bool
 
+	// disruptions holds each value that lastDisruption has had.
+	disruptions []time.Duration
+
 	// lastDisruption is when a node last came or went, or a fault began or ended. Each disruption clears
 	// the five fields that follow.
 	lastDisruption time.Duration

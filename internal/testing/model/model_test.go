@@ -105,6 +105,15 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 		{"bodies are those that were published", "invented", nil, func(s *story, wrong bool) {
 			s.Delivered(billing, s.publish(0, OK)+either(wrong, "x", ""), 1)
 		}},
+		{"a slow clock backdates a channel only after a fault", "invented", Settings{"replicas": "3"}, func(s *story, wrong bool) {
+			s.Skew(15 * time.Second)
+			s.wait(Recovery)
+			body := s.publish(0, OK)
+			s.wait(10 * time.Second)
+			s.Fault("cut", !wrong)
+			s.Create(1, "orders", "late")(OK)
+			s.Delivered(Consumer{Node: 1, Topic: "orders", Channel: "late"}, body, 1)
+		}},
 		{"a deleted channel gets a message only if its create is still under way", "invented", nil, func(s *story, wrong bool) {
 			s.Create(1, "orders", "audit")(OK)
 			created := s.Create(1, "orders", "billing")

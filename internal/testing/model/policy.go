@@ -313,7 +313,7 @@ func (m *Model) mostWaiting(t *topic, node int) (n int) {
 }
 
 func (m *Model) copiesWaiting(msg *message, node int) int {
-	waits := msg.mayBeInTopicQueue || msg.mayHaveLeftTopic || msg.mayLookNewer
+	waits := msg.mayBeInTopicQueue || msg.mayHaveLeftTopic
 	for _, d := range msg.debts {
 		waits = waits || (d.forbidden == "" && (!d.exact || d.state != waiting || m.now() >= d.notBefore))
 	}

@@ -43,8 +43,9 @@ type Receipt struct {
 	// answered is set once a verdict other than Touch was sent, and spent once one was accepted.
 	answered, spent bool
 
-	// spentAt is when that verdict was accepted.
-	spentAt time.Duration
+	// spentAt is when that verdict was accepted, and spentInFault is set if the mesh was not stable then.
+	spentAt      time.Duration
+	spentInFault bool
 
 	hold hold
 }
@@ -101,7 +102,7 @@ func (r *Receipt) Answer(v Verdict, delay time.Duration) func(Outcome) {
 		switch {
 		case v != Touch:
 			if o == OK && !r.spent {
-				r.spent, r.spentAt = true, m.now()
+				r.spent, r.spentAt, r.spentInFault = true, m.now(), !m.isStable()
 			}
 		case o == OK:
 			r.expires = max(r.expires, m.now()+m.timeout)
@@ -121,9 +122,10 @@ func (r *Receipt) mayOutlastTimeout() bool {
 }
 
 // mayWorkAgain reports whether a fault may have undone the verdict that spent the receipt. The journal then still has the job in flight,
-// and takes another answer to it.
+// and takes another answer to it. A verdict that a stable mesh has had the time to store is final.
 func (r *Receipt) mayWorkAgain() bool {
-	return r.mayOutlastTimeout() && r.m.lastDisruption >= r.spentAt
+	mayBeUndone := r.m.wasDisruptedSoonAfter(r.spentAt) || (r.spentInFault && r.m.lastDisruption >= r.spentAt)
+	return mayBeUndone && r.mayOutlastTimeout()
 }
 
 // AnswerTime is the time in which any node answers a request with receipts, when there is no fault.

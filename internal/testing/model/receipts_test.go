@@ -40,6 +40,14 @@ func TestModelKnowsWorkersThatUseHTTP(t *testing.T) {
 			s.deliver(body, 1)
 			r.Answer(Finish, 0)(either(wrong, OK, Refused))
 		}},
+		{"only a crash soon after an answer may undo it", "receipt", Settings{"durability": "fsync"}, func(s *story, wrong bool) {
+			s.wait(Settle)
+			_, r := receive(s)
+			r.Answer(Finish, 0)(OK)
+			s.wait(either(wrong, Settle, time.Second))
+			s.crash(PowerCut)
+			r.Answer(Finish, 0)(OK)
+		}},
 		{"a stale receipt pays no debt", "lost", nil, func(s *story, wrong bool) {
 			_, r := receive(s)
 			s.wait(either(wrong, 2*s.timeout, 0))
