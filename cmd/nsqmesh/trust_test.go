@@ -23,6 +23,22 @@ func TestConfigCheckAsksWhomAGivenAddressIsFor(t *testing.T) {
 	}
 }
 
+func TestConfigCheckSaysWhenOtherHostsAreShutOut(t *testing.T) {
+	for content, want := range map[string]bool{
+		``:                                true,
+		`tcp_address = "127.0.0.1:4150"`:  true,
+		`http_address = "127.0.0.1:4151"`: true,
+		`trusted_networks = ["none"]`:     false,
+		`trusted_networks = ["private"]`:  false,
+		"tcp_address = \"127.0.0.1:4150\"\nhttp_address = \"127.0.0.1:4151\"": false,
+	} {
+		status, out, errOut := nsqmesh("config", "check", tempFile(t, content))
+		if status != 0 || !strings.Contains(out, "all fine") || strings.Contains(out, "serve only this host") != want {
+			t.Errorf("%q: status %d, %s%s", content, status, out, errOut)
+		}
+	}
+}
+
 func TestTheOtherDaemonsMustBeToldWhomTheyServe(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
