@@ -29,8 +29,16 @@ func (m *Model) noteLeaving(msg *message, d *debt, to *topic) {
 	d.mayBeInOtherTopic, d.exact, msg.mayHaveLeftTopic, msg.mayBeElsewhere, msg.topic.hasMovedOut = true, false, true, true, true
 	msg.raisedTo = Stop
 	m.noteRewrite(msg)
-	if !slices.Contains(to.movedIn, msg) {
-		to.movedIn = append(to.movedIn, msg)
+	to.noteArrival(msg)
+	if to.movesTo != nil {
+		to.movesTo.noteArrival(msg)
+	}
+}
+
+// noteArrival records that a copy of another topic's message may come to a topic.
+func (t *topic) noteArrival(msg *message) {
+	if !slices.Contains(t.movedIn, msg) {
+		t.movedIn = append(t.movedIn, msg)
 	}
 }
 

@@ -31,6 +31,9 @@ type topic struct {
 	// movedIn holds the messages of other topics that may have come here, as dead letters or by a move.
 	movedIn []*message
 
+	// movesTo is where an operator is moving those messages just now, or nil.
+	movesTo *topic
+
 	// hasMovedOut is set once some of its own messages may have gone to another topic.
 	hasMovedOut bool
 

@@ -149,15 +149,16 @@ func (m *Model) SendBack(topic string) {
 	}
 }
 
-// MoveLetters says that the letters in DefaultLetters may move to another topic.
-func (m *Model) MoveLetters(to string) {
-	t := m.topic(to)
-	for _, msg := range m.topic(DefaultLetters).movedIn {
+// MoveLetters says that the letters in DefaultLetters begin to move to another topic. So may those that are made until the
+// caller calls the result.
+func (m *Model) MoveLetters(to string) (over func()) {
+	letters := m.topic(DefaultLetters)
+	letters.movesTo = m.topic(to)
+	for _, msg := range letters.movedIn {
 		m.noteRewrite(msg)
-		if !slices.Contains(t.movedIn, msg) {
-			t.movedIn = append(t.movedIn, msg)
-		}
+		letters.movesTo.noteArrival(msg)
 	}
+	return func() { letters.movesTo = nil }
 }
 
 // Drain says that a drain of a node begins. It returns the function to call when that is over.

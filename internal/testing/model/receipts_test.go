@@ -76,6 +76,15 @@ func TestModelKnowsWorkersThatUseHTTP(t *testing.T) {
 			r.Answer(Reject, 0)(OK)
 			s.report(either(wrong, invariants.Discarded, invariants.Dead), body)
 		}},
+		{"a letter that is made during a move may go along", "invented", nil, func(s *story, wrong bool) {
+			body, r := receive(s)
+			if over := s.MoveLetters("moved"); wrong {
+				over()
+			}
+			r.Answer(Reject, 0)(OK)
+			s.report(invariants.Dead, body)
+			s.Delivered(Consumer{Node: 1, Topic: "moved", Channel: "billing"}, body, 1)
+		}},
 		{"a rejected job does not come again", "again", nil, func(s *story, wrong bool) {
 			body, r := receive(s)
 			r.Answer(either(wrong, Reject, Fail), 0)(OK)

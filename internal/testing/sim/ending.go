@@ -111,8 +111,10 @@ func (w *world) consumeAll(Step) {
 		counts, complete := w.counts()
 		if counts[[2]string{model.DefaultLetters, ""}].InTopic > 0 {
 			consumeLetters()
-			w.tell(func(m *model.Model) { m.MoveLetters(lastDeadTopic) })
+			var moved func()
+			w.tell(func(m *model.Model) { moved = m.MoveLetters(lastDeadTopic) })
 			w.everywhere(stepf("move topic=%s", model.DefaultLetters), "POST /topic/waiting/move", "to", lastDeadTopic)
+			w.tell(func(*model.Model) { moved() })
 		}
 		stuck := still.note(counts, longestStandstill)
 		switch left := unfinished(counts, complete); {
