@@ -123,9 +123,16 @@ func (t *Topic) StopKeeping(m KeptMark) {
 
 // MayHaveMissed reports whether the topic keeps messages from before the cursor's beginning.
 func (c *Cursor) MayHaveMissed() bool {
+	_, exist := c.missable()
+	return exist
+}
+
+// missable returns where such messages begin, and whether there are any.
+func (c *Cursor) missable() (first uint64, exist bool) {
 	c.topic.mu.Lock()
 	defer c.topic.mu.Unlock()
-	return c.firstMissable() < c.began
+	first = c.firstMissable()
+	return first, first < c.began
 }
 
 // firstMissable returns the first kept message that no channel of the cursor's name has had. Topic.mu is held.
@@ -137,16 +144,17 @@ func (c *Cursor) firstMissable() uint64 {
 // beginning of its cursor. 0 is before all messages. A channel that has read later ones gets them in steps, so call it
 // again unless it is done. One goroutine calls it at a time.
 func (c *Cursor) Backdate(created int64) (isDone bool, _ error) {
-	if !c.MayHaveMissed() {
+	first, exist := c.missable() // earlier messages must not end the search, because a faster clock may have dated them
+	if !exist {
 		return true, nil
 	}
 	earliest := c.topic.bySlowestClock(created)
 	if c.isBackdated && earliest > c.backdatedTo-int64(time.Millisecond) {
 		return true, nil
 	}
-	from, err := c.topic.Find(Point{Time: earliest})
+	from, err := c.topic.findFrom(first, Point{Time: earliest})
 	if isOwn := from > c.topic.inherited; err == nil && isOwn && earliest != created { // this clock has dated the rest
-		from, err = c.topic.Find(Point{Time: created})
+		from, err = c.topic.findFrom(first, Point{Time: created})
 	}
 	if err != nil || !c.recall(from) {
 		return false, err

@@ -124,6 +124,23 @@ func TestLateChannelGetsWhatALeaderWithASlowClockHasTaken(t *testing.T) {
 	}
 }
 
+func TestLateChannelIsNotBackdatedByMessagesOfAFastClockThatAreNotKept(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		j := openOn(t, newDisk(1), Options{})
+		defer j.Close()
+		topic, _ := orders(t, j)
+		publishOld(t, topic, -time.Minute, "from a fast clock")
+		topic.KeepBy(new(doubt))
+		publishOld(t, topic, time.Second, "older")
+		created := topic.clock().Now()
+		publishOld(t, topic, 0, "newer")
+		late, _ := topic.OpenCursor("late", 0, nil)
+		if isDone, err := late.Backdate(created); !isDone || err != nil || late.Depth() != 1 {
+			t.Errorf("the channel gets %d messages, want the newer one (%t, %v)", late.Depth(), isDone, err)
+		}
+	})
+}
+
 func TestKeepingEndsOnlyForTheMessagesOfItsMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := openOn(t, newDisk(1), Options{})

@@ -238,17 +238,20 @@ func ParsePoint(text string, now time.Time) (Point, error) {
 // Find returns the sequence number of the message with p.ID, or else of the first one published at p.Time or later, or
 // else of the next one to be published. It reads the messages around that time from disk. The result may lie before the
 // oldest retained message, because an unfinished message can be older.
-func (t *Topic) Find(p Point) (uint64, error) {
+func (t *Topic) Find(p Point) (uint64, error) { return t.findFrom(1, p) }
+
+// findFrom is like Find among the messages from a sequence number on.
+func (t *Topic) findFrom(start uint64, p Point) (uint64, error) {
 	h, table := t.view()
 	if p.End {
 		return h.last + 1, nil
 	}
 	if p.Time == 0 {
-		return 1, nil
+		return start, nil
 	}
 	const disorder = int64(time.Second) // concurrent publishes may be stored out of id order
 	byTime := uint64(0)                 // the first match by time, which is used unless p.ID is found
-	for next := uint64(1); ; {
+	for next := start; ; {
 		if at := table.find(next); at != nil && t.newestOf(table, at) < p.Time-disorder {
 			next = at.end
 			continue
