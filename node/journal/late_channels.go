@@ -148,13 +148,13 @@ func (c *Cursor) Backdate(created int64) (isDone bool, _ error) {
 	if !exist {
 		return true, nil
 	}
-	earliest := c.topic.bySlowestClock(created)
+	own, earliest := c.topic.lowestStampsSince(created)
 	if c.isBackdated && earliest > c.backdatedTo-int64(time.Millisecond) {
 		return true, nil
 	}
 	from, err := c.topic.findFrom(first, Point{Time: earliest})
-	if isOwn := from > c.topic.inherited; err == nil && isOwn && earliest != created { // this clock has dated the rest
-		from, err = c.topic.findFrom(first, Point{Time: created})
+	if isOwn := from > c.topic.inherited; err == nil && isOwn && earliest != own { // this clock has dated the rest
+		from, err = c.topic.findFrom(first, Point{Time: own})
 	}
 	if err != nil || !c.recall(from) {
 		return false, err
@@ -163,13 +163,17 @@ func (c *Cursor) Backdate(created int64) (isDone bool, _ error) {
 	return true, nil
 }
 
-// bySlowestClock converts a time of this node's clock to the slowest one by which an earlier leader may have dated messages.
-func (t *Topic) bySlowestClock(at int64) int64 {
-	if at == 0 || !t.Replicated() {
-		return at
+// lowestStampsSince returns the lowest timestamp that a message may have which was published since a time of this node's
+// clock: by that clock, which may have been set since, and by the clock of any earlier leader.
+func (t *Topic) lowestStampsSince(at int64) (own, anyLeader int64) {
+	if at == 0 {
+		return 0, 0
+	}
+	if own = t.clock().LowestSince(at); !t.Replicated() {
+		return own, own
 	}
 	clock := t.clock().State()
-	return clock.Earliest(time.Duration(clock.Now - at))
+	return own, min(own, clock.Earliest(time.Duration(clock.Now-at)))
 }
 
 // recall moves the cursor's beginning back towards a sequence number, and reports whether it can go no further. It

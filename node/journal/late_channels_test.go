@@ -141,6 +141,38 @@ func TestLateChannelIsNotBackdatedByMessagesOfAFastClockThatAreNotKept(t *testin
 	})
 }
 
+func TestLateChannelGetsWhatWasPublishedBeforeTheClockWasSetForward(t *testing.T) {
+	for _, setAfterCreation := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			const step = time.Minute
+			o := Options{Clock: new(message.Clock)}
+			j := openOn(t, newDisk(1), o)
+			defer j.Close()
+			topic, _ := orders(t, j)
+			topic.KeepBy(new(doubt))
+			setIf := func(isNow bool) {
+				if o.Clock.State(); isNow { // a node looks at its clock all the time
+					o.Clock.Set(step)
+					o.Clock.State()
+				}
+			}
+			publish := func(body string) {
+				publishOld(t, topic, time.Since(o.Clock.Time()), body)
+				time.Sleep(time.Second)
+			}
+			setIf(!setAfterCreation)
+			publish("older")
+			created := time.Now().Add(step).UnixNano() // as the clock is set in the end
+			publish("newer")
+			setIf(setAfterCreation)
+			late, _ := topic.OpenCursor("late", 0, nil)
+			if isDone, err := late.Backdate(created); !isDone || err != nil || late.Depth() != 1 {
+				t.Errorf("set after the creation: %t: the channel gets %d messages (%t, %v)", setAfterCreation, late.Depth(), isDone, err)
+			}
+		})
+	}
+}
+
 func TestKeepingEndsOnlyForTheMessagesOfItsMark(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		j := openOn(t, newDisk(1), Options{})

@@ -81,6 +81,9 @@ type skews struct {
 	// state has the clock's reading, its offsets from other clocks and its unconfirmed downtimes, as
 	// of the last call of catchUp.
 	state ClockState
+
+	// steps holds the skews against this clock's own readings before it was set, since the start.
+	steps []Skew
 }
 
 // Expired reports whether a message is surely older than a limit.
@@ -123,6 +126,18 @@ func (c *Clock) State() ClockState {
 	return ClockState{c.state.Now, slices.Clone(c.state.Doubts), slices.Clone(c.state.Downtimes)}
 }
 
+// LowestSince returns the lowest timestamp that this clock may have made since a time, which is given by its present
+// setting. That is lower than the time if the clock was set forward meanwhile.
+func (c *Clock) LowestSince(at int64) int64 {
+	if c == nil {
+		return at
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.catchUp()
+	return at - int64(largestLead(c.steps, time.Duration(c.state.Now-at)))
+}
+
 // Resume restores the State from before a restart, and returns how much later the clock is now. A backward jump counts
 // as skew. A forward one is downtime or a wrong clock, which only another node can tell.
 func (c *Clock) Resume(last ClockState) (gap time.Duration) {
@@ -157,7 +172,9 @@ func (c *Clock) catchUp() {
 		return
 	}
 	passed := c.read.Sub(lastRead)
-	c.state.Doubts = advance(c.state.Doubts, passed, time.Duration(c.state.Now-lastWall)-passed)
+	step := time.Duration(c.state.Now-lastWall) - passed
+	c.state.Doubts = advance(c.state.Doubts, passed, step)
+	c.steps = advance(c.steps, passed, step)
 	c.state.Downtimes = advance(c.state.Downtimes, passed, 0)
 }
 

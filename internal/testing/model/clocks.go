@@ -31,10 +31,10 @@ func (m *Model) ClockSet(node int) {
 	}
 }
 
-// noteCreationUnderSkew marks the messages that a new channel may get although they are older. A new leader dates the channel by the slowest
+// noteCreationUnderSkew marks the messages that a new channel may get although they are older. A node dates the channel by the slowest
 // clock that may have written its journal (docs/appendix/mesh.md).
 func (m *Model) noteCreationUnderSkew(t *topic, channel string) {
-	if m.skew == 0 || !t.everHadPolicy(func(p policy) bool { return p.replicas > 1 }) {
+	if m.skew == 0 {
 		return
 	}
 	for _, msg := range t.messages {
@@ -44,9 +44,12 @@ func (m *Model) noteCreationUnderSkew(t *topic, channel string) {
 	}
 }
 
-// mayBeBackdatedFor reports whether a channel may get a message that is marked for it. Only a fault makes a channel late.
+// mayBeBackdatedFor reports whether a channel may get a message that is marked for it: after a fault that may have changed its
+// leader, or a jump of its node's clock.
 func (m *Model) mayBeBackdatedFor(msg *message, channel string) bool {
-	return slices.Contains(msg.mayLookNewerThan, channel) && !m.faultFreeFor(m.now()-msg.began+Settle)
+	isReplicated := msg.topic.everHadPolicy(func(p policy) bool { return p.replicas > 1 })
+	mayHaveNewLeader := isReplicated && !m.faultFreeFor(m.now()-msg.began+Settle)
+	return slices.Contains(msg.mayLookNewerThan, channel) && (mayHaveNewLeader || msg.clockJumps > 0)
 }
 
 // dueTimeError returns by how much a due time of a message may be off: it is read from a disk by another clock than the one that wrote it.
