@@ -109,6 +109,9 @@ type delayFile struct {
 	// unsynced is set if records were appended since the last sync.
 	unsynced bool
 
+	// nameSynced is set once the directory was synced with this file in it.
+	nameSynced bool
+
 	dataSync, indexSync syncer
 
 	// stale is set after a failed truncation, so that the files may hold more than the slots say. The

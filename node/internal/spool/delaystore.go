@@ -47,9 +47,6 @@ type delayStore struct {
 
 	// last is the highest number that a file has had. It is 0 while there is no directory.
 	last int64
-
-	// lastSynced is what last was when the directory was synced.
-	lastSynced int64
 }
 
 func (f *queueFiles) delayDir() string { return filepath.Join(f.dir, f.name+delayDirSuffix) }
@@ -290,13 +287,15 @@ func (s *delayStore) sync() (err error) {
 	for _, f := range s.all {
 		err = errors.Join(err, f.sync())
 	}
-	if err != nil || len(s.all) == 0 || s.lastSynced == s.last {
+	if err != nil || !slices.ContainsFunc(s.all, func(f *delayFile) bool { return !f.nameSynced }) {
 		return err
 	}
 	if err := s.queue.disk.SyncDir(s.queue.delayDir()); err != nil {
 		return err
 	}
-	s.lastSynced = s.last
+	for _, f := range s.all {
+		f.nameSynced = true
+	}
 	return nil
 }
 
@@ -311,7 +310,7 @@ func (s *delayStore) clear() error {
 	}
 	err := s.queue.disk.RemoveAll(s.queue.delayDir())
 	if err == nil {
-		s.last, s.lastSynced = 0, 0
+		s.last = 0
 	}
 	return err
 }
