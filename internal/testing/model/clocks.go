@@ -17,14 +17,16 @@ const unnoticed = 6 * time.Second
 // Call it before the first message.
 func (m *Model) Skew(most time.Duration) { m.skew = most }
 
-// ClockSet says that the wall clock of a node has jumped. That shifts the due times which are on its disk.
-func (m *Model) ClockSet(node int) {
+// ClockSet says that the wall clock of a node has jumped forward or, if by is negative, back. That shifts the due times
+// which are on its disk.
+func (m *Model) ClockSet(node int, by time.Duration) {
 	m.noteDisruption()
 	for _, msg := range m.messages {
 		if !msg.mayBeOn(node) {
 			continue
 		}
 		msg.clockJumpedOnDisk = msg.clockJumpedOnDisk || len(msg.spooled) > 0
+		msg.clockWentBack = msg.clockWentBack || by < 0
 		if msg.clockJumps++; msg.delay > 0 {
 			msg.markInexact()
 		}
@@ -45,11 +47,11 @@ func (m *Model) noteCreationUnderSkew(t *topic, channel string) {
 }
 
 // mayBeBackdatedFor reports whether a channel may get a message that is marked for it: after a fault that may have changed its
-// leader, or a jump of its node's clock.
+// leader, or after its node's clock was set back.
 func (m *Model) mayBeBackdatedFor(msg *message, channel string) bool {
 	isReplicated := msg.topic.everHadPolicy(func(p policy) bool { return p.replicas > 1 })
 	mayHaveNewLeader := isReplicated && !m.faultFreeFor(m.now()-msg.began+Settle)
-	return slices.Contains(msg.mayLookNewerThan, channel) && (mayHaveNewLeader || msg.clockJumps > 0)
+	return slices.Contains(msg.mayLookNewerThan, channel) && (mayHaveNewLeader || msg.clockWentBack)
 }
 
 // dueTimeError returns by how much a due time of a message may be off: it is read from a disk by another clock than the one that wrote it.

@@ -116,6 +116,9 @@ type message struct {
 	clockJumps        int
 	clockJumpedOnDisk bool
 
+	// clockWentBack is set if such a jump has made it look newer than it is.
+	clockWentBack bool
+
 	// mayLookNewerThan holds the channels that lacked it, and after whose creation a wrong clock may date it.
 	mayLookNewerThan []string
 

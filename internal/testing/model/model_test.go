@@ -114,6 +114,15 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 			s.Create(1, "orders", "late")(OK)
 			s.Delivered(Consumer{Node: 1, Topic: "orders", Channel: "late"}, body, 1)
 		}},
+		{"a node's own clock backdates a channel only if it is set back", "invented", nil, func(s *story, wrong bool) {
+			s.Skew(15 * time.Second)
+			s.wait(Recovery)
+			body := s.publish(0, OK)
+			s.wait(10 * time.Second)
+			s.ClockSet(1, either(wrong, 15*time.Second, -15*time.Second))
+			s.Create(1, "orders", "late")(OK)
+			s.Delivered(Consumer{Node: 1, Topic: "orders", Channel: "late"}, body, 1)
+		}},
 		{"a deleted channel gets a message only if its create is still under way", "invented", nil, func(s *story, wrong bool) {
 			s.Create(1, "orders", "audit")(OK)
 			created := s.Create(1, "orders", "billing")
@@ -171,7 +180,7 @@ func TestTheModelObjectsToEachBrokenPromise(t *testing.T) {
 		}},
 		{"a clock that is set shifts only due times on disk", "early", nil, func(s *story, wrong bool) {
 			body := s.publish(time.Hour, OK)
-			if s.ClockSet(1); !wrong {
+			if s.ClockSet(1, time.Hour); !wrong {
 				s.crash(Stop)
 			}
 			s.Delivered(billing, body, 1)

@@ -36,7 +36,7 @@ func TestClockThatIsSetShiftsADelayInADiskQueue(t *testing.T) {
 			if wrong {
 				s.report(invariants.Unspooled, body)
 			}
-			s.ClockSet(1)
+			s.ClockSet(1, time.Hour)
 			s.deliver(body, 1)
 		}},
 	})

@@ -16,13 +16,14 @@ func (w *world) setClock(s Step) {
 	}
 	invariants.Sometimes("fault: clocks differ")
 	w.tell(func(m *model.Model) {
+		ahead := s.duration("ahead", 0)
 		if w.published > 0 {
 			invariants.Sometimes("fault: a clock jumps")
-			m.ClockSet(n.number)
+			m.ClockSet(n.number, ahead-time.Until(n.clock.Time()))
 		}
 		// Virtual time moves in round steps. Without a few odd nanoseconds, a clock that is set back would repeat not
 		// only ids, as a real one does, but also the exact timestamps by which nodes tell such messages apart.
-		n.clock.Set(s.duration("ahead", 0) + time.Duration(w.published))
+		n.clock.Set(ahead + time.Duration(w.published))
 	})
 }
 

@@ -51,15 +51,17 @@ func strikeClock(t *torture, ctx context.Context, n *node, d time.Duration, rng 
 		by = max(min(by, 1), -1)
 	}
 	t.cfg.logf("moved the clock of %v by %d s", n, by)
-	jump := func(to int64) error {
-		told := func() { t.ledger.tell(func(m *model.Model) { m.ClockSet(n.index) }) }
+	jump := func(from, to int64) error {
+		told := func() {
+			t.ledger.tell(func(m *model.Model) { m.ClockSet(n.index, time.Duration(to-from)*time.Second) })
+		}
 		told()
 		defer told() // for the messages in between
 		return n.setClock(to)
 	}
-	if err := jump(by); err != nil {
+	if err := jump(0, by); err != nil {
 		return err
 	}
 	sleep.For(ctx, d)
-	return jump(0)
+	return jump(by, 0)
 }
