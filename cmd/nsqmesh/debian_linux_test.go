@@ -74,6 +74,17 @@ func TestPackageReportsARefusedConfigWithoutFailing(t *testing.T) {
 	}
 }
 
+func TestPackageSaysWhenOtherHostsAreShutOut(t *testing.T) {
+	_, report, _ := nsqmesh("config", "check", tempFile(t, ""))
+	_, note, _ := strings.Cut(report, ": ")
+	note, _, _ = strings.Cut(note, "\n")
+	h := newDebianHost(t)
+	h.write("usr/bin/nsqmesh", "#!/bin/sh\n"+`echo "$3: `+note+`"; echo "$3: all fine"`)
+	if out := h.run("postinst", "configure"); !strings.Contains(out, "serve only this host") || strings.Contains(out, "all fine") {
+		t.Errorf("the installation prints %q, want only the note", out)
+	}
+}
+
 // If dpkg owned a config file that both we and the user have changed, it would ask which to keep, and apt-get -y would fail.
 func TestPackageCreatesItsConfigFileOnceAndRemovesItAtAPurge(t *testing.T) {
 	if strings.Contains(readDeployFile(t, "debian/nfpm.yaml"), "dst: /"+debianConfig) {

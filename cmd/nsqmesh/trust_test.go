@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -9,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/nsqmesh/nsqmesh/cmd/internal/cli"
+	"github.com/nsqmesh/nsqmesh/internal/testing/certtest"
 )
 
 func TestConfigCheckAsksWhomAGivenAddressIsFor(t *testing.T) {
@@ -24,15 +26,29 @@ func TestConfigCheckAsksWhomAGivenAddressIsFor(t *testing.T) {
 }
 
 func TestConfigCheckSaysWhenOtherHostsAreShutOut(t *testing.T) {
+	const onLoopback = "tcp_address = '127.0.0.1:4150'\nhttp_address = '127.0.0.1:4151'\n"
+	cert, key := certtest.New(t).Issue("node")
+	secrets := filepath.Join(t.TempDir(), "secrets")
+	if status, _, said := nsqmesh("init", secrets); status != 0 {
+		t.Fatal(said)
+	}
 	for content, want := range map[string]bool{
 		``:                                true,
 		`tcp_address = "127.0.0.1:4150"`:  true,
 		`http_address = "127.0.0.1:4151"`: true,
 		`trusted_networks = ["none"]`:     false,
 		`trusted_networks = ["private"]`:  false,
-		"tcp_address = \"127.0.0.1:4150\"\nhttp_address = \"127.0.0.1:4151\"": false,
+		onLoopback:                        false,
+
+		onLoopback + fmt.Sprintf("tls_cert = %q\ntls_key = %q", cert, key): true,
+		"tcp_address = '127.0.0.1:4150'\nhttp_address = ''":                false,
+		fmt.Sprintf("secrets_dir = %q", secrets):                           false,
 	} {
-		status, out, errOut := nsqmesh("config", "check", tempFile(t, content))
+		file := tempFile(t, content)
+		if _, out, _ := nsqmesh("config", "check", "-o", "json", file); strings.Contains(out, "serve only this host") != want {
+			t.Errorf("%q as JSON: %s", content, out)
+		}
+		status, out, errOut := nsqmesh("config", "check", file)
 		if status != 0 || !strings.Contains(out, "all fine") || strings.Contains(out, "serve only this host") != want {
 			t.Errorf("%q: status %d, %s%s", content, status, out, errOut)
 		}

@@ -57,6 +57,22 @@ func (s *Server) meshNetwork() gossip.Network {
 	return s.filter.Mesh(s.network)
 }
 
+// isClosed reports whether other hosts reach a port, only to be refused unless their network is trusted.
+func (o *Options) isClosed(p port) bool {
+	_, _, err := net.SplitHostPort(p.address)
+	return err == nil && !trust.IsLocal(p.address) && !o.demandsLogin(p.name)
+}
+
+// ShutsOutOtherHosts reports whether clients on other hosts reach a port of nsqd that refuses them all, because it has no
+// login and the options name no trusted networks.
+func (o *Options) ShutsOutOtherHosts() bool {
+	s := o.dryRunServer()
+	_ = s.prepare() // certificates and the folder of secrets decide on ports and logins; Check reports the errors
+	return len(s.opts.TrustedNetworks) == 0 && slices.ContainsFunc(s.ports(new(listeners)), func(p port) bool {
+		return (p.name == "tcp" || p.name == "http" || p.name == "https") && s.opts.isClosed(p)
+	})
+}
+
 // checkTrust returns an error if the node is evidently meant for other hosts, and would refuse them all. That stops a
 // rolling upgrade at its first node. Safety does not depend on it.
 func (s *Server) checkTrust() error {
@@ -76,9 +92,9 @@ func (s *Server) signOfOtherHosts() string {
 	if o.GossipAddress != "" {
 		ports = append(ports, port{name: "gossip", address: o.GossipAddress}, port{name: "cluster", address: o.ClusterAddress})
 	}
-	closed := map[string]bool{} // the ports that other hosts reach, only to be refused
+	closed := map[string]bool{}
 	for _, p := range ports {
-		if _, _, err := net.SplitHostPort(p.address); err != nil || trust.IsLocal(p.address) || o.demandsLogin(p.name) {
+		if !o.isClosed(p) {
 			continue
 		}
 		if option := p.name + "-address"; slices.Contains(o.Given, option) || hostOf(p.address) != "" {
