@@ -161,6 +161,18 @@ func TestKeepersDecideOnAHeldJobThatItsNodeHasLost(t *testing.T) {
 	})
 }
 
+func TestInterruptionOutlivesItsChannelUntilTheJobIsAnswered(t *testing.T) {
+	withJob(t, func(_ *testing.T, n *testNode, k *testKeepers, job got) {
+		k.answer(queue.WasInterrupted, Complete)
+		sleepFor(2 * reportPeriod)
+		n.must(n.broker.FindTopic(n.channel.Topic()).DeleteChannel(n.channel.Name()))
+		sleepFor(reportPeriod)
+		n.wantCause(Cancelled, renew, job)
+		n.wantCause(Ended, finish, job)
+		n.wantCause(Ended, renew, job)
+	})
+}
+
 func TestNodeInAMinoritySendsItsWorkersToOthers(t *testing.T) {
 	withJob(t, func(_ *testing.T, n *testNode, k *testKeepers, job got) {
 		afterFailedReport := func(reach Reach) {

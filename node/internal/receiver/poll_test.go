@@ -264,7 +264,7 @@ func TestLimitsRefusePolls(t *testing.T) {
 		n.byNumber = map[uint64]*worker{w.origin.worker: w}
 
 		for id := range maxUnanswered {
-			w.jobs[message.ID(id)] = job{}
+			w.jobs[message.ID(id)] = job{from: w.current}
 		}
 		wantRefusal("first", queue.ErrTooMany)
 	}, func(o *queue.Options) { o.MaxChannelConsumers = 1 })
