@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"path/filepath"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -72,8 +71,11 @@ type metadata struct {
 	// changes counts all changes so far. The file is out of date while this exceeds written.
 	changes atomic.Uint64
 
+	// isUrgent is set while the file lacks a change that no journal has, and no write of it is under way.
+	isUrgent atomic.Bool
+
 	// writing is held while the file is written, and guards the fields below.
-	writing sync.Mutex
+	writing sleep.Mutex
 
 	// written is the value that changes had before the last successful write.
 	written uint64
@@ -99,6 +101,7 @@ func newMetadata(disk files.System, dataPath, version string, snapshot func() []
 // changed marks nsqd.dat as out of date, and wakes run to write it. It never blocks.
 func (m *metadata) changed() {
 	m.changes.Add(1)
+	m.isUrgent.Store(true)
 	sleep.Signal(m.kick)
 }
 
@@ -144,6 +147,16 @@ func (m *metadata) persist() error {
 	return m.write()
 }
 
+// persistUrgent is like persist, but writes nothing for the changes that journals have.
+func (m *metadata) persistUrgent() error {
+	m.writing.Lock()
+	defer m.writing.Unlock()
+	if !m.isUrgent.Load() || m.sealed {
+		return nil
+	}
+	return m.write()
+}
+
 // seal writes the file for the last time. Later calls of persist do nothing.
 func (m *metadata) seal() error {
 	m.writing.Lock()
@@ -154,8 +167,10 @@ func (m *metadata) seal() error {
 
 // write saves the current topics and channels to nsqd.dat. The caller holds m.writing.
 func (m *metadata) write() error {
+	m.isUrgent.Store(false)
 	covered := m.changes.Load()
 	if err := m.file.Save(metaFile{Topics: m.snapshot(), Version: m.version}); err != nil {
+		m.isUrgent.Store(true)
 		return fmt.Errorf("write metadata: %w", err)
 	}
 	m.written = covered

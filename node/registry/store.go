@@ -116,6 +116,9 @@ type store struct {
 	deletes      uint64
 	savedDeletes uint64
 
+	// beforeDeletes is the argument of BeforeSavingDeletes, or nil.
+	beforeDeletes func()
+
 	// unrecorded holds the names for which PersistDeletes has failed since the last successful save.
 	// hasUnrecorded is set while there are any, and can be read without a lock.
 	unrecorded    map[subject]bool
@@ -338,6 +341,14 @@ func (r *Registry) noteUnsavedDelete() {
 	}
 }
 
+// BeforeSavingDeletes sets a function that removes deleted queues from the node's other files. It runs before their
+// creation times leave the disk, or after a crash they would count as new, and outlive their deletes.
+func (r *Registry) BeforeSavingDeletes(forgetQueues func()) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.store.beforeDeletes = forgetQueues
+}
+
 // PersistDeletes saves the registry if a queue of this name was deleted before. Call it before the new queue takes a
 // message, or after a crash that queue could seem older than the delete, and be removed.
 func (r *Registry) PersistDeletes(topic, channel string) error {
@@ -410,12 +421,15 @@ func (r *Registry) saveLocked(now instant) error {
 		}
 	}
 	id, deletes, newDeletes := r.changedIdentity(), st.deletes, st.deletes > st.savedDeletes
-	version := r.own.version
+	version, beforeDeletes := r.own.version, st.beforeDeletes
 	policies, policyChanges := r.policiesToSave(rewrite), st.policyChanges
 	st.changed = map[string]struct{}{} // a cleared map would stay as slow to read as at its largest
 	st.saveAt = 0
 	r.mu.Unlock()
 
+	if newDeletes && beforeDeletes != nil {
+		beforeDeletes()
+	}
 	var err error
 	switch {
 	case rewrite:
