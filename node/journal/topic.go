@@ -163,10 +163,7 @@ func (t *Topic) Obstacle() error {
 	if err := t.journal.admit(t.Name().Topic, 0); err != nil {
 		return err
 	}
-	if err := t.journal.failure.Load(); err != nil {
-		return *err
-	}
-	return nil
+	return t.journal.WriteErr()
 }
 
 // admit estimates the bytes that a batch and its header add to an entry, or refuses the batch. t.publishing is held.

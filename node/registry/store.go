@@ -117,7 +117,7 @@ type store struct {
 	savedDeletes uint64
 
 	// beforeDeletes is the argument of BeforeSavingDeletes, or nil.
-	beforeDeletes func()
+	beforeDeletes func() error
 
 	// unrecorded holds the names for which PersistDeletes has failed since the last successful save.
 	// hasUnrecorded is set while there are any, and can be read without a lock.
@@ -341,9 +341,9 @@ func (r *Registry) noteUnsavedDelete() {
 	}
 }
 
-// BeforeSavingDeletes sets a function that removes deleted queues from the node's other files. It runs before their
-// creation times leave the disk, or after a crash they would count as new, and outlive their deletes.
-func (r *Registry) BeforeSavingDeletes(forgetQueues func()) {
+// BeforeSavingDeletes sets a function that removes deleted queues from the node's other files. It must succeed before
+// their creation times leave the disk, or after a crash they would count as new, and outlive their deletes.
+func (r *Registry) BeforeSavingDeletes(forgetQueues func() error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.store.beforeDeletes = forgetQueues
@@ -427,11 +427,12 @@ func (r *Registry) saveLocked(now instant) error {
 	st.saveAt = 0
 	r.mu.Unlock()
 
-	if newDeletes && beforeDeletes != nil {
-		beforeDeletes()
-	}
 	var err error
+	if newDeletes && beforeDeletes != nil {
+		err = beforeDeletes()
+	}
 	switch {
+	case err != nil:
 	case rewrite:
 		err = st.replace(all)
 	case len(logged.Entries) > 0 || newDeletes: // another node's delete adds no entry, but the counter must be saved

@@ -11,6 +11,17 @@ import (
 // A journal misses deletes while it has no leader, and so does a log while it moves. Logs and cursors
 // therefore store the logical time of their creation, which is later compared with the mesh's deletes.
 
+// CheckDeletesStored returns an error while a local journal cannot write, and so may still have a deleted queue on
+// disk. Its cursors store no creation times, so only the registry's would tell after a crash that they are deleted.
+func (js *Journals) CheckDeletesStored() error {
+	for j := range js.local {
+		if err := j.WriteErr(); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // removeAllDeleted removes from a journal the deleted topics and channels that are not open here.
 func (js *Journals) removeAllDeleted(j *journal.Journal) error {
 	inJournal := func(s *stream) bool { return s.journal.Journal == j }
