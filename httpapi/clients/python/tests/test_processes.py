@@ -304,7 +304,13 @@ def test_a_child_logs_as_its_parent_and_loses_no_line(queue):
     )
     queue.put("logs")
     with run_worker(queue, "processes=1", before) as worker:
-        assert {worker.stdout.readline() for _ in range(2)} == {"own billed\n", "printed\n"}
+        # A thread of its own relays the child's lines, so they may follow that of its death.
+        text = ""
+        while not all(words in text for words in ("own billed", "printed", "failed in attempt")):
+            line = worker.stdout.readline()
+            assert line, text
+            text += line
+    assert "chatter" not in text
 
 
 def test_children_keep_the_release_that_a_link_named_at_the_start(mesh, queue, notes, monkeypatch):
