@@ -2,6 +2,7 @@ package intents
 
 import (
 	"context"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -40,8 +41,8 @@ type LateChannels struct {
 	nextLook atomic.Int64
 	began    time.Time
 
-	// keeping wakes Run, because a topic may keep messages.
-	keeping chan struct{}
+	// mayKeep spares Run the walk through all topics while none keeps messages.
+	mayKeep atomic.Bool
 }
 
 // MayExist reports whether another node may have a channel of which this one cannot know. Each durable publish asks.
@@ -73,23 +74,37 @@ func (l *LateChannels) inTouchSince() (time.Time, bool) {
 }
 
 // NoteKeeping tells Run that a topic keeps messages. It does not block.
-func (l *LateChannels) NoteKeeping() { sleep.Signal(l.keeping) }
+func (l *LateChannels) NoteKeeping() { l.mayKeep.Store(true) }
 
-// Run gives up kept messages when no channel can need them any more, until ctx is done.
+// Run ends this node's doubt as soon as it can, and gives up kept messages when no channel can need them any more,
+// until ctx is done.
 func (l *LateChannels) Run(ctx context.Context) {
 	l.NoteKeeping() // logs may do so since before the start
-	for l.broker.SyncedBefore(ctx.Done()) && sleep.Until(ctx, l.keeping) && sleep.For(ctx, channelsRetry) {
-		began, kept := time.Now(), map[*queue.Topic]durable.Kept{}
-		for _, t := range l.broker.Topics() {
-			if k := durable.Of(t).Kept(); k != nil {
-				kept[t] = k
-			}
-		}
-		if len(kept) > 0 {
+	for l.broker.SyncedBefore(ctx.Done()) && sleep.For(ctx, channelsRetry) {
+		began := time.Now()
+		if kept := l.kept(); len(kept) > 0 {
 			l.settle(began, kept)
 			l.NoteKeeping()
+		} else if slices.ContainsFunc(l.peers.Near(), isPermanent) && l.look() {
+			// A doubt that lasted until the next publish would keep that message, and a channel with a wrong date
+			// would get it. A node without a permanent neighbour does wait, or all idle sidecars would dial at once.
+			l.catchUp(began)
 		}
 	}
+}
+
+// kept returns what the topics keep now.
+func (l *LateChannels) kept() map[*queue.Topic]durable.Kept {
+	if !l.mayKeep.Swap(false) {
+		return nil
+	}
+	kept := map[*queue.Topic]durable.Kept{}
+	for _, t := range l.broker.Topics() {
+		if k := durable.Of(t).Kept(); k != nil {
+			kept[t] = k
+		}
+	}
+	return kept
 }
 
 // settle gives channels what they have missed. If this node can catch up with all others, it gives up what the topics
@@ -111,7 +126,6 @@ func (l *LateChannels) catchUp(began time.Time) bool {
 	if since, isInTouch := l.inTouchSince(); !isInTouch || began.Sub(since) < settleTime {
 		return false
 	}
-	isPermanent := func(m peers.Member) bool { return !m.Sidecar }
 	permanent := l.peers.Near().Where(isPermanent)
 	if len(permanent) == 0 { // in a large mesh, all neighbours may be sidecars
 		permanent = l.peers.Others().Where(isPermanent)
@@ -124,3 +138,5 @@ func (l *LateChannels) catchUp(began time.Time) bool {
 	l.nextLook.Store(0)
 	return true
 }
+
+func isPermanent(m peers.Member) bool { return !m.Sidecar }
