@@ -297,20 +297,21 @@ def test_a_broken_deploy_burns_no_backlog_and_ends_run(mesh, queue, notes, monke
 
 
 def test_a_child_logs_as_its_parent_and_loses_no_line(queue):
-    before = (
-        "import logging, sys\n"
-        "logging.basicConfig(level='INFO', format='own %(message)s', stream=sys.stdout)\n"
-        "logging.getLogger('noisy').setLevel('WARNING')"
-    )
+    source = f"""
+        sys.path.append({os.path.dirname(__file__)!r})
+        import handlers, logging, time
+        logging.basicConfig(level="INFO", format="own %(message)s", stream=sys.stdout)
+        logging.getLogger("noisy").setLevel("WARNING")
+        logging.getLogger("shop").addFilter(lambda _: not time.sleep(1))  # The close must wait for this line.
+        with Client() as mesh:
+            mesh.work(TOPIC, "c", handlers.handle, processes=1)
+            sys.stdin.read()
+    """
     queue.put("logs")
-    with run_worker(queue, "processes=1", before) as worker:
-        # A thread of its own relays the child's lines, so they may follow that of its death.
-        text = ""
-        while not all(words in text for words in ("own billed", "printed", "failed in attempt")):
-            line = worker.stdout.readline()
-            assert line, text
-            text += line
-    assert "chatter" not in text
+    with queue.run_program(source) as worker:
+        wait(lambda: queue.count("requeue"))
+        text, _ = worker.communicate()
+    assert "own billed" in text and "printed" in text and "chatter" not in text
 
 
 def test_children_keep_the_release_that_a_link_named_at_the_start(mesh, queue, notes, monkeypatch):
