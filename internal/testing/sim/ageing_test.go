@@ -164,8 +164,11 @@ func liveObjects() map[string]int64 {
 }
 
 // registryEntries returns the number of entries in all nodes' documents, as the first node has them.
-func (w *world) registryEntries() (n int) {
-	_, value, _ := strings.Cut(w.call(1, nsqdPort, "GET /metrics", "").text, "\nnsqmesh_registry_entries ")
+func (w *world) registryEntries() int { return w.gauge("nsqmesh_registry_entries") }
+
+// gauge returns a metric of the first node that has no labels.
+func (w *world) gauge(name string) (n int) {
+	_, value, _ := strings.Cut(w.get(1, nsqdPort, "/metrics"), "\n"+name+" ")
 	_, err := fmt.Sscan(value, &n)
 	must(err)
 	return n

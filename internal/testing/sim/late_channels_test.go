@@ -183,3 +183,20 @@ func TestCreateThatNoDiskTakesFails(t *testing.T) {
 		}
 	})
 }
+
+func TestIdleSidecarsDoNotAllDialAPermanentNodeThatIsBack(t *testing.T) {
+	long(t)
+	const sidecars = 48 // fewer than half are the node's neighbours, on average
+	byHand(t, "mesh nodes=1", func(w *world, take func(string)) {
+		for range sidecars {
+			defer w.endSidecar(w.addSidecar(), blows["kill"])
+		}
+		take("wait for=8s\nstop node=1\nstart node=1\nwait for=2s")
+		for range 6 {
+			take("wait for=1s")
+			if links := w.gauge("nsqmesh_mesh_links"); links > sidecars-6 {
+				t.Errorf("%d of %d sidecars have a link to the node", links, sidecars)
+			}
+		}
+	})
+}
