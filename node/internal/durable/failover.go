@@ -63,6 +63,11 @@ func (js *Journals) RemoveJournal(id string) {
 	for _, t := range js.usersOf(j) {
 		t.leaveJournal(j)
 	}
+	for name := range j.hidden.Range { // such a topic is no user of the journal, but counts its messages there
+		if t := js.broker.FindTopic(name.(string)); t != nil {
+			Of(t).leaveJournal(j)
+		}
+	}
 }
 
 // leaveJournal disconnects the topic and its channels from a journal, which keeps the messages.

@@ -464,3 +464,26 @@ func TestPausedJournalDeliversNoRequeuedMessage(t *testing.T) {
 		}
 	})
 }
+
+func TestFormerLeaderCountsNoMessagesOfAHiddenPart(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limits := policy.Limits{Replicas: 3}
+		h := newHandOver(t, limits, limits)
+		tp, _ := durableChannel(t, h.first, "orders", "billing")
+		putBodies(t, tp, "a")
+		part, err := h.first.js.Part("group", "orders")
+		must(t, err)
+		part.Hide()
+		part.SetNote(Hidden, "leaving")
+		must(t, part.Sync())
+		durableChannel(t, h.second, "orders", "billing")
+		h.takeOver(t)
+		if got := depths(h.second); len(got) != 1 {
+			t.Fatalf("the leader counts %q, want the hidden message", got)
+		}
+		h.second.js.RemoveJournal("group")
+		if got := depths(h.second); len(got) != 0 {
+			t.Errorf("the former leader counts %q", got)
+		}
+	})
+}
