@@ -168,3 +168,26 @@ func TestJournalDoesNotEndWhileReplicasSeeMessages(t *testing.T) {
 		w.wantHolders(id, "a", "b", "c")
 	})
 }
+
+func TestOnlyFollowerEndsAlthoughTheLeaderWritesALastEntry(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestMesh(t, 3, "a", "b", "c")
+		wait(10 * time.Second)
+		id := w.journalOf("a")
+		follower := w.nodes["b"].replicas.group(id).currentState().member.(*fakeMember)
+		w.kill("c")
+		w.change(func() {
+			w.wanted = nil
+			w.nodes["a"].onRemoval = func(removed string) {
+				if removed == id {
+					follower.behind = true
+					time.AfterFunc(time.Second, func() { // only a leader can tell it of the commit
+						w.change(func() { follower.behind = follower.r.open[follower.r.leader] == nil })
+					})
+				}
+			}
+		})
+		wait(30 * time.Second)
+		w.wantHolders(id)
+	})
+}

@@ -78,8 +78,9 @@ type host struct {
 	busy     bool                        // its consumers do not answer
 	paused   map[string]bool
 
-	refusesJournals bool         // AddJournal fails
-	removalTime     atomic.Int64 // how long RemoveJournal takes
+	refusesJournals bool            // AddJournal fails
+	removalTime     atomic.Int64    // how long RemoveJournal takes
+	onRemoval       func(id string) // called with testMesh.mu held
 }
 
 func (w *testMesh) boot(name string) *host {
@@ -282,6 +283,9 @@ func (h *host) RemoveJournal(id string) {
 	defer h.w.mu.Unlock()
 	delete(h.journals, id)
 	delete(h.paused, id)
+	if h.onRemoval != nil {
+		h.onRemoval(id)
+	}
 }
 
 // fakeGroup imitates a raft group, as far as this package can see one. testMesh.mu guards it.
