@@ -2,7 +2,6 @@ package intents
 
 import (
 	"context"
-	"slices"
 	"sync/atomic"
 	"time"
 
@@ -85,7 +84,7 @@ func (l *LateChannels) Run(ctx context.Context) {
 		if kept := l.kept(); len(kept) > 0 {
 			l.settle(began, kept)
 			l.NoteKeeping()
-		} else if slices.ContainsFunc(l.peers.Near(), isPermanent) && l.look() {
+		} else if len(l.peers.Near().Permanent()) > 0 && l.look() {
 			// A doubt that lasted until the next publish would keep that message, and a channel with a wrong date
 			// would get it. A node without a permanent neighbour does wait, or all idle sidecars would dial at once.
 			l.catchUp(began)
@@ -126,9 +125,9 @@ func (l *LateChannels) catchUp(began time.Time) bool {
 	if since, isInTouch := l.inTouchSince(); !isInTouch || began.Sub(since) < settleTime {
 		return false
 	}
-	permanent := l.peers.Near().Where(isPermanent)
+	permanent := l.peers.Near().Permanent()
 	if len(permanent) == 0 { // in a large mesh, all neighbours may be sidecars
-		permanent = l.peers.Others().Where(isPermanent)
+		permanent = l.peers.Others().Permanent()
 		permanent = permanent[:min(len(permanent), 1)]
 	}
 	if l.keeper.neighbours.catchUp(permanent, "") != nil {
@@ -138,5 +137,3 @@ func (l *LateChannels) catchUp(began time.Time) bool {
 	l.nextLook.Store(0)
 	return true
 }
-
-func isPermanent(m peers.Member) bool { return !m.Sidecar }
