@@ -311,7 +311,9 @@ def test_a_child_logs_as_its_parent_and_loses_no_line(queue):
     with queue.run_program(source) as worker:
         wait(lambda: queue.count("requeue"))
         text, _ = worker.communicate()
-    assert "own billed" in text and "printed" in text and "chatter" not in text
+    about_the_exit = ("own job ", "ChildProcessError")
+    lines = {line for line in text.splitlines() if not line.startswith(about_the_exit)}
+    assert lines == {"own billed", "printed"}
 
 
 def test_children_keep_the_release_that_a_link_named_at_the_start(mesh, queue, notes, monkeypatch):
